@@ -7,7 +7,8 @@ package enum AdminCommands {
             MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self, TraceCommand.self,
             QueueCommand.self, SessionCommand.self, RetainedCommand.self, BridgesCommand.self, DeadLettersCommand.self,
             CheckCommand.self,
-            DismissCommand.self, ReloadCommand.self, DrainCommand.self, ForgetCommand.self, ImportCommand.self,
+            DismissCommand.self, ReloadCommand.self, DrainCommand.self, SwitchoverCommand.self, WakeCommand.self,
+            ForgetCommand.self, ImportCommand.self,
         ]
     }
 

@@ -22,7 +22,7 @@ struct StatusCommand: ParsableCommand {
 
     func run() throws {
         guard !self.ready else {
-            let status = try self.options.ask(StatusQuestion(), within: Self.readyTimeMax)
+            let status = try self.options.ask(StatusQuestion(readiness: true), within: Self.readyTimeMax)
             let obstacles = Readiness.obstacles(status)
             guard obstacles.isEmpty else {
                 try NodeCommandOptions.fail("\(status.node.name) is not ready: \(obstacles.joined(separator: "; "))")

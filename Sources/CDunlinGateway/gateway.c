@@ -1,4 +1,4 @@
-// Embeds the sample from which `node init` writes keepalived.conf.
+// Embeds the samples from which `node init` configures keepalived.
 
 #include "gateway.h"
 
@@ -8,5 +8,11 @@
 static const unsigned char sample[] = {
 #embed "../../deploy/gateway/keepalived.conf" suffix(, 0)
 };
+
+static const unsigned char drop_in[] = {
+#embed "../../deploy/gateway/keepalived.service.conf" suffix(, 0)
+};
+
+const char *dunlin_keepalived_drop_in(void) { return (const char *)drop_in; }
 
 const char *dunlin_keepalived_sample(void) { return (const char *)sample; }

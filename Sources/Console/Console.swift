@@ -352,6 +352,8 @@ public final class Console: Service {
         let node = self.state.withLock(\.node)
         if let probe = Probe(rawValue: request.path) {
             guard method == .get else { throw Self.wrongMethod([.get]) }
+            let isLocal = request.source?.ipAddress?.hasSuffix("127.0.0.1") == true
+            if probe == .ready, request.has("strict"), isLocal { node?.onReadinessCheck() }
             return Probe.response(await self.obstacles(probe, isStrict: request.has("strict"), node))
         }
         if let response = self.redirection(request) { return response }

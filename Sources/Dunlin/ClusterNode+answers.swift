@@ -20,6 +20,7 @@ extension ClusterNode {
         answers.add(DeleteSessionQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(UserSessionsQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(DismissQuestion.self, self.dismissHandler)
+        self.addVirtualAddressCommands(to: &answers)
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(BacklogQuestion.self) { question in
             guard let handler else { throw ControlFailure.isAlone }
@@ -52,7 +53,10 @@ extension ClusterNode {
         let (identity, broker) = (status.identity, status.broker)
         var answers = ControlAnswers(release: identity.release)
         answers.add(IdentityQuestion.self) { _ in identity }
-        answers.add(StatusQuestion.self) { _ in try await status.answer() }
+        answers.add(StatusQuestion.self) { [address = self.virtualAddress] question in
+            if question.readiness == true { address?.onReadinessCheck() }
+            return try await status.answer()
+        }
         answers.add(ClientsQuestion.self) { try await $0.answer(by: broker) }
         answers.add(ClientQuestion.self) { ClientQuestion.Answer(await broker.details(of: $0.id)) }
         answers.add(SubscriptionsQuestion.self) { try await $0.answer(by: broker) }
@@ -218,6 +222,7 @@ extension ClusterNode {
         }
         if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.consoleAnswers }) { add(&answers) }
         self.addBridgePlacement(to: &answers)
+        self.addVirtualAddressRequests(to: &answers)
         self.addHealthRequests(to: &answers, refusal: isProven ? nil : Self.refusal(by: self.name))
         self.cluster?.answerQuestions { [answers] question in
             ByteBuffer(

@@ -13,15 +13,18 @@ extension ClusterNode {
     /// Moving deep queues takes additional time. If the node is killed meanwhile, they remain in its storage and replica.
     package static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
         let links = LinkConfiguration(name: "", epoch: 0).stopTimeout
-        return .seconds(Int64(drainSeconds)) + NodeLifecycle.handoverTimeout + links + GossipProfile.leaveTimeMax
+        let clients = .seconds(Int64(drainSeconds)) + Broker.finishingTimeMax
+        return clients + NodeLifecycle.handoverTimeout + links + GossipProfile.leaveTimeMax
     }
 
     /// Whether the node still takes clients, and will not for long.
-    package var isLeaving: Bool { self.state.withLock(\.isLeaving) }
+    package var isLeaving: Bool { self.state.withLock(\.isLeaving) || self.virtualAddress?.isReleasing == true }
 
-    /// Gives load balancers time to see that the node goes, before it sends clients away. Ends at once if cancelled.
+    /// Lets keepalived or a load balancer direct new clients elsewhere, before the node refuses them. Ends at once if
+    /// cancelled.
     func announceEnd(hint: String) async {
         self.state.withLock { $0.isLeaving = true }
+        await self.virtualAddress?.releaseBeforeStop(self.statusCollector)
         let seconds = self.configuration.drainNoticeSeconds
         guard seconds > 0 else { return }
         self.logger.notice(
@@ -31,15 +34,13 @@ extension ClusterNode {
         try? await Task.sleep(for: .seconds(seconds))
     }
 
-    /// Returns when no client is left and other nodes have the sessions; at once if there is no other node. If
-    /// cancelled, sends away all remaining clients and waits for nothing.
+    /// Returns when no client is left and other nodes have the sessions. Without another node, it only completes the
+    /// clients' exchanges. If cancelled, sends away all remaining clients and waits for nothing.
     ///
     /// - Parameter hint: for the log, how to end the wait.
     func drain(hint: String) async {
-        guard let ring else { return }
-        let members = await ring.members()
-        let servers = self.servers(members)
-        guard !servers.isEmpty else { return }
+        let servers = self.servers(await self.ring?.members() ?? [])
+        guard !servers.isEmpty else { return await self.broker.finishExchanges(onlyAtVirtualAddress: false) }
         let duration: TimeAmount = .seconds(Int64(self.configuration.drainSeconds))
         await self.lifecycle(drainHint: hint).drain(over: duration, to: servers)
     }

@@ -55,6 +55,9 @@ extension ClusterNode {
     /// It has begun to serve clients. It may have ended since.
     package var isServing: Bool { self.state.withLock(\.isServing) }
 
+    /// keepalived has asked whether the node is ready.
+    package func onReadinessCheck() { self.virtualAddress?.onReadinessCheck() }
+
     /// Whether a mismatched key or certificate excludes the node from its cluster.
     package func isRejected() async -> Bool { await StatusCollector.isRejected(ring: self.ring, cluster: self.cluster) }
 
@@ -101,7 +104,11 @@ extension ClusterNode {
             broker: self.broker,
             cluster: self.cluster,
             ring: self.ring,
-            bridges: { [weak self] in await self?.bridgeItems() ?? [] }
+            bridges: { [weak self] in await self?.bridgeItems() ?? [] },
+            complete: { [weak self] status in
+                if self?.isLeaving == true { status.node.isLeaving = true }
+                status.virtualAddress = self?.virtualAddress?.section(partners: status.linkedMembers)
+            }
         )
     }
 }

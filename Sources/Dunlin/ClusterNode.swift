@@ -33,6 +33,8 @@ public final class ClusterNode: Service {
     let directoryService: DirectoryService
     let alertMonitor: AlertMonitor
     let healthService: HealthService
+    /// Nil without a virtual address.
+    let virtualAddress: VirtualAddressService?
     package let peerHistories = PeerHistories()
     let state = Mutex(State())
 
@@ -80,6 +82,9 @@ public final class ClusterNode: Service {
             support: configuration.directorySupport,
             logger: configuration.logger
         )
+        self.virtualAddress = configuration.virtualAddress.flatMap { IPv4Address($0) }.map {
+            VirtualAddressService($0, broker: broker, dataPath: configuration.dataPath, logger: configuration.logger)
+        }
         var peers: BridgePeers?
         if let cluster, let ring {
             let stored: Set<String> = Set(broker.keptMembers.map(\.name)).subtracting([broker.identity.name])
@@ -209,6 +214,9 @@ public final class ClusterNode: Service {
         // Bridges subscribe first, so that they miss no message of the first clients.
         if !self.isEnding { await self.bridgeService.start(unless: { self.isEnding }) }
         guard !self.isEnding else { return false }
+        await self.virtualAddress?.start(on: self.statusCollector) { [health = self.healthService] in
+            await health.requestSurvey()
+        }
         await self.broker.acceptClients()
         self.state.withLock { $0.isServing = true }
         let addresses = self.addresses

@@ -1,4 +1,5 @@
 import Cluster
+import DunlinControl
 import Gossip
 import LocalBroker
 import Support
@@ -12,6 +13,9 @@ extension ClusterNodeConfiguration {
         try self.validateClusterSecret()
         try self.validateDirectory()
         _ = try self.bridgePlans()
+        if let address = self.virtualAddress, IPv4Address(address) == nil {
+            throw Self.wrong("virtualAddress must be an IPv4 address such as 10.0.0.100, but is '\(address.logged)'")
+        }
         if self.gossipPort == nil || self.linkPort == nil {
             let port = self.gossipPort == nil ? "gossipPort" : "linkPort"
             if !self.join.isEmpty { throw Self.wrong("join requires clustering; set \(port), or leave join empty") }

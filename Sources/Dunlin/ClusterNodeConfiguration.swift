@@ -49,6 +49,10 @@ public struct ClusterNodeConfiguration: Sendable {
     public var drainSeconds = 3
     /// How long a stopping node returns 503 from `/readyz` while still accepting clients, in seconds. Defaults to 0.
     public var drainNoticeSeconds = 0
+    /// The IPv4 address that keepalived moves between the hosts of a gateway pair. Defaults to `nil`.
+    ///
+    /// The node reports which host holds it, and passes it to its partner before it stops.
+    public var virtualAddress: String?
 
     /// The number of other nodes that replicate this node's sessions, from 0 to 3.
     ///

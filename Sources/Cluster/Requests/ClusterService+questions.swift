@@ -36,7 +36,7 @@ extension ClusterService {
 
     /// From now on, calls `observer` on the link loop with the name of each peer to which a link opens.
     package func observeNewLinks(_ observer: @escaping @Sendable (String) -> Void) {
-        self.loop.execute { self.state.value.requests.linkObserver = observer }
+        self.loop.execute { self.state.value.requests.linkObservers.append(observer) }
     }
 
     /// Answers other nodes' questions from now on.

@@ -15,7 +15,7 @@ final class PeerRequests: LinkRequestHandler {
     /// Responds to other nodes' requests; nil if this node does not.
     var answerer: (@Sendable (ByteBuffer) async -> ByteBuffer)?
     /// Called with a peer's name when the link to it opens.
-    var linkObserver: (@Sendable (String) -> Void)?
+    var linkObservers: [@Sendable (String) -> Void] = []
     /// Pending consistency checks, by number.
     var gatherings: [UInt64: CheckGathering] = [:]
     var lastCheck: UInt64 = 0
@@ -73,13 +73,13 @@ final class PeerRequests: LinkRequestHandler {
         for number in self.patientQuestions where self.questions[number]?.silent.contains(name) == true {
             self.finish(number)
         }
-        self.linkObserver?(name)
+        for observer in self.linkObservers { observer(name) }
     }
 
     func onStopping() {
         // What answers others refers to this node, which would never be freed.
         self.answerer = nil
-        self.linkObserver = nil
+        self.linkObservers = []
         for number in Array(self.questions.keys) { self.finish(number) }
         self.finishChecks()
     }

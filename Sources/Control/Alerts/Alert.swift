@@ -8,6 +8,9 @@ package struct Alert: Codable, Equatable, Sendable {
         case memberUnresponsive = "member_unresponsive"
         case memberStopped = "member_stopped"
         case memberRejected = "member_rejected"
+        case addressUnavailable = "address_unavailable"
+        case addressConflict = "address_conflict"
+        case addressAtRisk = "address_at_risk"
         case usersIgnored = "users_ignored"
         case authServiceFailing = "auth_service_failing"
         case storageFailing = "storage_failing"
@@ -45,7 +48,8 @@ package struct Alert: Codable, Equatable, Sendable {
         var isOftenBrief: Bool {
             switch self {
             case .memberUnresponsive, .memberStopped, .notAccepting, .linkDown, .linkCongested, .linkBehind,
-                .outboxWaiting, .noReplica, .bridgeDown, .bridgeFailing, .checkFailed:
+                .outboxWaiting, .noReplica, .bridgeDown, .bridgeFailing, .checkFailed, .addressUnavailable,
+                .addressConflict, .addressAtRisk:
                 true
             default: false
             }

@@ -37,6 +37,7 @@ struct NodeCondition: Sendable {
     var alerts: [Alert] {
         var alerts: [Alert] = self.dead.map(Alert.dead) + self.suspect.map(Alert.unresponsive)
         alerts += self.stopped.map(Alert.stopped) + self.losses.alerts(of: self.name) + self.certificateAlerts
+        alerts += self.status.virtualAddress?.alerts(of: self.name, partners: self.status.linkedMembers) ?? []
         let report: Report = { kind, severity, subject, message, advice in
             alerts.append(Alert(kind, severity, node: self.name, subject: subject, message, advice: advice))
         }

@@ -13,6 +13,8 @@ package struct NodeSection: StatusSection {
     package var certificateExpiry: [String: Int]?
     /// A mismatched key or certificate excludes the node from its cluster. Nil from nodes of older releases.
     package var isRejected: Bool?
+    /// True while the node still accepts clients but is about to stop or to release the virtual address; otherwise nil.
+    package var isLeaving: Bool?
 
     package enum CodingKeys: String, CodingKey {
         case name, release
@@ -22,6 +24,7 @@ package struct NodeSection: StatusSection {
         case acceptsClients = "accepts_clients"
         case certificateExpiry = "certificate_expiry"
         case isRejected = "rejected"
+        case isLeaving = "leaving"
     }
 
     package var text: String {

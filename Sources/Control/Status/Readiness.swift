@@ -25,7 +25,7 @@ package enum Readiness {
 
     package static func findings(_ status: StatusQuestion.Answer) -> [Finding] {
         var findings: [Finding] = []
-        if status.node.acceptsClients != true { findings.append(.takesNoClients) }
+        if status.node.acceptsClients != true || status.node.isLeaving == true { findings.append(.takesNoClients) }
         if status.storage?.failing == true { findings.append(.storage) }
         if status.node.isRejected == true { findings.append(.rejected) }
         // What began later has nothing yet that this node lacks.

@@ -1,5 +1,5 @@
 import Cluster
-import NIOCore
+package import NIOCore
 import Support
 
 #if canImport(FoundationEssentials)
@@ -35,11 +35,15 @@ extension StatusCollector {
     }
 
     /// - Throws: the peer's error, or that it did not respond.
-    func ask<Question: ControlQuestion>(_ question: Question, ofPeer node: String) async throws -> Question.Answer {
+    package func ask<Question: ControlQuestion>(
+        _ question: Question,
+        ofPeer node: String,
+        within timeout: TimeAmount = .seconds(8)
+    ) async throws -> Question.Answer {
         let outcome: PeerAnswer.Outcome? = await self.cluster?.askPatiently(
             try Self.request(question),
             of: node,
-            within: .seconds(8)
+            within: timeout
         )
         let response: ControlMessage.Answer<Question.Answer>? = outcome.flatMap { Self.response($0) }
         guard let body: Question.Answer = response?.body else {

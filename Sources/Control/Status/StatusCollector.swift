@@ -11,6 +11,8 @@ package struct StatusCollector: Sendable {
     package let cluster: ClusterService?
     package let ring: GossipNode?
     package let bridges: @Sendable () async -> [BridgesQuestion.Item]
+    /// Adds what only the owner of these parts knows.
+    private let complete: @Sendable (inout StatusQuestion.Answer) -> Void
 
     package init(
         identity: IdentityQuestion.Answer,
@@ -18,7 +20,8 @@ package struct StatusCollector: Sendable {
         broker: Broker,
         cluster: ClusterService? = nil,
         ring: GossipNode? = nil,
-        bridges: @escaping @Sendable () async -> [BridgesQuestion.Item] = { [] }
+        bridges: @escaping @Sendable () async -> [BridgesQuestion.Item] = { [] },
+        complete: @escaping @Sendable (inout StatusQuestion.Answer) -> Void = { _ in }
     ) {
         self.identity = identity
         self.bootEpoch = bootEpoch
@@ -26,6 +29,7 @@ package struct StatusCollector: Sendable {
         self.cluster = cluster
         self.ring = ring
         self.bridges = bridges
+        self.complete = complete
     }
 
     /// Whether a mismatched key or certificate excludes the node from its cluster. Does not wait for a shard.
@@ -35,6 +39,12 @@ package struct StatusCollector: Sendable {
     }
 
     package func answer() async throws -> StatusQuestion.Answer {
+        var answer = try await self.collect()
+        self.complete(&answer)
+        return answer
+    }
+
+    private func collect() async throws -> StatusQuestion.Answer {
         let status = try await self.broker.status()
         let members = await self.ring?.members() ?? []
         let expiry = self.broker.certificateExpirySeconds

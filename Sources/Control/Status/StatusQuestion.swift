@@ -4,7 +4,12 @@
 package struct StatusQuestion: ControlQuestion {
     package static let command = "status"
 
-    package init() {}
+    /// True for a readiness check, which shows that keepalived is running.
+    package var readiness: Bool?
+
+    package init(readiness: Bool? = nil) {
+        self.readiness = readiness
+    }
 
     package struct Answer: Codable, Equatable, Sendable {
         package var node: NodeSection
@@ -19,11 +24,18 @@ package struct StatusQuestion: ControlQuestion {
         package var replicas: ReplicasSection?
         /// This node's bridges, including those for which it is a standby; nil if it has none.
         package var bridges: [BridgesQuestion.Item]?
+        /// Nil without `--virtual-address`.
+        package var virtualAddress: VirtualAddressSection?
+
+        package enum CodingKeys: String, CodingKey {
+            case node, broker, storage, gossip, links, replicas, bridges
+            case virtualAddress = "virtual_address"
+        }
 
         /// For people. Parts may come from other nodes.
         package var text: String {
             let sections: [(any StatusSection)?] = [
-                self.node, self.broker, self.storage, self.gossip, self.links, self.replicas,
+                self.node, self.virtualAddress, self.broker, self.storage, self.gossip, self.links, self.replicas,
             ]
             var texts: [String] = sections.compactMap { $0?.text }
             if let bridges: [BridgesQuestion.Item] = self.bridges { texts.append(BridgeText.section(bridges)) }

@@ -38,6 +38,19 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
         public var advice: String
     }
 
+    /// The address that keepalived moves between the hosts of a gateway pair.
+    public struct VirtualAddress: Codable, Hashable, Sendable {
+        /// The IPv4 address.
+        public var address: String
+        /// The names of the nodes whose hosts hold it. A healthy pair has exactly one.
+        public var holders: [String]
+    }
+
+    private enum CodingKeys: String, CodingKey {
+        case status, time, node, members, alerts, omitted
+        case virtualAddress = "virtual_address"
+    }
+
     private static let alertsMax: Int = 20
 
     /// `ok`, or the highest severity of any alert.
@@ -52,6 +65,8 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
     public var alerts: [Alert]
     /// The number of further alerts.
     public var omitted: Int
+    /// `nil` unless the node has a virtual address.
+    public var virtualAddress: VirtualAddress?
 
     /// - Parameter alerts: the most severe first.
     init(node: String, time: String, members: [Member], alerts: [DunlinControl.Alert]) {
@@ -84,6 +99,7 @@ public struct ClusterHealth: Codable, Hashable, Sendable {
     var outline: [String] {
         self.members.map { "\($0.name) \($0.state) \($0.version ?? "")" }
             + self.alerts.map { "\($0.kind) \($0.severity) \($0.node) \($0.subject)" }
+            + (self.virtualAddress?.holders ?? [])
     }
 
     /// The JSON text, followed by versions with fewer and fewer alerts for brokers that limit the size of a message.

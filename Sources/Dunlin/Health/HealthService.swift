@@ -112,7 +112,8 @@ actor HealthService {
 
     private func evaluate(on node: ClusterNode) async throws {
         let status: StatusCollector = node.statusCollector
-        let own: [Alert] = await self.monitor.localAlerts(try await status.answer(), of: status)
+        let answer = try await status.answer()
+        let own: [Alert] = await self.monitor.localAlerts(answer, of: status)
         await self.storeIfDue()
         let plan: SurveySchedule.Plan = self.surveys.plan(
             own: own,
@@ -135,12 +136,13 @@ actor HealthService {
         for alert in changes.ended { self.log(.notice, "alert ended", alert) }
         if self.tracker.hasPending { self.surveys.onChange(now: .now()) }
         let active: [Alert] = self.tracker.active
-        let health = ClusterHealth(
+        var health = ClusterHealth(
             node: node.name,
             time: date,
             members: await node.healthMembers(active + alerts),
             alerts: active
         )
+        health.virtualAddress = answer.virtualAddress.map { .init(address: $0.address, holders: $0.holders) }
         if self.schedule.shouldSend(health.outline, now: .now()) { try await self.publish(health, on: node) }
     }
 

@@ -27,6 +27,8 @@ extension Connection {
     /// Returns whether a new QoS 1 or 2 message may be routed now. Otherwise it is delayed or refused.
     @inline(__always)
     func admits(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
+        // The client sends it again on its next connection.
+        if self.core.isFinishing { return false }
         if self.delayed == nil, !packet.isRepeated, !self.awaitsReplica(packet),
             self.delivery.refusal(of: message) == nil
         {

@@ -9,6 +9,7 @@ import Protocol
 /// | `$bridge/missed/STAMP` | The remote may lack values with this timestamp or a later one. |
 /// | `$bridge/missed/deleted/TOPIC` | It may lack this deletion, which the retained store forgets after a while. |
 /// | `$bridge/missed/imported` | Imported values wait until those of the remote, which may be newer, have been read. |
+/// | `$bridge/missed/will/TOPIC` | The remote was sent a will that may be false. The topic's value follows a merge. |
 struct MissedRetained {
     struct Change {
         let stamp: UInt64
@@ -16,8 +17,11 @@ struct MissedRetained {
         let deletedTopic: [UInt8]?
 
         init(_ message: MessageView) {
-            self.stamp = message.stamp
-            self.deletedTopic = message.payload.isEmpty ? Array(message.topic) : nil
+            self.init(stamp: message.stamp, deletedTopic: message.payload.isEmpty ? Array(message.topic) : nil)
+        }
+
+        init(stamp: UInt64, deletedTopic: [UInt8]?) {
+            (self.stamp, self.deletedTopic) = (stamp, deletedTopic)
         }
     }
 
@@ -30,6 +34,7 @@ struct MissedRetained {
     static let prefix: [UInt8] = Array("$bridge/missed/".utf8)
     private static let deletionPrefix: [UInt8] = Self.prefix + "deleted/".utf8
     private static let importMarker: [UInt8] = Self.prefix + "imported".utf8
+    private static let willPrefix: [UInt8] = Self.prefix + "will/".utf8
     private static let deletionsMax: Int = 10_000
 
     let queue: BridgeQueue
@@ -86,6 +91,28 @@ struct MissedRetained {
         shard.shared.routes.apply(change.operations)
     }
 
+    /// A retained will is forwarded although its client may still be connected on the other side of a network partition.
+    func addPresumedWill(_ will: MessageView) {
+        guard will.retain, self.queue.session.state.subscriptions.count < Self.deletionsMax else { return }
+        self.addMarker(Self.willPrefix + will.topic)
+    }
+
+    /// The session has been merged with its copy from the other side, which may have sent these topics' values earlier.
+    func correctPresumedWills() {
+        let (shard, session) = (self.queue.shard, self.queue.session)
+        let change = shard.takeChange()
+        for marker in session.state.subscriptions.keys.map(\.bytes) where marker.starts(with: Self.willPrefix) {
+            shard.unsubscribe(session, from: marker, change)
+            let topic = Array(marker.dropFirst(Self.willPrefix.count))
+            // The pointer does not leave the closure. If a repair replaces the will later, `RetainedCatchUp` sends that.
+            guard let entry = topic.withUnsafeBytes({ shard.shared.retained.entry(topic: $0) }), !entry.isWill else {
+                continue
+            }
+            self.add(Change(stamp: entry.stamp.rawValue, deletedTopic: entry.isTombstone ? topic : nil))
+        }
+        shard.shared.routes.apply(change.operations)
+    }
+
     func withholdImported() { self.addMarker(Self.importMarker) }
 
     /// Sends the imported values that the remote broker has not replaced.
@@ -102,7 +129,7 @@ struct MissedRetained {
 
     private var markers: [[UInt8]] {
         self.queue.session.state.subscriptions.keys.map(\.bytes).filter {
-            $0.starts(with: Self.prefix) && $0 != Self.importMarker
+            $0.starts(with: Self.prefix) && $0 != Self.importMarker && !$0.starts(with: Self.willPrefix)
         }
     }
 

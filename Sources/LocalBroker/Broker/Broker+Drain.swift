@@ -45,17 +45,20 @@ private final class Drain {
     private static let pause = TimeAmount.milliseconds(20)
 
     private let shard: Shard
-    private let start = NIODeadline.now()
+    private let start: NIODeadline
     private let time: TimeAmount
     private let servers: [String: [String]]
     private let connections: [UInt64]
     private var next = 0
+    /// The positions in `connections` of the clients that are completing their exchanges, and since when.
+    private var finishing: [(index: Int, since: NIODeadline)] = []
     /// The remaining clients are sent away at once.
     var isHurried = false
     private let done: () -> Void
 
     init(_ shard: Shard, time: TimeAmount, servers: [String: [String]], done: @escaping () -> Void) {
         self.shard = shard
+        self.start = shard.eventLoop.now
         self.time = time
         self.servers = servers
         self.connections = shard.connections.filter { !$0.value.isBridgeLink }.keys.sorted()
@@ -66,23 +69,27 @@ private final class Drain {
     /// Sends away the clients whose time has come.
     func step() {
         self.shard.beginTick()
-        let elapsed = NIODeadline.now() - self.start
+        let now = self.shard.eventLoop.now
         while self.next < self.connections.count {
             let due = self.time.nanoseconds / Int64(self.connections.count) * Int64(self.next)
-            guard self.isHurried || due <= elapsed.nanoseconds else {
-                self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.pause) { self.step() }
-                return
-            }
-            self.sendAway(self.connections[self.next])
+            guard self.isHurried || due <= (now - self.start).nanoseconds else { break }
+            self.finishing.append((self.next, now))
             self.next += 1
         }
-        self.done()
+        self.finishing = self.finishing.filter { !self.sendAwayIfFinished($0.index, elapsed: now - $0.since) }
+        guard self.next < self.connections.count || !self.finishing.isEmpty else { return self.done() }
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.pause) { self.step() }
     }
 
-    private func sendAway(_ id: UInt64) {
-        guard let connection = self.shard.connections[id] else { return }
+    private func sendAwayIfFinished(_ index: Int, elapsed: TimeAmount) -> Bool {
+        guard let connection = self.shard.connections[self.connections[index]] else { return true }
+        guard self.isHurried || connection.finishExchanges(elapsed: elapsed) else { return false }
         let servers = self.servers[connection.listener.configuration.name] ?? []
-        guard !servers.isEmpty else { return connection.disconnect(.serverShuttingDown) }
-        connection.disconnect(.useAnotherServer, server: servers[self.next % servers.count])
+        if servers.isEmpty {
+            connection.disconnect(.serverShuttingDown)
+        } else {
+            connection.disconnect(.useAnotherServer, server: servers[index % servers.count])
+        }
+        return true
     }
 }

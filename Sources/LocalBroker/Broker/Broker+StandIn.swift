@@ -103,6 +103,10 @@ extension Broker {
             former: former,
             batch: batch,
             unconfirmedDowntime: lastContact == nil ? self.shared.downtime.unconfirmedMilliseconds : 0,
+            lastContactStamp: lastContact.map { contact in
+                let silence = UInt64(max(0, (self.linkLoop.now - contact).nanoseconds / 1_000_000))
+                return HybridTimestamp(milliseconds: max(self.shared.wallClock(), silence) - silence).rawValue
+            },
             hasDisk: self.shared.storage?.space != nil,
             bridges: self.shared.bridges,
             access: OfflineAccess(self.shared.access, isPromoted: true, lastContact: lastContact),
@@ -128,6 +132,8 @@ struct StandInSettings: Sendable {
     var batch: UInt64 = 0
     /// The host's, in milliseconds, if the replica is from before its boot.
     var unconfirmedDowntime: UInt64 = 0
+    /// When the replica last heard from the primary, by the host's clock; nil if that is not known.
+    var lastContactStamp: UInt64?
     /// The replica is in a data directory.
     var hasDisk: Bool = false
     /// The host's, so that reloads apply here too.

@@ -63,6 +63,8 @@ final class BrokerShared: Sendable {
     let observer = Mutex<(any BrokerObserver)?>(nil)
     /// Is told who comes and goes.
     let clientChanges = Mutex<ClientChangeHandler?>(nil)
+    /// Nil unless the node is one of a gateway pair.
+    let virtualAddress: Mutex<VirtualAddressState?> = Mutex(nil)
     /// Sessions are claimed also while there are no peers: this node may have them as copies.
     let alwaysClaims = Atomic(false)
     /// Finds sessions at other nodes, once there are peers.

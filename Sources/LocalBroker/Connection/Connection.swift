@@ -29,8 +29,9 @@ final class Connection: ChannelInboundHandler {
     var isDirty = false
     /// Whether its messages have a mount point, or may be of a kind that is not served.
     let checksMessages: Bool
-    /// It is the broker's end of a `BridgeLink`, which is sent no messages while it is parked.
+    /// It is the broker's end of a `BridgeLink`.
     let isBridgeLink: Bool
+    /// Its queued messages are not sent.
     @exclusivity(unchecked) var isParked: Bool = false
     var version = ProtocolVersion.v311
     /// The largest packet that the client accepts, in bytes. [MQTT-3.1.2-24]
@@ -83,6 +84,7 @@ final class Connection: ChannelInboundHandler {
     var ending = ConnectionEnding.lost
     /// Retained or held messages are being delivered. Each delivery calls `pump`, which must not start another.
     var isReplaying: Bool = false
+    var isAtVirtualAddress: Bool = false
     /// Nil unless live messages may have to wait for retained ones.
     var retainedGate: RetainedGate?
     var willGate: WillGate?

@@ -43,6 +43,8 @@ struct ConnectionCore {
     private(set) var isEnding: Bool = false
     /// The client has been told that it is connected.
     private(set) var isAnnounced: Bool = false
+    /// The broker is about to disconnect the client, and leaves new QoS 1 and 2 messages unacknowledged.
+    private(set) var isFinishing: Bool = false
     private var isCondemned: Bool = false
 
     var handlesPackets: Bool { self.phase != .closed && !self.hasFailed }
@@ -104,6 +106,8 @@ struct ConnectionCore {
     }
 
     mutating func onAnnounced() { self.isAnnounced = true }
+
+    mutating func onFinishing() { self.isFinishing = true }
 
     mutating func onFailure() { self.hasFailed = true }
 

@@ -15,6 +15,8 @@ struct PendingReleases {
     /// Nil if none wait, so that an idle connection has no allocation for them.
     private var entries: CircularBuffer<Entry>?
 
+    var isEmpty: Bool { self.entries?.isEmpty ?? true }
+
     /// The client has reused packet identifiers that are still in flight.
     var isOverfull: Bool { self.entries?.count ?? 0 > Int(UInt16.max) }
 

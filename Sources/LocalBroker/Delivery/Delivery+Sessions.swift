@@ -49,6 +49,7 @@ extension Delivery {
         }
         let retain = receiver.retainAsPublished && message.retain
         if let queue = BridgeQueue(session, shard: self.shard) {
+            if message.id.isPresumed { MissedRetained(queue: queue).addPresumedWill(message) }
             return queue.deliver(message, subscribed: receiver.qos, retain: retain, &context)
         }
         if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain, &context) {

@@ -71,6 +71,14 @@ package final class RetainedEntry: Sendable {
         return AcceptedConnection(client: connection.client, epoch: self.writerEpoch)
     }
 
+    /// Whether a connection to this process published the value. Connections without an epoch are not recorded.
+    var isLocal: Bool { self.writerEpoch != 0 }
+
+    /// Whether any connection of this connection's client published the value to this process.
+    func isWritten(by connection: AcceptedConnection) -> Bool {
+        self.isLocal && self.writerClient == UInt32(truncatingIfNeeded: connection.client)
+    }
+
     /// Makes the tombstone that replaces the entry when it expires.
     ///
     /// - Parameter end: when the tombstone is forgotten.
@@ -135,6 +143,9 @@ package final class RetainedEntry: Sendable {
 }
 
 extension RetainedEntry {
+    /// In the store, a publication time marks a will.
+    var isWill: Bool { self.withRecord { MessageRecord.read($0).flatMap(PublicationTime.of) != nil } }
+
     var publicationTime: UInt64 {
         self.withRecord { MessageRecord.read($0).flatMap(PublicationTime.of) } ?? self.stamp.milliseconds
     }

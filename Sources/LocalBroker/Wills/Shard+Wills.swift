@@ -38,6 +38,7 @@ extension Shard {
         {
             return
         }
+        guard !self.lateWills.drops(will, of: session) else { return }
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
         var awaitsPeers: Bool = false
         will.withMessage(expiry: expiry) { (message: MessageView) -> Void in

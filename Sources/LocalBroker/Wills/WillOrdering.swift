@@ -46,9 +46,7 @@ struct WillOrdering {
             let entry: RetainedEntry = topic.withUnsafeBytes({ self.shard.shared.retained.entry(topic: $0) }),
             !entry.isTombstone
         else { return 0 }
-        // In the store, a publication time marks a will.
-        let isWill: Bool = entry.withRecord { MessageRecord.read($0).flatMap(PublicationTime.of) != nil }
-        return isWill ? entry.stamp.rawValue : 0
+        return entry.isWill ? entry.stamp.rawValue : 0
     }
 
     /// Calls `body` once the client's earlier wills have been delivered on this node. If the connection is still open
@@ -228,6 +226,7 @@ struct WillOrdering {
     func migratingWill(of session: Session) -> StoredWill? {
         guard var will = session.delayedWill else { return nil }
         guard will.id.isWill, let primary = self.shard.shared.configuration.standsIn?.former.node else { return will }
+        guard !self.shard.lateWills.drops(will, of: session) else { return nil }
         if (session.state.provisional?.original.node ?? primary) == primary {
             will.stampFloor = max(will.stampFloor, self.registry.startStamp)
         }

@@ -1,5 +1,6 @@
 import Dunlin
 import DunlinClientCommands
+import DunlinControl
 import Support
 
 extension NodeOptions {
@@ -22,6 +23,7 @@ extension NodeOptions {
         node.linkCompression = self.cluster.linkCompression.value
         node.drainSeconds = self.cluster.drainTime
         node.drainNoticeSeconds = self.cluster.drainNotice
+        node.virtualAddress = self.addresses.virtualAddress?.description
         node.replicas = self.replicas.replicas
         node.withoutReplica = self.replicas.withoutReplica
         node.broker.failoverWillDelaySeconds = self.replicas.failoverWillDelay.seconds

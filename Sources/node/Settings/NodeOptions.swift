@@ -3,6 +3,7 @@ import Dunlin
 import DunlinAdminCommands
 import DunlinClientCommands
 import DunlinConsole
+import DunlinControl
 import Gossip
 import Support
 
@@ -109,6 +110,11 @@ struct AddressOptions: ParsableArguments {
         )
     )
     var advertise: HostPort?
+
+    @Option(
+        help: ArgumentHelp("IPv4 address that keepalived moves between the hosts of a gateway pair.", valueName: "addr")
+    )
+    var virtualAddress: IPv4Address?
 
     @Option(
         help: ArgumentHelp(

@@ -2,6 +2,7 @@ import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
 import DunlinClientCommands
+import DunlinControl
 import Logging
 import Support
 
@@ -70,6 +71,10 @@ enum Port: SettingValue, Equatable {
 
 extension HostPort: SettingValue {
     var defaultValueDescription: String { self.text }
+}
+
+extension IPv4Address: SettingValue {
+    static var valid: String { "an IPv4 address without a port or prefix length, such as 10.0.0.100" }
 }
 
 /// The value of `--bind` and similar flags: a host name or address to listen on.

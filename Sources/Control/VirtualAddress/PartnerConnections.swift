@@ -1,0 +1,41 @@
+package import LocalBroker
+package import NIOCore
+
+/// What a node's partners have told it about the virtual address. A value without I/O or clock.
+package struct PartnerConnections: Sendable {
+    private struct Partner {
+        var isHeld: Bool = false
+        var open: [UInt64: VirtualClient] = [:]
+    }
+
+    /// A host that has lost the address closes its connections, but can no longer tell their clients.
+    private static let lingerTime: TimeAmount = .seconds(30)
+    private static let lingeringMax: Int = 100_000
+
+    private var partners: [String: Partner] = [:]
+    private var lingering: CircularBuffer<(endpoint: VirtualClient.Endpoint, until: NIODeadline)> = []
+
+    package init() {}
+
+    /// Nil if the partner has not reported.
+    package func isHeld(by partner: String) -> Bool? { self.partners[partner]?.isHeld }
+
+    package mutating func apply(_ update: AddressUpdate, now: NIODeadline) {
+        var partner = self.partners.removeValue(forKey: update.node) ?? Partner()
+        var closed = update.isFirst ? Array(exchange(&partner.open, with: [:]).values) : []
+        closed += update.closed.compactMap { partner.open.removeValue(forKey: $0) }
+        for client in update.opened { partner.open[client.number] = client }
+        partner.isHeld = update.isHeld
+        self.partners[update.node] = partner
+        for client in closed { self.lingering.append((client.endpoint, now + Self.lingerTime)) }
+        while let first = self.lingering.first, first.until <= now || self.lingering.count > Self.lingeringMax {
+            self.lingering.removeFirst()
+        }
+    }
+
+    /// The connections that clients may still believe to be open.
+    package func endpoints(now: NIODeadline) -> Set<VirtualClient.Endpoint> {
+        let open = self.partners.values.flatMap { $0.open.values.map(\.endpoint) }
+        return Set(open).union(self.lingering.filter { $0.until > now }.map(\.endpoint))
+    }
+}

@@ -1,0 +1,130 @@
+import DunlinControl
+import LocalBroker
+import Logging
+import NIOCore
+
+/// Passes the virtual address and its clients to the partner, for `node switchover` and before a stop.
+extension VirtualAddressService {
+    /// Enough for keepalived to move the address after failed readiness checks alone.
+    private static let moveTimeMax: TimeAmount = .seconds(6)
+    /// Lets the last packets reach the clients, and lets the host answer theirs.
+    private static let farewellTime: Duration = .milliseconds(30)
+
+    func answer(_ question: SwitchoverQuestion, on node: StatusCollector) async throws -> SwitchoverQuestion.Answer {
+        let status = try await node.answer()
+        func result(_ partner: String, _ clients: [VirtualClient]) -> SwitchoverQuestion.Answer {
+            .init(node: status.node.name, partner: partner, address: self.address.description, clients: clients)
+        }
+        guard question.step != .observe else {
+            guard let holder = status.linkedMembers.first(where: self.isHeld(by:)) else {
+                throw ControlFailure("no other node holds \(self.address) any longer")
+            }
+            return result(holder, try await Self.clients(of: holder, node))
+        }
+        guard status.node.isLeaving != true else { throw Self.alreadyMoving }
+        let partner = try await self.choosePartner(status, node, requiresReplicas: true)
+        let clients = await self.broker.virtualClients()
+        var answer = result(partner, clients)
+        guard question.step == .move else { return answer }
+        let start = NIODeadline.now()
+        // The task is not the caller's, so that an interrupted command cannot leave the move half done.
+        try await Task { try await self.move(to: partner) }.value
+        answer.elapsedMilliseconds = Int((NIODeadline.now() - start).nanoseconds / 1_000_000)
+        return answer
+    }
+
+    /// Does nothing unless this host holds the address and a partner can take it.
+    func releaseBeforeStop(_ node: StatusCollector) async {
+        guard self.isHeld else { return }
+        do {
+            try await self.move(to: self.choosePartner(node.answer(), node, requiresReplicas: false))
+        } catch {
+            self.logger.notice("stopping without passing on the virtual address: \(error)")
+        }
+    }
+
+    private static var alreadyMoving: ControlFailure {
+        ControlFailure("the node is already stopping or moving the address; wait until it has finished")
+    }
+
+    /// - Throws: why no partner can take the address.
+    private func choosePartner(
+        _ status: StatusQuestion.Answer,
+        _ node: StatusCollector,
+        requiresReplicas: Bool
+    ) async throws -> String {
+        let (name, holders) = (status.node.name, status.virtualAddress?.holders ?? [])
+        guard holders == [name] else {
+            throw ControlFailure(
+                holders.count == 1
+                    ? "\(holders[0]) holds \(self.address); to move it to \(name), run this command on \(holders[0])"
+                    : "\(holders.count) nodes hold \(self.address); correct that first"
+            )
+        }
+        var reasons: [String] = []
+        for partner in status.linkedMembers {
+            let other = try await node.ask(StatusQuestion(), ofPeer: partner, within: .seconds(2))
+            let isInSync = !requiresReplicas || status.isReplicated && other.isReplicated
+            let obstacle = other.obstacle(toHolding: self.address.description)
+            guard let reason = obstacle ?? (isInSync ? nil : "the replicas are not in sync") else { return partner }
+            reasons.append("\(partner) cannot take \(self.address): \(reason)")
+        }
+        throw ControlFailure(reasons.isEmpty ? "no other node is reachable" : reasons.joined(separator: "; "))
+    }
+
+    /// The clients are disconnected first, because nothing reaches them once the address has gone.
+    private func move(to partner: String) async throws {
+        guard self.release.reserve() else { throw Self.alreadyMoving }
+        defer { self.release.clear() }
+        self.logger.notice("passing the virtual address and its clients to another node", metadata: ["peer": "\(partner)"])
+        await self.broker.finishExchanges(onlyAtVirtualAddress: true)
+        await self.broker.disconnectVirtualClients()
+        try await Task.sleep(for: Self.farewellTime)
+        self.release.request()
+        let deadline = NIODeadline.now() + Self.moveTimeMax
+        while self.isHeld || !self.isHeld(by: partner) {
+            guard .now() < deadline else {
+                throw ControlFailure("\(partner) has not taken \(self.address); see 'journalctl -u keepalived' on both hosts")
+            }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    private static func clients(of partner: String, _ node: StatusCollector) async throws -> [VirtualClient] {
+        var clients: [VirtualClient] = []
+        while true {
+            let page = try await node.ask(VirtualClientsQuestion(after: clients.last?.number), ofPeer: partner).items
+            clients += page
+            if page.count < VirtualClientsQuestion.pageSize { return clients }
+        }
+    }
+}
+
+extension ClusterNode {
+    /// The commands of the control socket.
+    func addVirtualAddressCommands(to answers: inout ControlAnswers) {
+        let service = self.virtualAddress
+        let missing = ControlFailure("this node runs without --virtual-address")
+        answers.add(SwitchoverQuestion.self) { [status = self.statusCollector] question in
+            guard let service else { throw missing }
+            return try await service.answer(question, on: status)
+        }
+        answers.add(StaleConnectionsQuestion.self) { _ in
+            guard let service else { throw missing }
+            return StaleConnectionsQuestion.Answer(items: service.staleConnections)
+        }
+    }
+
+    /// The requests of other nodes.
+    func addVirtualAddressRequests(to answers: inout ControlAnswers) {
+        guard let service = self.virtualAddress else { return }
+        answers.add(AddressUpdate.self) { update in
+            service.apply(update)
+            return AddressUpdate.Answer()
+        }
+        answers.add(VirtualClientsQuestion.self) { question in
+            let rest = await service.broker.virtualClients().drop { $0.number <= question.after ?? 0 }
+            return VirtualClientsQuestion.Answer(items: Array(rest.prefix(VirtualClientsQuestion.pageSize)))
+        }
+    }
+}

@@ -1,0 +1,112 @@
+import NIOCore
+import Protocol
+import Support
+import Synchronization
+
+/// The address that keepalived moves between two hosts, and the observer of the connections to it.
+struct VirtualAddressState: Sendable {
+    /// The four bytes of the address.
+    let bytes: [UInt8]
+    let onChange: @Sendable (VirtualClient, _ isOpen: Bool) -> Void
+    var isHeld: Bool = false
+}
+
+extension Broker {
+    /// Reports each client that connects to an IPv4 address or disconnects from it. Call it before clients are accepted.
+    ///
+    /// - Parameter onChange: runs on the client's event loop, and must return at once.
+    package func observeClients(
+        at address: [UInt8],
+        onChange: @escaping @Sendable (VirtualClient, _ isOpen: Bool) -> Void
+    ) {
+        self.shared.virtualAddress.withLock { $0 = VirtualAddressState(bytes: address, onChange: onChange) }
+    }
+
+    /// Records whether this host has the virtual address. Without it, the connections to that address are dead, and
+    /// are closed.
+    package func setVirtualAddressHeld(_ isHeld: Bool) async {
+        self.shared.virtualAddress.withLock { $0?.isHeld = isHeld }
+        guard !isHeld else { return }
+        for index in self.shards.indices {
+            _ = await self.ask(index) { shard in
+                shard.beginTick()
+                for connection in shard.virtualConnections { connection.close() }
+            }
+        }
+    }
+
+    /// The clients that are connected to the virtual address, in the order of their numbers.
+    package func virtualClients() async -> [VirtualClient] {
+        var clients: [VirtualClient] = []
+        for index in self.shards.indices {
+            clients += await self.ask(index) { $0.virtualConnections.compactMap(\.virtualClient) } ?? []
+        }
+        return clients.sorted { $0.number < $1.number }
+    }
+
+    /// Disconnects the clients of the virtual address. They reconnect to the same address, so no server is named.
+    package func disconnectVirtualClients() async {
+        for index in self.shards.indices {
+            _ = await self.ask(index) { shard in
+                shard.beginTick()
+                for connection in shard.virtualConnections { connection.disconnect(.serverShuttingDown) }
+            }
+        }
+    }
+}
+
+extension Shard {
+    /// Includes those that wait for their client to close its side.
+    var virtualConnections: [Connection] { self.connections.values.filter(\.isAtVirtualAddress) }
+}
+
+extension Connection {
+    /// Call it once the client has been accepted.
+    func announceIfAtVirtualAddress() {
+        guard let state = self.shard.shared.virtualAddress.withLock({ $0 }),
+            Self.ipv4Bytes(self.context?.channel.localAddress) == state.bytes
+        else { return }
+        self.isAtVirtualAddress = true
+        if let client = self.virtualClient { state.onChange(client, true) }
+    }
+
+    /// Call it before the connection's will is taken.
+    func announceEndAtVirtualAddress() {
+        guard self.isAtVirtualAddress, let state = self.shard.shared.virtualAddress.withLock({ $0 }) else { return }
+        let unknown = VirtualClient.Endpoint(host: "", port: 0, localPort: 0)
+        state.onChange(VirtualClient(number: self.virtualNumber, endpoint: unknown, id: "", user: nil), false)
+        if !state.isHeld { self.shard.lateWills.dropIfOutdated(of: self) }
+    }
+
+    fileprivate var virtualClient: VirtualClient? {
+        // A PROXY header names another client, but the TCP connection is the proxy's.
+        guard let session = self.session, let channel = self.context?.channel,
+            let host = Self.ipv4Bytes(channel.remoteAddress), let port = channel.remoteAddress?.port,
+            let localPort = channel.localAddress?.port
+        else { return nil }
+        var client = VirtualClient(
+            number: self.virtualNumber,
+            endpoint: VirtualClient.Endpoint(
+                host: host.map { String($0) }.joined(separator: "."),
+                port: UInt16(clamping: port),
+                localPort: UInt16(clamping: localPort)
+            ),
+            id: session.clientID.text,
+            user: session.state.userName?.text
+        )
+        client.subscriptions = session.state.subscriptions.count
+        client.connectedMilliseconds = max(0, Int(clamping: self.shard.shared.wallClock()) - Int(clamping: session.since))
+        return client
+    }
+
+    /// A node has at most 64 shards.
+    private var virtualNumber: UInt64 { self.id << 8 | UInt64(self.shard.index) }
+
+    /// Also accepts the IPv4-mapped form, which a listener on all addresses reports.
+    private static func ipv4Bytes(_ address: SocketAddress?) -> [UInt8]? {
+        // The bytes are copied inside the closure.
+        guard let bytes = address?.withIPBytes({ [UInt8]($0) }) else { return nil }
+        let isMapped = bytes.starts(with: [UInt8](repeating: 0, count: 10) + [0xFF, 0xFF])
+        return bytes.count == 4 || isMapped ? Array(bytes.suffix(4)) : nil
+    }
+}

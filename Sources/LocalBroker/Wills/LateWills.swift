@@ -1,0 +1,54 @@
+import NIOCore
+import Synchronization
+
+/// Recognizes retained wills that a failover has delayed until after their device's return.
+///
+/// A device that connects with a new client ID does not supersede its old will. Such a will belongs at the time of the
+/// failure, so it is dropped if another client has written its topic since.
+///
+/// A value that the shard creates on demand. Confined to the shard's event loop.
+struct LateWills {
+    let shard: Shard
+
+    /// Whether the will of a failed node's client must be dropped. Counts it if so.
+    func drops(_ will: StoredWill, of session: Session?) -> Bool {
+        let shared = self.shard.shared
+        if let promoted = shared.configuration.standsIn {
+            guard let store = shared.wills.hostRetained.withLock({ $0 }) else { return false }
+            // The primary's clock may have been ahead, so only the host's own values are compared with the last contact.
+            let promotedAt = shared.wills.startStamp
+            return self.drops(will, in: store) { $0.isLocal ? promoted.lastContactStamp ?? promotedAt : promotedAt }
+        }
+        guard (session?.state.provisional?.willPostponedSeconds ?? 0) > 0 else { return false }
+        // The promoted replica has raised the floor to the time of its promotion.
+        return self.drops(will, in: shared.retained) { _ in will.stampFloor }
+    }
+
+    /// For a connection that ends because its address has moved to another host.
+    func dropIfOutdated(of connection: Connection) {
+        guard let will = connection.will else { return }
+        let silence = max(.zero, self.shard.now - max(connection.timer.lastReceived, connection.timer.lastPacket))
+        let heardAt = self.shard.wallTime(ago: UInt64(silence.nanoseconds / 1_000_000))
+        if self.drops(will, in: self.shard.shared.retained, { _ in HybridTimestamp(milliseconds: heardAt).rawValue }) {
+            connection.will = nil
+        }
+    }
+
+    /// - Parameter failureStamp: the timestamp of the failure, for a comparison with this value.
+    private func drops(_ will: StoredWill, in store: RetainedStore, _ failureStamp: (RetainedEntry) -> UInt64) -> Bool {
+        // The pointer does not leave the closure.
+        guard will.retain, will.id.isWill, let entry = will.topic.withUnsafeBytes({ store.entry(topic: $0) }),
+            !entry.isTombstone, !entry.isWill, !entry.isWritten(by: will.id.connection),
+            entry.stamp.rawValue > failureStamp(entry)
+        else { return false }
+        self.shard.statistics.willsSuperseded += 1
+        return true
+    }
+}
+
+@available(*, unavailable)
+extension LateWills: Sendable {}
+
+extension Shard {
+    var lateWills: LateWills { LateWills(shard: self) }
+}
