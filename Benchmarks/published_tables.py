@@ -194,10 +194,6 @@ def headline(parts: Parts, origin: dict[str, str]) -> str:
     ):
         ours, theirs = map(number, against_mosquitto(parts, cell, CPU))
         rows.append([title, f"{ours} µs", f"mosquitto {origin['mosquitto']}: {theirs} µs"])
-    for name, title in (("killed", "a process is killed"), ("disconnected", "a host is disconnected")):
-        rows.append(
-            [f"Time to resume a session after {title}", duration(statistics.median(parts["failover"][name])), ""]
-        )
     return table(["measurement", "Dunlin", "compared with"], rows)
 
 

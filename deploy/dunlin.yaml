@@ -9,6 +9,8 @@
 
 # Address and gossip port that other nodes use to reach this node. Default: detected.
 #advertise: 192.168.1.10:7946
+# The address that keepalived moves between the hosts of a gateway pair.
+#virtual-address: 192.168.1.10
 
 # Cluster ports. For any port, 0 picks a free one and off disables the listener.
 #gossip-port: 7946

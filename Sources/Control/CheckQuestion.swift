@@ -52,13 +52,15 @@ package struct CheckQuestion: ControlQuestion {
         package var alerts: [Alert]?
         /// Does not affect `isEqual`, because a setting is changed on one node at a time.
         package var settings: [String]?
+        /// About the file systems of the data directories. Does not affect `isEqual`.
+        package var warnings: [String]?
 
         package enum CodingKeys: String, CodingKey {
             case node
             case isEqual = "equal"
             case members, links, tables, retained
             case retainedMessages = "retained_messages"
-            case differences, alerts, settings
+            case differences, alerts, settings, warnings
             case differencesCount = "differences_count"
         }
     }
@@ -126,6 +128,7 @@ extension CheckQuestion.Answer {
             text += "\nThese settings should be equal:\n" + settings.map { "\($0.escaped)\n" }.joined()
             text += "  Copy them with \"\(ProgramName.current) invite\" and \"\(ProgramName.current) join --force\".\n"
         }
+        for warning in self.warnings ?? [] { text += "\nWarning: \(warning.escaped)\n" }
         guard let alerts: [Alert] = self.alerts, !alerts.isEmpty else { return text }
         return text + "\nAlerts:\n" + alerts.map { $0.text }.joined()
     }

@@ -90,18 +90,23 @@ extension ClusterNode {
         answers.add(CheckQuestion.self) { [weak self] question in
             if status.ring == nil, question.standalone == true {
                 let alerts: [Alert] = try await monitor.answer(AlertsQuestion(), on: status, check: nil).items
-                return CheckQuestion.Answer(standalone: try await status.answer(), alerts: alerts)
+                var answer = CheckQuestion.Answer(standalone: try await status.answer(), alerts: alerts)
+                answer.warnings = try await MediumQuestion.warnings(of: status)
+                return answer
             }
             guard status.ring != nil else { throw ControlFailure.isAlone }
             guard let check else { throw ControlFailure("cluster links are disabled on this node (--link-port off)") }
             let node: ClusterNode? = self
             async let differences: [String]? = node?.differingSettings()
+            async let warnings = MediumQuestion.warnings(of: status)
             var answer: CheckQuestion.Answer = try await check()
             answer.settings = try await differences
+            answer.warnings = try await warnings
             monitor.invalidateCheck()
             answer.alerts = try await monitor.answer(AlertsQuestion(), on: status) { [answer] in answer }.items
             return answer
         }
+        answers.add(MediumQuestion.self) { _ in MediumQuestion.Answer(of: identity) }
         answers.add(TraceQuestion.self) { try await $0.answer(on: status) }
         answers.add(QueueSizeQuestion.self) { await $0.answer(by: broker) }
         answers.add(SessionsQuestion.self) { [bridges = self.importableBridges] in

@@ -34,7 +34,7 @@ struct Node: AsyncParsableCommand {
 
     private static var administrationCommands: [any ParsableCommand.Type] {
         [InitCommand.self, InviteCommand.self, JoinCommand.self, ConfigCommand.self] + AdminCommands.operations + [
-            BackupCommand.self
+            BackupCommand.self, RestoreCommand.self,
         ] + AdminCommands.access
     }
 

@@ -46,6 +46,8 @@ dunlin config --check >/settings
 grep -qE '^name +mine ' /settings
 dpkg-deb --raw-extract dunlin.deb next
 sed -i 's/^Version: .*/&.1/' next/DEBIAN/control
+echo '# A changed sample causes no question.' >>next/usr/share/dunlin/dunlin.env
+[ ! -e next/etc/dunlin/dunlin.env ]
 dpkg-deb -Znone --build next
 sed -i 's#/usr/bin/dunlin#/usr/local/bin/node#' /etc/keepalived/keepalived.conf
 apt-get install -qq -y --no-install-recommends ./next.deb 2>&1 | tee /upgrade.log

@@ -37,7 +37,9 @@ struct SwitchoverCommand: ParsableCommand {
         let action = "\(plan.address) from \(plan.node.escaped) to \(plan.partner.escaped)"
         if !self.yes, isatty(STDIN_FILENO) == 1 {
             Output.write("Move \(action), and disconnect \(plan.clients.count) clients? [y/N] ", to: STDERR_FILENO)
-            guard ["y", "yes"].contains(readLine()?.lowercased()) else { try NodeCommandOptions.fail("nothing was moved") }
+            guard ["y", "yes"].contains(readLine()?.lowercased()) else {
+                try NodeCommandOptions.fail("nothing was moved")
+            }
         }
         self.progress("Moving \(action).")
         let moved = try self.options.ask(SwitchoverQuestion(.move), within: .seconds(20))
@@ -49,7 +51,9 @@ struct SwitchoverCommand: ParsableCommand {
             usleep(250_000)
             let connected = try self.options.ask(SwitchoverQuestion(.observe)).clients
             report.observe(connected, elapsedMilliseconds: Int((NIODeadline.now() - start).nanoseconds / 1_000_000))
-            guard !report.isComplete, report.returnedCount != shown.count, .now() > shown.at + .seconds(1) else { continue }
+            guard !report.isComplete, report.returnedCount != shown.count, .now() > shown.at + .seconds(1) else {
+                continue
+            }
             shown = (report.returnedCount, .now())
             self.progress("\(shown.count) so far.")
         }

@@ -38,7 +38,8 @@ struct WakeCommand: ParsableCommand {
         do {
             socket = try RawSocket(protocol: Self.tcp, at: source)
         } catch {
-            let reason = error.code == EADDRNOTAVAIL ? "this host does not hold it" : "\(error); run this command as root"
+            let reason =
+                error.code == EADDRNOTAVAIL ? "this host does not hold it" : "\(error); run this command as root"
             try NodeCommandOptions.fail("cannot send from \(source): \(reason)")
         }
         var woken: Set<VirtualClient.Endpoint> = []
@@ -49,7 +50,10 @@ struct WakeCommand: ParsableCommand {
                 if socket.send(Self.emptyAcknowledgement(endpoint), checksumAt: 16, to: host) { woken.insert(endpoint) }
             }
         }
-        try self.options.show(["connections": woken.count], text: "Connections of the previous holder: \(woken.count)\n")
+        try self.options.show(
+            ["connections": woken.count],
+            text: "Connections of the previous holder: \(woken.count)\n"
+        )
     }
 
     /// A TCP header with both sequence numbers 0, only the ACK flag, and a window of 1,024 bytes.

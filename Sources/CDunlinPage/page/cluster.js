@@ -16,6 +16,7 @@ export const texts = {
   left: "left",
   stopped: "stopped",
   alerts: ["alert", "alerts"],
+  holds: (address) => `holds ${address}`,
   replicas: "Replicated to",
   inSync: (name) => `${name} in sync`,
   behind: (name) => `${name} not in sync`,
@@ -67,6 +68,11 @@ export function replicaBadges({ replicas }) {
   return badges.length > 0 ? h("span", { class: "cluster-replicas" }, badges) : h("span", { class: "weak" }, texts.noReplica);
 }
 
+function nameCell({ name, status }) {
+  const virtual = status?.virtual_address;
+  return virtual?.holders.includes(name) ? h("span", {}, nodeLink(name), " ", badge(texts.holds(virtual.address))) : nodeLink(name);
+}
+
 export function nodeTable() {
   const number = (heading, read, format) => ({
     heading,
@@ -75,7 +81,7 @@ export function nodeTable() {
     cell: ({ status }) => (status ? format(read(status)) : "–"),
   });
   const columns = [
-    { heading: words.node, value: ({ name }) => name, cell: ({ name }) => nodeLink(name) },
+    { heading: words.node, value: ({ name }) => name, cell: nameCell },
     { heading: words.state, value: ({ tone }) => toneOrder.indexOf(tone), cell: ({ text, tone }) => badge(text, tone) },
     { heading: texts.replicas, cell: ({ status }) => (status ? replicaBadges(status) : "–") },
     number(texts.clients, ({ broker }) => broker.clients_connected, count),

@@ -47,7 +47,9 @@ package struct SwitchoverReport: Encodable, Sendable {
         let named = Dictionary(connected.map { ([$0.user, $0.id], $0) }) { first, _ in first }
         // Among the clients of one host, subscribers are matched with subscribers first.
         var unnamed = Dictionary(
-            grouping: connected.filter { !known.contains([$0.user, $0.id]) }.sorted { $0.subscriptions < $1.subscriptions }
+            grouping: connected.filter { !known.contains([$0.user, $0.id]) }.sorted {
+                $0.subscriptions < $1.subscriptions
+            }
         ) { [$0.user, $0.endpoint.host] }
         for index in self.before.indices.sorted(by: { self.before[$0].subscriptions > self.before[$1].subscriptions }) {
             let old = self.before[index]
@@ -63,7 +65,9 @@ package struct SwitchoverReport: Encodable, Sendable {
     package var text: String {
         let times = self.clients.compactMap(\.seconds).sorted()
         var text = "\(times.count) of \(self.clients.count) clients have returned"
-        if let last = times.last { text += ", half of them within \(times[(times.count - 1) / 2]) s and all within \(last) s" }
+        if let last = times.last {
+            text += ", half of them within \(times[(times.count - 1) / 2]) s and all within \(last) s"
+        }
         return text + ".\n" + self.list(.missing, "These clients have not returned:")
             + self.list(.notSubscribed, "These clients have not subscribed again, and receive nothing:")
     }

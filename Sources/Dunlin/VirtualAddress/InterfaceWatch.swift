@@ -27,7 +27,10 @@ final class InterfaceWatch: @unchecked Sendable {
             close(descriptor)
             return nil
         }
-        self.source = DispatchSource.makeReadSource(fileDescriptor: descriptor, queue: DispatchQueue(label: "dunlin.address"))
+        self.source = DispatchSource.makeReadSource(
+            fileDescriptor: descriptor,
+            queue: DispatchQueue(label: "dunlin.address")
+        )
         self.source.setEventHandler {
             // The content does not matter, and neither does an overflow.
             var byte: UInt8 = 0

@@ -76,7 +76,10 @@ extension VirtualAddressService {
     private func move(to partner: String) async throws {
         guard self.release.reserve() else { throw Self.alreadyMoving }
         defer { self.release.clear() }
-        self.logger.notice("passing the virtual address and its clients to another node", metadata: ["peer": "\(partner)"])
+        self.logger.notice(
+            "passing the virtual address and its clients to another node",
+            metadata: ["peer": "\(partner)"]
+        )
         await self.broker.finishExchanges(onlyAtVirtualAddress: true)
         await self.broker.disconnectVirtualClients()
         try await Task.sleep(for: Self.farewellTime)
@@ -84,7 +87,9 @@ extension VirtualAddressService {
         let deadline = NIODeadline.now() + Self.moveTimeMax
         while self.isHeld || !self.isHeld(by: partner) {
             guard .now() < deadline else {
-                throw ControlFailure("\(partner) has not taken \(self.address); see 'journalctl -u keepalived' on both hosts")
+                throw ControlFailure(
+                    "\(partner) has not taken \(self.address); see 'journalctl -u keepalived' on both hosts"
+                )
             }
             try await Task.sleep(for: .milliseconds(20))
         }

@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 
 /// Completes a connection's exchanges before a planned disconnection, so that neither side has to send a message again.
 extension Connection {

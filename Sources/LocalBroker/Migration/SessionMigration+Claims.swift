@@ -239,7 +239,9 @@ extension SessionMigration {
             // The other session may be from a time when the client had more rights.
             if session.connection == nil { session.readable = .unknown }
             session.connection?.reauthorizeTopics()
-            if let queue = BridgeQueue(session, shard: self.shard) { MissedRetained(queue: queue).correctPresumedWills() }
+            if let queue = BridgeQueue(session, shard: self.shard) {
+                MissedRetained(queue: queue).correctPresumedWills()
+            }
             session.connection?.pump()
         }
         if session.connection == nil, !session.state.shares.isEmpty { self.shard.jobs.review(session) }

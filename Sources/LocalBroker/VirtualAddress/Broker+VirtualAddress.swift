@@ -95,7 +95,10 @@ extension Connection {
             user: session.state.userName?.text
         )
         client.subscriptions = session.state.subscriptions.count
-        client.connectedMilliseconds = max(0, Int(clamping: self.shard.shared.wallClock()) - Int(clamping: session.since))
+        client.connectedMilliseconds = max(
+            0,
+            Int(clamping: self.shard.shared.wallClock()) - Int(clamping: session.since)
+        )
         return client
     }
 

@@ -41,7 +41,11 @@ struct LateWills {
             !entry.isTombstone, !entry.isWill, !entry.isWritten(by: will.id.connection),
             entry.stamp.rawValue > failureStamp(entry)
         else { return false }
-        self.shard.statistics.willsSuperseded += 1
+        if let host = self.shard.shared.configuration.standsIn?.host {
+            host.post(.command { $0.statistics.willsSuperseded += 1 })
+        } else {
+            self.shard.statistics.willsSuperseded += 1
+        }
         return true
     }
 }

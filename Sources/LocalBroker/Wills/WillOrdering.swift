@@ -226,7 +226,10 @@ struct WillOrdering {
     func migratingWill(of session: Session) -> StoredWill? {
         guard var will = session.delayedWill else { return nil }
         guard will.id.isWill, let primary = self.shard.shared.configuration.standsIn?.former.node else { return will }
-        guard !self.shard.lateWills.drops(will, of: session) else { return nil }
+        guard !self.shard.lateWills.drops(will, of: session) else {
+            session.delayedWill = nil
+            return nil
+        }
         if (session.state.provisional?.original.node ?? primary) == primary {
             will.stampFloor = max(will.stampFloor, self.registry.startStamp)
         }

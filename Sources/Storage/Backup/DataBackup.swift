@@ -24,7 +24,9 @@ package struct DataBackup: Sendable, Equatable {
     private static let alerts: String = "alerts.json"
     /// Files that are left out, as every node or file system makes its own. Copies of other nodes' sessions would be
     /// out of date. The change log is applied to the copy of the database. Old JWT keys may have been revoked.
-    private static let left: Set<String> = ["copies", "jwks.cache", "lock", "lost+found", ChangeFile.name]
+    private static let left: Set<String> = [
+        "copies", "jwks.cache", "lock", "lost+found", "release-address", ChangeFile.name, DataReplacement.draftName,
+    ]
 
     /// Makes the copy.
     ///
@@ -56,7 +58,8 @@ package struct DataBackup: Sendable, Equatable {
             try FileCopy.settle(copy)
             var bytes = FileCopy.size(of: copy)
             let others = try FileCopy.names(directory).filter {
-                !$0.hasPrefix(Self.database) && !$0.hasPrefix(Self.alerts) && !Self.left.contains($0)
+                ![Self.database, Self.alerts, DataReplacement.asidePrefix].contains(where: $0.hasPrefix)
+                    && !Self.left.contains($0)
             }
             for name in others {
                 bytes += try FileCopy.copy("\(directory)/\(name)", to: "\(place.draft)/\(name)")

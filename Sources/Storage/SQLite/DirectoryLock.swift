@@ -29,7 +29,6 @@ package final class DirectoryLock: Sendable {
         }
         self.directory = directory
         self.state = Mutex(try Self.take(directory))
-        CopyOnWrite.disable(in: directory)
         // Otherwise a power loss could remove a new directory with everything in it.
         DurableFile.syncDirectoryIfPossible(directory + "/..")
     }

@@ -18,7 +18,7 @@ struct BackupCommand: ParsableCommand {
         abstract: "Back up a node's data directory, even while it is running.",
         discussion: """
             Run this command as the node's user or as root. The backup contains everything that the node had stored \
-            and acknowledged when the command started. To restore it, copy it into a stopped node's empty data directory.
+            and acknowledged when the command started. The command "restore" installs it.
             """
     )
 
@@ -36,7 +36,7 @@ struct BackupCommand: ParsableCommand {
     @Flag(help: "Omit retained messages; a restored node gets them from its cluster.")
     var withoutRetained = false
 
-    @Flag(help: "Include the host's settings, keys and certificates, as the file \"invitation\" for \"join\".")
+    @Flag(help: "Include the host's settings, keys and certificates, as the file \"invitation\".")
     var withSettings: Bool = false
 
     @Option(
@@ -81,8 +81,8 @@ struct BackupCommand: ParsableCommand {
             )
             if let text: String = try invitation?.encoded() {
                 // A restored data directory may contain the invitation of an earlier backup.
-                unlink("\(made.path)/invitation")
-                try InviteCommand.write(text, to: "\(made.path)/invitation")
+                unlink("\(made.path)/\(Invitation.backupName)")
+                try InviteCommand.write(text, to: "\(made.path)/\(Invitation.backupName)")
                 DurableFile.syncDirectoryIfPossible(made.path)
             }
             let report = Report(node: made.node, path: made.path, bytes: made.bytes)
@@ -111,7 +111,7 @@ struct BackupCommand: ParsableCommand {
         let path = made.path.escaped
         let lines = [
             "Backed up \(made.node.escaped) to \(path) (\(StatusText.bytes(made.bytes)))",
-            "To restore it, stop the node, empty its data directory and copy these files there.",
+            "To restore it, run \"\(ProgramName.current) restore\", or copy these files into a stopped node's empty data directory.",
         ]
         // Root has made the copy, so a service's user cannot read it.
         let owner =

@@ -59,11 +59,8 @@ struct FilePlan {
     /// Adds `dunlin.env`. It comes last, so that a node never starts with some of the files missing.
     ///
     /// - Parameter host: the values of `SettingsText.hostKeys`.
-    mutating func addEnvironment(
-        _ host: [String: String],
-        to text: String = "# The settings of this host. They override those in dunlin.yaml.\n"
-    ) throws(SetupError) {
-        var environment = SettingsText(text)
+    mutating func addEnvironment(_ host: [String: String], to text: String?) throws(SetupError) {
+        var environment = SettingsText(text ?? "# The settings of this host. They override those in dunlin.yaml.\n")
         let hasFile: Bool = self.files.contains { $0.path == self.layout.settingsFile }
         environment.setVariable(SettingCatalogue.fileKey, to: hasFile ? self.layout.settingsFile : nil)
         for key in SettingsText.hostKeys {
@@ -77,10 +74,24 @@ struct FilePlan {
     /// - Throws: the exit status 64 if they are invalid.
     func settings(adding arguments: [String] = []) throws -> Settings {
         func text(_ path: String) -> String { FileText.decode(self.files.first { $0.path == path }?.content ?? []) }
-        let environment: [String: String] = ServiceUnit.variables(inFile: text(self.layout.environmentFile))
+        let environment = ["DUNLIN_DATA": self.layout.dataDirectory].merging(
+            ServiceUnit.variables(inFile: text(self.layout.environmentFile))
+        ) { $1 }
         let settings = try Settings(arguments: arguments, environment: environment, readFile: text)
         try settings.requireNoProblems()
         return settings
+    }
+
+    /// Prints how the settings files would change.
+    func showDifferences() throws(SetupError) {
+        for file in self.files
+        where file.change == .replace && [".yaml", ".yml", ".env", ".conf"].contains(where: file.path.hasSuffix) {
+            let old = SettingsText(try SiteLayout.text(file.path) ?? "")
+            report("Changes to \(file.path):")
+            for line in SettingsText(FileText.decode(file.content)).differences(from: old) {
+                report("  \(line.escaped)")
+            }
+        }
     }
 
     func requireNoConflicts() throws(SetupError) {
@@ -101,7 +112,22 @@ struct FilePlan {
             }
             report("\(file.change)\t\(file.path)")
         }
-        if isDryRun { report("This was a dry run. Nothing was changed.") }
+        guard !isDryRun else { return report("This was a dry run. Nothing was changed.") }
+        let certificate = self.layout.path(SiteAuthority.certificateName)
+        if self.layout.service != nil, self.files.contains(where: { $0.path == certificate }) {
+            self.publishAuthority()
+        }
+    }
+
+    /// Lets every user read the CA's certificate, unless that would expose another file that relies on the directory's mode.
+    private func publishAuthority() {
+        let directory = self.layout.directory
+        var status = stat()
+        guard let names = try? FileManager.default.contentsOfDirectory(atPath: directory) else { return }
+        for name in names where !name.hasPrefix(SiteAuthority.certificateName) {
+            guard lstat("\(directory)/\(name)", &status) == 0, status.st_mode & S_IRWXO == 0 else { return }
+        }
+        if stat(directory, &status) == 0 { chmod(directory, status.st_mode & 0o7777 | S_IXOTH) }
     }
 
     private func write(_ file: File) throws(SystemCallError) {

@@ -2,17 +2,15 @@ import Dunlin
 import Support
 
 /// The `dunlin.yaml` of a new site.
-struct InitialSettings {
+struct InitialSettings: EditableSettings {
     private typealias Section = (comment: String, settings: [(key: String, values: [String])])
 
     private var sections: [Section] = []
 
     init(hosts: [String], _ layout: SiteLayout) {
         if hosts.count > 1 {
-            let addresses: [String] = hosts.map { $0.contains(":") ? "[\($0)]" : $0 }
-            self.sections.append(
-                ("The hosts' own addresses. List a new host here before you invite it.", [("join", addresses)])
-            )
+            let comment = "The hosts' own addresses. Change them with \"\(ProgramName.current) init --hosts\"."
+            self.sections.append((comment, [("join", Self.joinList(hosts))]))
             self.sections.append(("Keep every persistent session on a second host.", [("replicas", ["1"])]))
         }
         self.sections += [
@@ -51,6 +49,8 @@ struct InitialSettings {
         ]
     }
 
+    static func joinList(_ hosts: [String]) -> [String] { hosts.map { $0.contains(":") ? "[\($0)]" : $0 } }
+
     mutating func set(_ key: String, to values: [String]) {
         for section in self.sections.indices {
             guard let index: Int = self.sections[section].settings.firstIndex(where: { $0.key == key }) else {
@@ -68,7 +68,16 @@ struct InitialSettings {
         }
     }
 
-    var text: String {
+    func add(to plan: inout FilePlan, host: [String: String]) throws {
+        try plan.add(plan.layout.settingsFile, self.text)
+        let present = try SiteLayout.text(plan.layout.environmentFile).flatMap {
+            SettingsText($0).hasOnlyComments ? nil : $0
+        }
+        let zone = ServiceUnit.variables(inFile: present ?? "")[EnvironmentSettings.variable("zone")]
+        try plan.addEnvironment(host.merging(zone.map { ["zone": $0] } ?? [:]) { given, _ in given }, to: present)
+    }
+
+    private var text: String {
         let program: String = ProgramName.current
         var text: String = """
             # The settings of all hosts; "\(program) config" lists the available keys. After a change, restart the node, and copy
@@ -77,10 +86,7 @@ struct InitialSettings {
             """
         for (comment, settings) in self.sections {
             text += "\n# \(comment)\n"
-            for (key, values) in settings {
-                let list: String = values.map(BridgeYAML.scalar).joined(separator: ", ")
-                text += "\(key): \(values.count == 1 ? list : "[\(list)]")\n"
-            }
+            for (key, values) in settings { text += "\(key): \(SettingsText.yaml(values))\n" }
         }
         return text
     }

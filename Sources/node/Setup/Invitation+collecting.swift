@@ -26,8 +26,9 @@ extension Invitation {
         let network = try HostNetwork()
         let hosts: [String] = settings.options.cluster.join.map(\.host)
         let members: MembersQuestion.Answer? = SiteServices(layout: layout, settings: settings).ask(MembersQuestion())
+        let data = DataSummary(of: layout.dataDirectory)
         var invitation = Invitation(
-            node: settings.options.cluster.name ?? members?.node ?? ClusterNode.defaultName(bind: nil),
+            node: settings.options.cluster.name ?? members?.node ?? data.node ?? ClusterNode.defaultName(bind: nil),
             address: hosts.isEmpty ? nil : hosts.first(where: network.has) ?? network.addresses.first,
             environment: try Self.environment(of: invocation, layout, SettingCatalogue(settings.options))
         )
@@ -35,8 +36,12 @@ extension Invitation {
         for member in (members?.members ?? []).sorted(by: { $0.state > $1.state }) {
             if let host: String = HostPort(argument: member.address)?.host { invitation.members[host] = member.name }
         }
+        invitation.alive = members?.members.filter { $0.state == "alive" }.map(\.name)
+        invitation.directory = data.id
         invitation.yaml = try settings.options.config.flatMap { try SiteLayout.text($0.path) }
-        invitation.keepalived = try SiteLayout.text(layout.keepalivedFile).flatMap { KeepalivedFile($0) }?.text
+        let keepalived = try KeepalivedFile.installed(in: layout)
+        invitation.keepalived = keepalived?.text
+        invitation.addresses = network.addresses.filter { $0 != keepalived?.virtualAddress }
         for path in settings.inputFiles { try invitation.addFile(path, layout) }
         if let authority: SiteAuthority = try SiteAuthority.installed(in: layout),
             let path: String = settings.value(of: "tls-cert"), authority.hasIssued(try SiteLayout.text(path) ?? "")

@@ -17,6 +17,9 @@ struct Invitation: Codable, Equatable {
         var content: Data
     }
 
+    /// The file's name in a backup.
+    static let backupName: String = "invitation"
+
     private static let formatPrefix: String = "dunlin-invitation "
     private static let formatLine: String = Self.formatPrefix + "1"
 
@@ -25,6 +28,10 @@ struct Invitation: Codable, Equatable {
     var address: String?
     /// The names of all known members, by address.
     var members: [String: String] = [:]
+    /// Release 0.5.0 omits these: all of the member's addresses, the living members, and its data directory's ID.
+    var addresses: [String]?
+    var alive: [String]?
+    var directory: UInt64?
     var environment: String
     var yaml: String?
     var keepalived: String?

@@ -4,6 +4,12 @@ import DunlinAdminCommands
 import DunlinClientCommands
 import Support
 
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Darwin)
@@ -34,20 +40,30 @@ struct InviteCommand: ParsableCommand {
         let invitation: Invitation = try Invitation.collect(from: SiteLayout(directory: self.directory?.path))
         guard invitation.address != nil else {
             throw SetupError(
-                "this host has no join list; run \"\(ProgramName.current) init --hosts\", or list all hosts under \"join\" in its settings"
+                "this host has no join list; run \"\(ProgramName.current) init --hosts\" with the addresses of all hosts"
             )
         }
-        try Self.write(invitation.encoded(), to: self.file ?? "-")
+        // With sudo, the user must be able to copy the file.
+        let user = geteuid() == 0 ? ProcessInfo.processInfo.environment["SUDO_UID"].flatMap { uid_t($0) } : nil
+        try Self.write(invitation.encoded(), to: self.file ?? "-", owner: user)
         Output.write("The invitation is a secret. Delete any copy of it after use.\n", to: STDERR_FILENO)
     }
 
-    /// Writes to standard output, or to a new file that only its owner can read.
-    static func write(_ text: String, to path: String) throws(SetupError) {
+    /// Writes to standard output or a new file. Only its owner can read a file, even one that the shell has created.
+    static func write(_ text: String, to path: String, owner: uid_t? = nil) throws(SetupError) {
         do throws(SystemCallError) {
-            guard path != "-" else { return try DurableFile.writeAll(text.utf8, to: STDOUT_FILENO) }
+            guard path != "-" else {
+                var status = stat()
+                // Some file systems, such as that of a USB stick, have no modes.
+                if fstat(STDOUT_FILENO, &status) == 0, status.st_mode & S_IFMT == S_IFREG {
+                    fchmod(STDOUT_FILENO, 0o600)
+                }
+                return try DurableFile.writeAll(text.utf8, to: STDOUT_FILENO)
+            }
             let descriptor: CInt = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
             guard descriptor >= 0 else { throw SystemCallError.last }
             defer { close(descriptor) }
+            if let owner { _ = fchown(descriptor, owner, .max) }
             try DurableFile.writeAll(text.utf8, to: descriptor)
             try DurableFile.sync(descriptor)
         } catch {

@@ -28,11 +28,7 @@ struct JoinCommand: ParsableCommand {
     private static let ownSettings: [String] = ["name", "zone", "advertise", "tls-cert", "tls-key"]
     private static let contactTime: TimeAmount = .seconds(30)
     private static let syncTime: TimeAmount = .minutes(30)
-    /// Longer than keepalived waits for an advertisement before it takes the address.
-    private static let electionTime: TimeAmount = .seconds(5)
-    /// The other node was not ready while this host refused its key. Its keepalived needs a check and an advertisement to
-    /// announce that it is again.
-    private static let recoveryTime: TimeAmount = .seconds(3)
+    private static let reportInterval: TimeAmount = .seconds(10)
 
     @Argument(help: "The invitation, or - for standard input.")
     var file: String
@@ -53,17 +49,24 @@ struct JoinCommand: ParsableCommand {
         guard !host.otherHosts.isEmpty || self.setup.noStart else {
             throw SetupError("the invitation lists no other host; add --no-start to restore this one")
         }
-        let plan: FilePlan = try host.plan()
+        let (plan, partner) = try host.plan()
         let services = SiteServices(layout: layout, settings: try plan.settings())
         let starts: Bool = layout.hasSystemd && !self.setup.noStart
-        if starts { try self.requireOpenPorts(of: host.otherHosts, services.settings) }
+        if starts {
+            try self.requireOpenPorts(of: host.otherHosts, services.settings)
+            if let file = host.keepalived, let partner {
+                try self.requireVRRP(file, partner: partner, services.settings)
+            }
+        }
+        layout.warnOfMedium()
+        try self.setDataAside(of: host, plan, services)
         try plan.apply(force: self.setup.force, isDryRun: self.setup.dryRun)
         guard !self.setup.dryRun else { return }
         guard starts else { return services.printStartCommands(hasKeepalived: host.keepalived != nil) }
         try services.startNode()
         let check: CheckQuestion.Answer = try self.waitForReplicas(services)
         // Last, so that clients never reach a node without their sessions.
-        if let address: String = host.keepalived?.virtualAddress { try self.startKeepalived(address, services) }
+        if host.keepalived != nil { try services.startKeepalived() }
         for message in check.differences.map(\.message) + (check.settings ?? []) {
             report("Warning: \(message.escaped)")
         }
@@ -71,6 +74,19 @@ struct JoinCommand: ParsableCommand {
         report(
             "\(host.name) has joined the cluster. \(hasReplicas ? "The replicas are in sync." : "It has no replica.")"
         )
+    }
+
+    /// Another site's users and retained messages must not enter this one.
+    private func setDataAside(of host: JoiningHost, _ plan: FilePlan, _ services: SiteServices) throws {
+        guard host.origin == .clone || host.origin == .elsewhere && host.hasData else { return }
+        let subject = host.origin == .clone ? "The copy of the inviting host's data" : "The data of another site"
+        if !self.setup.force || self.setup.dryRun {
+            report("\(subject) is in \(plan.layout.dataDirectory). Joining sets it aside.")
+        }
+        if !self.setup.force { try plan.requireNoConflicts() }
+        guard !self.setup.dryRun, access(plan.layout.dataDirectory, F_OK) == 0 else { return }
+        let data = DataReplacement(in: plan.layout.dataDirectory, keeping: [SiteLayout.clusterKeyName])
+        try services.setDataAside(data, subject, stopsNode: !self.setup.noStart)
     }
 
     /// Standard input can be a socket, which has no path to open. After an error, the invitation's checksum fails.
@@ -118,6 +134,7 @@ struct JoinCommand: ParsableCommand {
         }
         var found: [String] = []
         var contactUntil: NIODeadline = .now() + Self.contactTime
+        var reportAt = NIODeadline.now() + Self.reportInterval
         _ = SiteServices.wait(Self.syncTime) {
             found = obstacles([.rejected, .unlinked, .link])
             // Gossip also works over TCP alone, but then detects failures late.
@@ -129,6 +146,11 @@ struct JoinCommand: ParsableCommand {
             guard found.isEmpty else { return .now() > contactUntil }
             contactUntil = .now() + Self.contactTime
             found = obstacles([.backup, .directory])
+            if let reason = found.first, .now() > reportAt {
+                reportAt = .now() + Self.reportInterval
+                let bytes = services.ask(StatusQuestion())?.replicas?.copies.reduce(0) { $0 + Int(clamping: $1.bytes) }
+                report("Still waiting, with \(StatusText.bytes(bytes ?? 0)) copied: \(reason).")
+            }
             return found.isEmpty
         }
         if let check, found.isEmpty { return check }
@@ -143,20 +165,22 @@ struct JoinCommand: ParsableCommand {
         )
     }
 
-    /// Both hosts would take the address if they could not hear each other.
-    private func startKeepalived(_ address: String, _ services: SiteServices) throws {
-        let port: Int = Self.ports(services.settings).link
-        let isElsewhere: Bool = try !HostNetwork().has(address) && HostNetwork.probe(address, port: port) != .silent
-        if isElsewhere { _ = SiteServices.wait(Self.recoveryTime) { false } }
-        try services.startKeepalived()
-        guard isElsewhere, try SiteServices.wait(Self.electionTime, until: { try HostNetwork().has(address) }) else {
-            return
+    /// Both hosts would take the address if they could not hear each other. Only the holder's partner can test that.
+    private func requireVRRP(_ file: KeepalivedFile, partner: String, _ settings: Settings) throws {
+        func isHeldByPartner() throws -> Bool {
+            try !HostNetwork().has(file.virtualAddress)
+                && HostNetwork.probe(file.virtualAddress, port: Self.ports(settings).link) != .silent
         }
-        _ = ExternalCommand.succeeds(["systemctl", "disable", "--quiet", "--now", "keepalived"])
+        guard let own = IPv4Address(file.partner), let holder = IPv4Address(partner), own != holder,
+            try isHeldByPartner(),
+            let outcome = VRRPProbe(from: own, to: holder, interval: file.advertisementInterval)?.run(),
+            outcome != .passes, try isHeldByPartner()
+        else { return }
+        let (source, target) = outcome == .nothingArrives ? (holder, own) : (own, holder)
         throw SetupError(
             """
-            this host took \(address) although the other one had it, so keepalived was stopped here; allow VRRP (IP \
-            protocol 112) between the hosts, check that the other node is ready, and repeat this command
+            VRRP (IP protocol 112) does not pass from \(source) to \(target), so both hosts would take \
+            \(file.virtualAddress.escaped); nothing was changed. Allow it in the firewall of \(target), and repeat this command
             """
         )
     }

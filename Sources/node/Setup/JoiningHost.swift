@@ -14,6 +14,8 @@ struct JoiningHost {
     let name: String
     let otherHosts: [HostPort]
     let keepalived: KeepalivedFile?
+    let origin: DataOrigin
+    let hasData: Bool
 
     private let invitation: Invitation
     private let layout: SiteLayout
@@ -42,26 +44,37 @@ struct JoiningHost {
             hosts.append(member)
         }
         let advice: String =
-            "give it one of them, or add its address to \"join\" in the settings of \(invitation.node.escaped) and invite it again"
+            "give it one of them, or run \"\(ProgramName.current) init --force --hosts\" with the new list on \(invitation.node.escaped) and invite it again"
         let address: String? =
             hosts.isEmpty ? nil : try self.network.ownAddress(among: hosts.map(\.host), advice: advice)
+        let (data, isRestoring) = (DataSummary(of: layout.dataDirectory), address == invitation.address)
+        let origin =
+            isRestoring ? .site : try DataOrigin(invitation, invited: self.invited, current: self.current, layout, data)
         let literal: String = address.flatMap { HostNetwork.resolve($0)?.ipAddress } ?? ""
-        let isRestoring: Bool = address == invitation.address
-        let predecessor: String? = isRestoring ? invitation.node : invitation.members[literal]
-        let name: String =
-            given["name"] ?? self.current.options.cluster.name ?? predecessor ?? ClusterNode.defaultName(bind: nil)
-        guard
-            isRestoring
-                || name != invitation.node && !invitation.members.contains(where: { $0 != literal && $1 == name })
-        else {
+        let configured = origin == .site ? self.current.options.cluster.name : nil
+        // A member of this site keeps its name at a new address, once it is no longer alive at the old one.
+        let previous = origin == .site && data.node != nil ? self.current.options.addresses.advertise?.host : nil
+        let taken = invitation.members.filter {
+            $0.key != literal && $0.key != previous && invitation.alive?.contains($0.value) != false
+        }
+        var fallback = ClusterNode.defaultName(bind: nil)
+        if origin == .clone, fallback == invitation.node {
+            fallback += "-" + (literal.split(separator: ".").last ?? "2")
+        }
+        let predecessor =
+            isRestoring ? invitation.node : invitation.members[literal].flatMap { $0 == invitation.node ? nil : $0 }
+        let name: String = given["name"] ?? (isRestoring ? predecessor : configured ?? predecessor) ?? fallback
+        guard isRestoring || name != invitation.node && !taken.values.contains(name) else {
             throw SetupError(
                 "another member is already named \(name.escaped); change this host's name, or add --name NAME"
             )
         }
         (self.address, self.name, self.otherHosts) = (address, name, hosts.filter { $0.host != address })
+        (self.origin, self.hasData) = (origin, !data.isEmpty)
     }
 
-    func plan() throws -> FilePlan {
+    /// - Returns: the files, and the address to which keepalived sends VRRP.
+    func plan() throws -> (files: FilePlan, partner: String?) {
         var plan = FilePlan(self.layout)
         var paths: [String: String] = [:]
         let clusterKey: String? = self.invited.value(of: "cluster-key-file")
@@ -72,20 +85,48 @@ struct JoiningHost {
             paths[file.source] = path
         }
         try self.addCertificate(to: &plan)
-        try self.keepalived?.add(to: &plan, otherHosts: self.otherHosts.map(\.host), self.network)
+        let partner = try self.addKeepalived(to: &plan)
         if let text: String = self.invitation.yaml {
             var yaml: SettingsText = self.adapt(text, paths)
             for key in SettingsText.hostKeys where !self.isRestoring { yaml.setLine("\(key):", to: nil) }
             try plan.add(self.layout.settingsFile, yaml.text)
         }
         var host: [String: String] = ["name": self.name]
-        let own: Settings = self.isRestoring ? self.invited : self.current
-        for key in ["zone", "advertise"] {
-            host[key] = self.given[key] ?? own.sources[key].flatMap { _ in own.value(of: key) }
+        let own: Settings? = self.isRestoring ? self.invited : self.origin == .site ? self.current : nil
+        for key in ["zone", "advertise"] { host[key] = self.given[key] ?? own?.given(key) }
+        // An advertised address from the previous join list has moved. Any other is the operator's.
+        let advertised = own?.options.addresses.advertise?.host
+        if self.given["advertise"] == nil, advertised != self.address,
+            own?.options.cluster.join.contains(where: { $0.host == advertised }) == true
+        {
+            host["advertise"] = nil
         }
         if host["advertise"] == nil { host["advertise"] = self.address.flatMap(HostNetwork.literal)?.ipAddress }
         try plan.addEnvironment(host, to: self.adapt(self.invitation.environment, paths).text)
-        return plan
+        return (plan, partner)
+    }
+
+    private func addKeepalived(to plan: inout FilePlan) throws -> String? {
+        guard let keepalived else { return nil }
+        guard !self.isRestoring else {
+            return try keepalived.add(to: &plan, partner: [keepalived.partner], self.network)
+        }
+        let (member, program) = (self.invitation.node.escaped, ProgramName.current)
+        let hosts = [self.invitation.address, self.address].compactMap(\.self).joined(separator: ",")
+        guard self.otherHosts.count == 1, self.network.has(keepalived.partner) else {
+            throw SetupError(
+                """
+                a virtual address has exactly two hosts, and \(member) shares it with \(keepalived.partner.escaped). To \
+                make this host its partner, run "\(program) init --force --hosts \(hosts)" there and invite it again; \
+                for more hosts, use a load balancer
+                """
+            )
+        }
+        return try keepalived.add(
+            to: &plan,
+            partner: [self.otherHosts[0].host] + (self.invitation.addresses ?? []),
+            self.network
+        )
     }
 
     private func adapt(_ original: String, _ paths: [String: String]) -> SettingsText {

@@ -1,4 +1,6 @@
 import CDunlinGateway
+import Dunlin
+import DunlinControl
 import NIOCore
 import Support
 
@@ -13,39 +15,66 @@ struct KeepalivedFile {
     private static let sampleProgram: String = "/usr/local/bin/node"
     private static let serviceCheck: String = "\"/usr/bin/test -d /run/dunlin\""
     private static let processCheck: String = "\"\(Self.sampleProgram) status\""
+    private static let dropInPath: String = "/etc/systemd/system/keepalived.service.d/dunlin.conf"
+    // The C strings are constants that end with a zero byte.
+    private static let sample: String = String(cString: dunlin_keepalived_sample())
+    private static let dropIn: String = String(cString: dunlin_keepalived_drop_in())
 
-    let virtualAddress: String
+    private var content: SettingsText
+
     /// The text as it would be for the sample's executable and service.
-    let text: String
+    var text: String { self.content.text }
 
-    init(virtualAddress: String) {
-        // The C string is a constant that ends with a zero byte.
-        var text = SettingsText(String(cString: dunlin_keepalived_sample()))
-        text.setLine("$FLOATING=", to: virtualAddress)
-        self.virtualAddress = virtualAddress
-        self.text = text.text
+    var virtualAddress: String {
+        get { self.value("$FLOATING=") }
+        set { self.content.setLine("$FLOATING=", to: newValue) }
+    }
+
+    /// The address to which the file's host sends VRRP.
+    var partner: String { self.value("$OTHER=") }
+    var advertisementInterval: TimeAmount {
+        .milliseconds(Int64(min(max(Double(self.value("    advert_int ")) ?? 1, 0), 60) * 1000))
+    }
+
+    init() {
+        self.content = SettingsText(Self.sample)
     }
 
     /// - Returns: nil if the file is not based on the sample.
     init?(_ installed: String) {
         var text = SettingsText(installed)
-        guard let address: String = text.line("$FLOATING="), text.line("$OTHER=") != nil else { return nil }
+        guard text.line("$FLOATING=") != nil, text.line("$OTHER=") != nil else { return nil }
         text.replace([ExternalCommand.ownPath: Self.sampleProgram])
         if text.text.contains(Self.processCheck) { text.setLine("    script_user ", to: Account.serviceName) }
-        self.virtualAddress = address.filter { !$0.isWhitespace }
-        self.text = text.text.replacing(Self.processCheck, with: Self.serviceCheck)
+        self.content = SettingsText(text.text.replacing(Self.processCheck, with: Self.serviceCheck))
     }
 
-    /// Adds the file for this host.
-    func add(to plan: inout FilePlan, otherHosts: [String], _ network: HostNetwork) throws(SetupError) {
-        guard otherHosts.count == 1, let other: SocketAddress = HostNetwork.resolve(otherHosts[0]),
-            other.protocol == .inet
-        else { throw SetupError("a virtual address needs exactly two hosts with IPv4 addresses") }
-        guard let interface: String = network.interface(for: self.virtualAddress) else {
+    static func installed(in layout: SiteLayout) throws(SetupError) -> KeepalivedFile? {
+        try SiteLayout.text(layout.keepalivedFile).flatMap { KeepalivedFile($0) }
+    }
+
+    /// Adds the files for this host.
+    ///
+    /// - Parameter partner: the other host's addresses.
+    /// - Returns: the one on the virtual address's network.
+    @discardableResult
+    func add(to plan: inout FilePlan, partner: [String], _ network: HostNetwork) throws(SetupError) -> String {
+        let address = self.virtualAddress
+        guard let interface: String = network.interface(for: address) else {
             throw SetupError(
                 """
-                the virtual address \(self.virtualAddress.escaped) is not a host address on this host's networks; it must \
-                be an unused IPv4 address on the network of \(network.addresses.joined(separator: " or "))
+                the virtual address \(address.escaped) is not a host address on this host's networks; \
+                --virtual-address must be an unused IPv4 address on the network of \
+                \(network.addresses.joined(separator: " or "))
+                """
+            )
+        }
+        let others = partner.compactMap { HostNetwork.resolve($0)?.ipAddress }
+        guard let other = others.first(where: { network.interface(for: $0) == interface }) else {
+            throw SetupError(
+                """
+                the other host's address \(partner.first?.escaped ?? "") is not on the network of the virtual address \
+                \(address.escaped), which VRRP must use; give "init" both hosts' addresses on that network as --hosts
                 """
             )
         }
@@ -54,18 +83,42 @@ struct KeepalivedFile {
                 "the virtual address needs keepalived; run \"apt install keepalived\" and repeat this command"
             )
         }
-        var text = SettingsText(self.text)
+        var text = SettingsText(Self.addingMissingParts(to: self.text))
         if plan.layout.service == nil {
-            text = SettingsText(self.text.replacing(Self.serviceCheck, with: Self.processCheck))
+            text = SettingsText(text.text.replacing(Self.serviceCheck, with: Self.processCheck))
             // The entry is copied before the next lookup can overwrite it.
             text.setLine(
                 "    script_user ",
                 to: getpwuid(geteuid()).map { String(cString: $0.pointee.pw_name) } ?? "root"
             )
         }
-        text.setLine("$OTHER=", to: other.ipAddress)
+        text.setLine("$OTHER=", to: other)
         text.setLine("$INTERFACE=", to: interface)
+        let release = "/" + AddressRelease.fileName
+        if let old = text.lines.first(where: { $0.hasSuffix(release) })?.split(separator: " ").last {
+            text.replace([String(old): plan.layout.dataDirectory + release])
+        }
         text.replace([Self.sampleProgram: ExternalCommand.ownPath])
         try plan.add(plan.layout.keepalivedFile, text.text, .everybody)
+        if plan.layout.service != nil { try plan.add(Self.dropInPath, Self.dropIn, .everybody) }
+        return other
+    }
+
+    private func value(_ prefix: String) -> String { (self.content.line(prefix) ?? "").filter { !$0.isWhitespace } }
+
+    /// Adds the paragraphs of the sample that the file of release 0.5.0 lacks.
+    private static func addingMissingParts(to text: String) -> String {
+        let paragraphs = Self.sample.dropLast("\n}\n".count).split(separator: "\n\n")
+        func paragraph(_ words: String) -> Substring { paragraphs.first { $0.contains(words) } ?? "" }
+        guard let start = text.firstRange(of: "vrrp_instance mqtt {")?.lowerBound,
+            let end = text[start...].firstRange(of: "\n}")?.lowerBound
+        else { return text }
+        var (before, within) = ("", "")
+        if !text.contains(AddressRelease.fileName) {
+            before = "\(paragraph(AddressRelease.fileName))\n\n"
+            within = "\n\n\(paragraph("    track_file {"))"
+        }
+        if !text.contains("notify_master") { within += "\n\n\(paragraph("notify_master"))" }
+        return "\(text[..<start])\(before)\(text[start..<end])\(within)\(text[end...])"
     }
 }

@@ -3,6 +3,9 @@ import DunlinControl
 extension Settings {
     func value(of key: String) -> String? { self.items.first { $0.setting == key }?.value }
 
+    /// Nil for a default.
+    func given(_ key: String) -> String? { self.sources[key] == nil ? nil : self.value(of: key) }
+
     /// Whether a key of the node, a listener or a bridge names a file that the node reads.
     static func namesInputFile(_ key: String) -> Bool {
         key != "log-file" && ["-file", "tls-cert", "tls-key", "tls-ca", "tls-crl"].contains(where: key.hasSuffix)

@@ -1,3 +1,5 @@
+import Dunlin
+
 /// Edits the text of a YAML or environment file, and keeps its comments and layout.
 struct SettingsText {
     /// The settings that an invitation does not pass on to another host.
@@ -33,6 +35,62 @@ struct SettingsText {
         let index: Int = self.lines.firstIndex { $0.hasPrefix(prefix) } ?? self.lines.count
         self.lines.removeAll { $0.hasPrefix(prefix) }
         if let rest { self.lines.insert(prefix + rest, at: index) }
+    }
+
+    /// A YAML value, or a list of them.
+    static func yaml(_ values: [String]) -> String {
+        let list = values.map(BridgeYAML.scalar).joined(separator: ", ")
+        return values.count == 1 ? list : "[\(list)]"
+    }
+
+    mutating func append(_ line: String) { self.lines.append(line) }
+
+    /// Replaces the YAML value whose key is on a line, and keeps the comments. No values remove the key too.
+    mutating func setValue(onLine index: Int, to values: [String]) {
+        guard self.lines.indices.contains(index), let colon = self.lines[index].firstIndex(of: ":") else { return }
+        let line = self.lines[index]
+        let depth = line.prefix(while: \.isWhitespace).count
+        var next = index + 1
+        while next < self.lines.count {
+            let text = self.lines[next].drop(while: \.isWhitespace)
+            let indentation = self.lines[next].count - text.count
+            if text.isEmpty || text.hasPrefix("#") {
+                next += 1
+            } else if indentation > depth || indentation == depth && (text.hasPrefix("- ") || text.hasPrefix("]")) {
+                self.lines.remove(at: next)
+            } else {
+                break
+            }
+        }
+        guard !values.isEmpty else {
+            self.lines.remove(at: index)
+            return
+        }
+        // A comment begins after the last quoted text.
+        let unquoted = line[colon...].split(omittingEmptySubsequences: false) { "'\"".contains($0) }
+        let rest =
+            line[colon...].dropFirst().drop(while: \.isWhitespace).first.map("'\"[".contains) == true
+            ? unquoted.last ?? "" : line[colon...]
+        let comment = rest.firstRange(of: " #").map { rest[$0.lowerBound...] } ?? ""
+        self.lines[index] = "\(line[...colon]) \(Self.yaml(values))\(comment)"
+    }
+
+    /// The removed and added lines, with secrets masked.
+    func differences(from old: SettingsText) -> [String] {
+        let changes = self.lines.difference(from: old.lines)
+        return (changes.removals + changes.insertions).compactMap { change in
+            switch change {
+            case .remove(_, let line, _): Self.shown(line, sign: "-")
+            case .insert(_, let line, _): Self.shown(line, sign: "+")
+            }
+        }
+    }
+
+    private static func shown(_ line: String, sign: String) -> String? {
+        guard !line.isEmpty else { return nil }
+        let key = line.prefix { $0 != ":" && $0 != "=" }
+        let isSecret = ["secret", "password", "token"].contains(where: key.lowercased().hasSuffix)
+        return "\(sign) \(isSecret ? "\(key) (hidden)" : line)"
     }
 
     /// Replaces whole paths or addresses, in one pass.

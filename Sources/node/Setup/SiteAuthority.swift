@@ -100,6 +100,10 @@ struct SiteAuthority {
         )
     }
 
+    static func notIssued(in layout: SiteLayout) -> SetupError {
+        SetupError("this host has no certificate from a CA in \(layout.directory); renew it where it was issued")
+    }
+
     /// Creates a CA, with the key of an interrupted attempt if there is one.
     init(newIn layout: SiteLayout, kind: SiteKey.Kind) throws {
         self.key = try SiteKey.read(at: layout.path(Self.keyName), orGenerate: kind)

@@ -62,6 +62,11 @@ struct SiteLayout {
         )
     }
 
+    func warnOfMedium() {
+        guard let medium = DataMedium.of(directory: self.dataDirectory) else { return }
+        report("Warning: " + medium.warning(about: "The data directory \(self.dataDirectory)"))
+    }
+
     /// Whether a path needs no quotes in YAML, a shell or an environment file.
     static func isPlain(_ path: String) -> Bool { path.allSatisfy(Self.isPathCharacter) }
 

@@ -47,7 +47,32 @@ struct SiteServices {
         try Self.restart("dunlin")
     }
 
-    func startKeepalived() throws(SetupError) { try Self.restart("keepalived") }
+    func startKeepalived() throws(SetupError) {
+        // If this fails, so does the restart.
+        _ = ExternalCommand.succeeds(["systemctl", "daemon-reload"])
+        try Self.restart("keepalived")
+    }
+
+    func start(hasKeepalived: Bool, onlyPrinting: Bool) throws(SetupError) {
+        guard self.layout.hasSystemd, !onlyPrinting else {
+            return self.printStartCommands(hasKeepalived: hasKeepalived)
+        }
+        try self.startNode()
+        if hasKeepalived { try self.startKeepalived() }
+    }
+
+    /// - Parameter subject: names the data, as the start of a sentence.
+    func setDataAside(_ data: DataReplacement, _ subject: String, stopsNode: Bool) throws {
+        // If this fails, the directory is still in use.
+        if stopsNode, self.layout.hasSystemd { _ = ExternalCommand.succeeds(["systemctl", "stop", "dunlin"]) }
+        do {
+            if let folder = try data.setAside() {
+                report("\(subject) was set aside in \(folder). Delete it unless you need it.")
+            }
+        } catch StorageError.inUse {
+            throw SetupError("a node is using \(self.layout.dataDirectory); stop it, and repeat this command")
+        }
+    }
 
     private static func restart(_ unit: String) throws(SetupError) {
         guard ExternalCommand.succeeds(["systemctl", "enable", "--quiet", unit]),

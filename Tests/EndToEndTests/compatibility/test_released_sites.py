@@ -72,6 +72,11 @@ def test_the_upgrade_notes_give_a_site_of_0_5_0_the_new_certificates_and_setting
         host.run(steps)
     wait_for_pair(hosts)
     expect_service(hosts, "0.5.0")
+    directives = "grep -v '^ *[#$]' "
+    for host in hosts:
+        sample = host.run(directives + "deploy/gateway/keepalived.conf")
+        assert host.run(directives + "/etc/keepalived/keepalived.conf") == sample
+    until(lambda: any(host.attempt("node switchover").returncode == 0 for host in hosts), "a switchover works")
     pinned = openssl("x509", "-noout", "-pubkey", text=(SITES / "0.5.0/gw1/server.pem").read_text())
     for host in hosts:
         assert yaml.safe_load(host.run("cat /etc/dunlin/dunlin.yaml")).items() >= initial_settings().items()

@@ -23,7 +23,9 @@ class Balancer:
 
 
 def sample(name):
-    return (FILES / name).read_text().replace("10.0.0.", "10.89.0.")
+    """With the guide's changes for MQTT without TLS."""
+    text = (FILES / name).read_text().replace("10.0.0.", "10.89.0.")
+    return text.replace(":8883", ":1883").replace("_MQTTS_", "_MQTT_")
 
 
 @pytest.fixture
@@ -31,6 +33,7 @@ def nodes(cluster, network, tmp_path):
     """The node that serves the clients' host comes first. The test runs on that host."""
     require(shutil.which("haproxy"), "no haproxy on this machine")
     settings = dict(re.findall(r"^(\w+)=(.*)$", sample("dunlin.env"), re.MULTILINE))
+    settings["DUNLIN_JOIN"] = ",".join(host.address for host in network.hosts[:3])
     nodes = [
         cluster.node(
             address=host.address,

@@ -65,7 +65,7 @@ def test_restoring_a_whole_cluster_undoes_deletions(servers, nodes):
     for node in nodes:
         assert node.terminate() == 0
     for server in servers:
-        server.run("".join(BACKUP[2:5]))
+        server.run(BACKUP[2].replace("--force", "--force --no-start"))
     for node in nodes:
         node.start()
     wait_for_check(servers)

@@ -199,3 +199,61 @@ def test_a_host_that_is_not_in_its_own_join_list_restores_its_settings(site):
     (first.path / "dunlin.env").unlink()
     first.run("join", "-", "--no-start", typed=invitation)
     assert first.files()["dunlin.env"].startswith(f"DUNLIN_JOIN={second.host.address}\nDUNLIN_NAME=old\n")
+
+
+def test_init_changes_only_what_its_flags_name(site, tmp_path):
+    first, second, _ = site
+    first.run("init", "--name", "gw1", "--mqtt-port", "1883", "--dns-name", "mqtt.example.org")
+    with (first.path / "dunlin.yaml").open("a") as settings:
+        settings.write(
+            "# Ours.\nmax:\n  qos: 1 # for the old PLC\nws-origin:\n- a.example\n- b.example\nretain: true\n"
+        )
+    before = first.files()
+    hosts = f"{first.host.address},{second.host.address}"
+    change = [
+        "init",
+        "--hosts",
+        hosts,
+        "--virtual-address",
+        "10.89.0.100",
+        "--max-qos",
+        "2",
+        "--ws-origin",
+        "c.example",
+    ]
+    assert "--force" in first.run(*change, status=1) and first.files() == before
+    output = first.run(*change, "--force")
+    assert "-   qos: 1 # for the old PLC" in output and "+ virtual-address: 10.89.0.100" in output
+    kept = before["dunlin.yaml"].replace("qos: 1", "qos: 2").replace("\n- a.example\n- b.example", " c.example")
+    added = f"join: [{hosts.replace(',', ', ')}]\nreplicas: 1\nvirtual-address: 10.89.0.100\n"
+    assert first.files()["dunlin.yaml"] == kept + added
+    assert first.is_valid("-verify_hostname", "mqtt.example.org", "-verify_ip", "10.89.0.100")
+    assert all(first.files()[name] == before[name] for name in ("ca.key", "server.key", "data/cluster.keys"))
+    after = first.files()
+    first.run(*change)
+    assert first.files() == after
+
+
+def test_a_pair_refuses_what_vrrp_cannot_serve(site):
+    first, second, init = site
+    first.host.ip("address", "add", "10.77.0.1/24", "dev", "lo")
+    two_networks = ["init", "--hosts", "10.77.0.1,10.77.0.2", "--virtual-address", "10.89.0.100"]
+    assert "not on the network of the virtual address" in first.run(*two_networks, status=1)
+    first.run(*init[:-1], f"{first.host.address},10.89.0.9", "--virtual-address", "10.89.0.100")
+    settings = first.path / "dunlin.yaml"
+    settings.write_text(settings.read_text().replace("10.89.0.9]", f"10.89.0.9, {second.host.address}]"))
+    assert "exactly two hosts" in second.run("join", "-", typed=first.run("invite"), status=1)
+    assert not second.path.exists()
+    first.run(*init, "--force")
+    second.run("join", "-", "--name", "gw2", typed=first.run("invite"))
+    assert f"$OTHER={second.host.address}\n" in first.files()["keepalived.conf"]
+
+
+def test_an_invitation_is_private_and_belongs_to_the_user_of_sudo(site, tmp_path):
+    first, _, init = site
+    first.run(*init)
+    script = 'umask 022; "$@" >redirected; SUDO_UID=1234 "$@" named'
+    command = [*first.host.prefix, "sh", "-ec", script, "sh", BINARY, "invite", "--directory", first.path]
+    subprocess.run(command, cwd=tmp_path, check=True, env=ENVIRONMENT)
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("redirected", "named")] == [0o600, 0o600]
+    assert (tmp_path / "named").stat().st_uid == 1234

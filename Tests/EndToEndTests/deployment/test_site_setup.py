@@ -98,7 +98,7 @@ def test_both_hosts_are_destroyed_in_turn_without_losing_a_message(new_host, net
 
 @pytest.mark.timeout(400)
 def test_a_backup_restores_the_site_on_new_hosts(new_host, network, tmp_path):
-    backup, _, *restore = blocks((ROOT / "docs/operations/backup.md").read_text())[:5]
+    backup, _, restore = blocks((ROOT / "docs/operations/backup.md").read_text())[:3]
     first = start_first(new_host)
     device = Device(network, tmp_path, first)
     device.subscribe("-E")
@@ -106,8 +106,7 @@ def test_a_backup_restores_the_site_on_new_hosts(new_host, network, tmp_path):
     first.run(backup.replace("$(date +%F)", "2026-11-25") + f"cp -a /var/backups/dunlin {tmp_path}/saved")
     first.destroy()
     first = new_host(1)
-    first.run(f"cp -a {tmp_path}/saved /var/backups/dunlin\n" + "".join(restore))
-    first.run("systemctl start dunlin; systemctl enable --now keepalived")
+    first.run(f"cp -a {tmp_path}/saved /var/backups/dunlin\n{restore}")
     until(lambda: first.has_address(VIRTUAL), "the restored gateway has the virtual address")
     assert "The replicas are in sync." in new_host(2).run(JOIN)
     assert device.subscribe("-C 1") == "hello\n"
@@ -131,7 +130,7 @@ def test_three_hosts_join_and_take_a_changed_setting(new_host):
 @pytest.mark.timeout(400)
 def test_each_obstacle_is_named_and_the_command_can_be_repeated(new_host):
     require(shutil.which("nft"), "no nftables on this machine")
-    start_first(new_host)
+    first = start_first(new_host)
     second = new_host(2)
 
     def refusal(script):
@@ -143,13 +142,18 @@ def test_each_obstacle_is_named_and_the_command_can_be_repeated(new_host):
     assert "already named gw1" in refusal(f"hostname gw1; {JOIN}")
     program = shutil.which("keepalived")
     assert "apt install keepalived" in refusal(f"mount --bind /dev/null {program}; {JOIN}")
-    second.run("nft 'add table ip test; add chain ip test input { type filter hook input priority 0; }'")
-    for rule, advice in [
-        ("tcp sport 7947", "port 7947 of 10.0.0.1"),
-        ("udp dport 7946", "UDP"),
-        ("ip protocol 112", "VRRP"),
+    for host in (first, second):
+        host.run("nft 'add table ip test; add chain ip test input { type filter hook input priority 0; }'")
+    for host, rule, advice in [
+        (second, "tcp sport 7947", "port 7947 of 10.0.0.1"),
+        (second, "ip protocol 112", "VRRP (IP protocol 112) does not pass from 10.0.0.1 to 10.0.0.2"),
+        (first, "ip protocol 112", "VRRP (IP protocol 112) does not pass from 10.0.0.2 to 10.0.0.1"),
+        (second, "udp dport 7946", "UDP"),
     ]:
-        assert advice in refusal(f"nft add rule ip test input {rule} drop; {JOIN}")
-        second.run("nft flush chain ip test input")
+        second.run("[ ! -e /etc/dunlin/dunlin.yaml ]")
+        host.run(f"nft add rule ip test input {rule} drop")
+        assert advice in refusal(JOIN)
+        assert first.has_address(VIRTUAL) and not second.has_address(VIRTUAL)
+        host.run("nft flush chain ip test input")
     assert "The replicas are in sync." in second.run(JOIN)
     assert not second.has_address(VIRTUAL)

@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from support.bridges import Uplink, configure, remote_broker, wait_for_bridge
 from support.dunlin import until
 from support.members import command
 from support.network import within_namespace
@@ -79,3 +80,42 @@ def test_an_unplugged_standby_reports_no_device_dead(cluster, network, tmp_path,
                 while (last := watcher.wait_for(name, len(watcher.states.get(name, [])) + 1)[-1]) == "online":
                     assert others
                 assert last == DEVICES[name][1].decode()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("network", [2], indirect=True)
+def test_a_bridge_corrects_a_will_that_it_has_forwarded(cluster, network, tmp_path):
+    with contextlib.ExitStack() as stack:
+        remote = stack.enter_context(remote_broker("mosquitto", tmp_path))
+        uplinks = [stack.enter_context(Uplink(remote, host.prefix, 1883)) for host in network.hosts]
+        bridge = configure(tmp_path / "dunlin.yaml", hq={"to": uplinks[0].url, "out": ["state/#"]})
+        hosts = Hosts(cluster, network, tmp_path, ["--failover-will-delay", "8", *bridge])
+        nodes = hosts.start(2)
+        if wait_for_bridge(nodes[0], state="connected")["node"] != nodes[0].name:
+            nodes, uplinks = nodes[::-1], uplinks[::-1]
+        active, standby = nodes
+        headquarters = stack.enter_context(Watcher(remote))
+        device = stack.enter_context(connect(active, "persistent"))
+        headquarters.wait_for("persistent", 1)
+        uplinks[1].fail()
+        hosts.isolate(standby)
+        # The new connection knows nothing of the will that the standby is about to publish.
+        device.leave()
+        stack.enter_context(connect(active, "persistent"))
+        headquarters.wait_for("persistent", 2)
+        wait_for_bridge(active, queued_messages=0)
+        uplinks[0].fail()
+        uplinks[1].restore()
+
+        def wait_for_state(state):
+            while headquarters.states["persistent"][-1] != state:
+                headquarters.wait_for("persistent", len(headquarters.states["persistent"]) + 1)
+
+        wait_for_state("offline")
+        uplinks[1].fail()
+        hosts.heal()
+        wait_for_merge(nodes, offline=0)
+        until(lambda: retained(standby) == retained(active), "the retained values are restored")
+        uplinks[0].restore()
+        uplinks[1].restore()
+        wait_for_state("online")

@@ -120,7 +120,6 @@ class Failover:
 
 @contextlib.contextmanager
 def publishing_readings(clients):
-    """A client that sends data finds out from the new holder of the address that its connection has ended."""
     is_done = threading.Event()
 
     def publish():
@@ -158,8 +157,6 @@ def failover(pair, pinned):
         historian = stack.enter_context(pair.start(PAHO_PYTHON, "plant/readings/#", "historian", survivor))
         clients = {}
         for library in [library for library in LIBRARIES if library.is_installed]:
-            if library is MOSQUITTO and not FULL:
-                library = library.with_variables(KEEP_ALIVE=5)
             clients[library.name] = stack.enter_context(pair.start(library, "plant/commands", library.name))
         for client in [historian, *clients.values()]:
             client.wait_for("subscribed")
@@ -177,8 +174,7 @@ def failover(pair, pinned):
 def test_a_client_continues_after_a_failover(pair, failover, library):
     require(library.is_installed, f"{library.name} is not installed; scripts/test installs it")
     client = failover.clients[library.name]
-    # mosquitto_sub waits for its keep alive first.
-    client.wait_until(lambda: len(client.reported("connected")) > 1, "it reconnects", 2 * PATIENCE)
+    client.wait_until(lambda: len(client.reported("connected")) > 1, "it reconnects", BEFORE_A_PING)
     if library.has_persistent_sessions:
         client.wait_for_payloads(failover.commands)
     else:

@@ -1,17 +1,14 @@
 """A node avoids writes that no acknowledgement needs, and still stores everything."""
 
 import contextlib
-import os
 import random
-import subprocess
 import time
-from pathlib import Path
 
 import pytest
 
 from support import wire
 from support.bridges import configure, remote_broker, wait_for_bridge
-from support.dunlin import require, until
+from support.dunlin import until
 from support.durable import Flow
 from support.failover import wait_for_copies
 from support.node_status import status
@@ -175,19 +172,3 @@ def test_qos_0_messages_for_a_bridge_share_writes_and_are_stored(cluster, disk, 
         node.kill()
     disk.cut(seed, 0)
     wait_for_bridge(node.start(), queued_messages=201)
-
-
-@pytest.mark.full
-def test_files_on_btrfs_are_not_copied_on_write(cluster, tmp_path):
-    require(os.geteuid() == 0, "mounts need root")
-    if "btrfs" not in Path("/proc/filesystems").read_text():
-        pytest.skip("this kernel has no btrfs")
-    make = "truncate -s 256M image && mkfs.btrfs -q image && mkdir card && mount -o loop image card"
-    subprocess.run(make, shell=True, cwd=tmp_path, check=True)
-    try:
-        node = cluster.node(flags=["--data", str(tmp_path / "card/data")])
-        lines = subprocess.check_output(["lsattr", *tmp_path.glob("card/data/dunlin.*")], text=True).splitlines()
-        assert lines and all("C" in line.split()[0] for line in lines)
-        assert status(node)["storage"]["written_bytes"] > 0
-    finally:
-        subprocess.run(["umount", "--lazy", tmp_path / "card"], check=True)

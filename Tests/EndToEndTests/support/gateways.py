@@ -91,7 +91,8 @@ class Gateway(Machine):
         # The package is there.
         self.run(install.replace("apt-get install", "true"))
         other = second if self.host is first else first
-        self.run(f"sed -i 's/192.168.1.11/{first.address}/; s/192.168.1.12/{second.address}/' /etc/dunlin/dunlin.env")
+        addresses = {"192.168.1.10": Pair.address, "192.168.1.11": first.address, "192.168.1.12": second.address}
+        self.run(f"sed -i '{'; '.join(f's/{old}/{new}/' for old, new in addresses.items())}' /etc/dunlin/dunlin.env")
         changes = f"s/=192.168.1.10$/={Pair.address}/; s/=192.168.1.12$/={other.address}/"
         self.run(f"sed -i '{changes}' /etc/keepalived/keepalived.conf")
         self._add_initial_settings()

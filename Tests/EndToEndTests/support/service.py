@@ -101,5 +101,6 @@ def documented_steps():
         .partition("\n## systemd service\n")[2]
         .partition("\n## ")[0]
     )
-    install, settings, check = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    manual = (ROOT / "docs/reference/manual-setup.md").read_text().partition("\n## Password file and key file\n")[2]
+    install, check, settings, *_ = re.findall(r"^```sh\n(.*?)^```", section + manual, re.MULTILINE | re.DOTALL)
     return install, settings, check

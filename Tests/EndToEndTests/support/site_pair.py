@@ -1,6 +1,7 @@
 """A gateway pair that `node init`, `invite` and `join` have set up, and a third host for its clients."""
 
 import contextlib
+import json
 import pathlib
 import shutil
 import ssl
@@ -103,6 +104,14 @@ class SitePair:
     def standby(self) -> SiteHost:
         (other,) = set(self.gateways) - {self.holder()}
         return other
+
+    def wait_until_healthy(self) -> None:
+        until(lambda: self.gateways[0].attempt("node check --strict").returncode == 0, "the pair has no alert")
+
+    def alerts(self) -> set[tuple[str, str]]:
+        """The kind and node of each."""
+        report = json.loads(self.gateways[0].attempt("node check --json").stdout)
+        return {(alert["kind"], alert["node"]) for alert in report["alerts"]}
 
     def cut_power(self, gateway: SiteHost) -> None:
         self.gateways.remove(gateway)

@@ -1,7 +1,4 @@
-"""mosquitto_sub and mosquitto_pub. All published messages have the topic of the first one.
-
-An idle mosquitto_sub notices a dead host only when it sends a ping. KEEP_ALIVE can shorten that interval.
-"""
+"""mosquitto_sub and mosquitto_pub. All published messages have the topic of the first one."""
 
 import os
 import re
@@ -37,8 +34,7 @@ def report_acknowledgements(publisher: subprocess.Popen[str], payloads: list[str
             report("acknowledged", payloads[int(found[1]) - 1])
 
 
-keep_alive = ["-k", os.environ["KEEP_ALIVE"]] if "KEEP_ALIVE" in os.environ else []
-subscriber = start("mosquitto_sub", CLIENT_ID, "-t", FILTER, "-F", "message %t %p", *keep_alive)
+subscriber = start("mosquitto_sub", CLIENT_ID, "-t", FILTER, "-F", "message %t %p")
 threading.Thread(target=publish, daemon=True).start()
 for output in subscriber.stdout or []:
     if output.startswith("message "):

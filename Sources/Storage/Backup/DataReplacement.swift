@@ -1,0 +1,90 @@
+import DunlinFiles
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Musl)
+import Musl
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// Empties a stopped node's data directory without deleting anything, and fills it from a backup.
+package struct DataReplacement {
+    static let asidePrefix: String = "set-aside-"
+    static let draftName: String = "restoring"
+
+    private let directory: String
+    private let keeps: Set<String>
+    private var draft: String { "\(self.directory)/\(Self.draftName)" }
+
+    /// - Parameter keeping: the names of files that are neither set aside nor restored.
+    package init(in directory: String, keeping: Set<String>) {
+        self.directory = directory
+        self.keeps = keeping.union(["lock", "lost+found", Self.draftName])
+    }
+
+    /// Copies a backup into a folder of the data directory. The node may still be running.
+    package func prepare(from backup: String) throws {
+        FileCopy.remove(self.draft)
+        guard mkdir(self.draft, 0o700) == 0 else { throw BackupError("\(self.draft): \(DataBackup.reason)") }
+        var owner = stat()
+        stat(self.directory, &owner)
+        do {
+            for name in try self.names(in: backup) {
+                _ = try FileCopy.copy("\(backup)/\(name)", to: "\(self.draft)/\(name)")
+            }
+            try Self.give(self.draft, to: owner)
+        } catch {
+            FileCopy.remove(self.draft)
+            throw error
+        }
+    }
+
+    /// Moves the present data into a new folder.
+    ///
+    /// - Returns: that folder; nil if there was nothing to move.
+    /// - Throws: `StorageError.inUse` if a node is running.
+    package func setAside() throws -> String? {
+        guard try DirectoryLock.check(self.directory) == .free else { throw StorageError.inUse(path: self.directory) }
+        let names = try self.names(in: self.directory)
+        guard !names.isEmpty else { return nil }
+        var number = 1
+        while mkdir("\(self.directory)/\(Self.asidePrefix)\(number)", 0o700) != 0 {
+            guard errno == EEXIST else { throw BackupError("\(self.directory): \(DataBackup.reason)") }
+            number += 1
+        }
+        let folder = "\(self.directory)/\(Self.asidePrefix)\(number)"
+        try Self.move(names, from: self.directory, to: folder)
+        return folder
+    }
+
+    /// Puts the prepared backup in place. `setAside` must come first.
+    package func install() throws {
+        try Self.move(self.names(in: self.draft), from: self.draft, to: self.directory)
+        FileCopy.remove(self.draft)
+    }
+
+    private func names(in folder: String) throws -> [String] {
+        try FileCopy.names(folder).filter { !self.keeps.contains($0) && !$0.hasPrefix(Self.asidePrefix) }
+    }
+
+    /// The database moves last, so that an interrupted step is recognized as still to be done.
+    private static func move(_ names: [String], from source: String, to target: String) throws {
+        for name in names.filter({ $0 != SQLiteStorage.fileName }) + names.filter({ $0 == SQLiteStorage.fileName }) {
+            try DurableFile.move("\(source)/\(name)", to: "\(target)/\(name)")
+        }
+        try DurableFile.syncDirectory(target)
+        try DurableFile.syncDirectory(source)
+    }
+
+    /// The contents come first, because their new owner could otherwise replace them with links meanwhile.
+    private static func give(_ path: String, to owner: stat) throws {
+        var status = stat()
+        if lstat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR {
+            for name in try FileCopy.names(path) { try Self.give("\(path)/\(name)", to: owner) }
+        }
+        guard geteuid() != 0 || lchown(path, owner.st_uid, owner.st_gid) == 0 else {
+            throw BackupError("\(path): \(DataBackup.reason)")
+        }
+    }
+}

@@ -1,0 +1,79 @@
+import Dunlin
+import DunlinClientCommands
+import DunlinControl
+import Support
+
+/// The settings of `init`, which are either new or the host's present ones.
+protocol EditableSettings {
+    mutating func set(_ key: String, to values: [String])
+    /// Adds the settings file and the environment file.
+    ///
+    /// - Parameter host: the values of `SettingsText.hostKeys` that change.
+    func add(to plan: inout FilePlan, host: [String: String]) throws
+}
+
+/// Changes single settings in the files of a configured host, and keeps everything else, including comments.
+struct ExistingSettings: EditableSettings {
+    private let current: Settings
+    private let path: String
+    private var yaml: SettingsText
+    private var environment: SettingsText
+    /// No values remove a setting.
+    private var changes: [String: [String]] = [:]
+
+    /// - Returns: nil if the host has no settings yet, apart from its name and place.
+    init?(_ current: Settings, _ layout: SiteLayout) throws {
+        let neutral = SettingsText.hostKeys + ["control-socket", "log-level", "log-format", "log-file"]
+        guard current.sources.keys.contains(where: { !neutral.contains($0) }) else { return nil }
+        let path = current.options.config?.path ?? layout.settingsFile
+        let text = try current.options.config.flatMap { _ in try SiteLayout.text(path) }
+        // A settings file that has been deleted is written anew.
+        guard text != nil || current.options.config == nil else { return nil }
+        (self.current, self.path, self.yaml) = (current, path, SettingsText(text ?? ""))
+        self.environment = SettingsText(try SiteLayout.text(layout.environmentFile) ?? "")
+    }
+
+    mutating func set(_ key: String, to values: [String]) {
+        guard
+            values.isEmpty
+                ? self.current.sources[key] != nil : self.current.given(key) != values.joined(separator: ", ")
+        else { return }
+        self.changes[key] = values
+    }
+
+    /// Replaces this host's previous address in the settings that name where to listen.
+    mutating func replaceAddresses(_ replacements: [String: String]) {
+        self.yaml.replace(replacements, onLinesWith: "bind")
+        self.environment.replace(replacements, onLinesWith: "bind")
+    }
+
+    func add(to plan: inout FilePlan, host: [String: String]) throws {
+        var (yaml, environment) = (self.yaml, self.environment)
+        var changes = self.changes
+        for (key, value) in host where self.current.given(key) != value { changes[key] = [value] }
+        var edits: [(line: Int, values: [String])] = []
+        for (key, values) in changes.sorted(by: { $0.key < $1.key }) {
+            switch self.current.sources[key] {
+            case .file(_, let line?): edits.append((line - 1, values))
+            case nil where self.current.options.config != nil && !SettingsText.hostKeys.contains(key):
+                yaml.append("\(key): \(SettingsText.yaml(values))")
+            default: environment.setVariable(key, to: values.isEmpty ? nil : values.joined(separator: ","))
+            }
+        }
+        for (line, values) in edits.sorted(by: { $0.line > $1.line }) { yaml.setValue(onLine: line, to: values) }
+        if self.current.options.config != nil { try plan.add(self.path, yaml.text) }
+        try plan.add(plan.layout.environmentFile, environment.text, .ownerOnly)
+        try self.verify(plan.settings(), changes)
+    }
+
+    /// The edits work on lines, which is not enough for every form of YAML, nor for settings in the unit.
+    private func verify(_ new: Settings, _ changes: [String: [String]]) throws(SetupError) {
+        let lost = self.current.sources.keys.filter { changes[$0] == nil && new.sources[$0] == nil }
+        let remaining = changes.keys.filter { key in
+            changes[key] == [] ? new.sources[key] != nil : self.current.sources[key] == .commandLine
+        }
+        guard let key = (lost + remaining).min() else { return }
+        let source = self.current.sources[key]?.description ?? self.path
+        throw SetupError("cannot edit the setting \(key) (\(source)); give it a line of its own in \(self.path)")
+    }
+}

@@ -1,0 +1,107 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import DunlinControl
+
+private func client(
+    _ number: UInt64,
+    id: String = "",
+    host: String = "10.0.0.9",
+    subscriptions: Int = 0
+) -> VirtualClient {
+    let endpoint = VirtualClient.Endpoint(host: host, port: UInt16(number), localPort: 8883)
+    var client = VirtualClient(number: number, endpoint: endpoint, id: id, user: "device")
+    client.subscriptions = subscriptions
+    return client
+}
+
+struct ConnectionFeedTests {
+    private let start = NIODeadline.uptimeNanoseconds(0)
+
+    private func deliver(_ feed: inout ConnectionFeed, to partner: inout PartnerConnections) -> Int {
+        var count = 0
+        while let (_, update) = feed.takeUpdates().first {
+            partner.apply(update, now: self.start)
+            count += 1
+        }
+        return count
+    }
+
+    private func ports(_ partner: PartnerConnections, afterSeconds seconds: Int64) -> [Int] {
+        partner.endpoints(now: self.start + .seconds(seconds)).map { Int($0.port) }.sorted()
+    }
+
+    @Test func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
+        var (feed, partner) = (ConnectionFeed(node: "gw1"), PartnerConnections())
+        for number in 1...1200 { feed.onConnection(client(UInt64(number)), isOpen: true) }
+        #expect(feed.takeUpdates().isEmpty)
+        feed.restart(for: "gw2")
+        #expect(self.deliver(&feed, to: &partner) == 3)
+        #expect(self.ports(partner, afterSeconds: 100) == Array(1...1200))
+        #expect(partner.isHeld(by: "gw1") == false)
+        #expect(self.deliver(&feed, to: &partner) == 0)
+        feed.setHeld(true)
+        #expect(self.deliver(&feed, to: &partner) == 1)
+        #expect(partner.isHeld(by: "gw1") == true)
+    }
+
+    @Test(arguments: [false, true])
+    func aClosedConnectionIsStillWokenForAWhile(isUpdateLost: Bool) {
+        var (feed, partner) = (ConnectionFeed(node: "gw1"), PartnerConnections())
+        feed.restart(for: "gw2")
+        for number: UInt64 in [1, 2] { feed.onConnection(client(number), isOpen: true) }
+        _ = self.deliver(&feed, to: &partner)
+        feed.onConnection(client(1), isOpen: false)
+        if isUpdateLost {
+            _ = feed.takeUpdates()
+            feed.restart(for: "gw2")
+        }
+        _ = self.deliver(&feed, to: &partner)
+        #expect(self.ports(partner, afterSeconds: 29) == [1, 2])
+        #expect(self.ports(partner, afterSeconds: 30) == [2])
+    }
+}
+
+struct VirtualAddressTests {
+    @Test(arguments: ["10.0.0", "10.0.0.256", "10.0.0.01", "10.0.0.+1", "10.0.0.1/24", "10.0.0.1.", "::1", ""])
+    func invalidAddressesAreRefused(text: String) {
+        #expect(IPv4Address(text) == nil)
+    }
+
+    @Test(
+        arguments: [
+            ("a", ["b"], [], true, []), ("a", [], [], true, ["address_unavailable"]), ("a", [], ["b"], true, []),
+            ("a", ["a", "b"], [], true, ["address_conflict"]), ("c", ["b", "c"], [], true, []),
+            ("c", ["b"], [], false, ["address_at_risk"]),
+        ] as [(String, [String], [String], Bool, [String])]
+    )
+    func alerts(node: String, holders: [String], unreported: [String], isRunning: Bool, kinds: [String]) {
+        let section = VirtualAddressSection(
+            address: "10.0.0.100",
+            holders: holders,
+            unreported: unreported,
+            isKeepalivedRunning: isRunning,
+            isInterfaceUp: true
+        )
+        #expect(section.alerts(of: node, partners: ["b"]).map(\.kind) == kinds)
+    }
+
+    @Test func aReportMatchesClientsByIDAndThenByAddress() {
+        let before = [
+            client(1, id: "fixed", subscriptions: 1), client(2, id: "old-publisher"),
+            client(3, id: "old-subscriber", subscriptions: 2), client(4, id: "gone", host: "10.0.0.8"),
+        ]
+        var report = SwitchoverReport(.init(node: "a", partner: "b", address: "10.0.0.100", clients: before))
+        var now = [
+            client(1, id: "fixed", host: "10.0.0.7"), client(2, id: "new", subscriptions: 1), client(3, id: "newer"),
+        ]
+        report.observe(now, elapsedMilliseconds: 1500)
+        #expect(report.clients.map(\.state) == [.notSubscribed, .returned, .returned, .missing])
+        now[0].subscriptions = 1
+        report.observe(now, elapsedMilliseconds: 3000)
+        #expect(report.clients.map(\.seconds) == [1.5, 1.5, 1.5, nil])
+        #expect(report.returnedCount == 3)
+        #expect(report.text.contains("gone"))
+    }
+}
