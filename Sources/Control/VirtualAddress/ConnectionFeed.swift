@@ -13,7 +13,7 @@ package struct ConnectionFeed: Sendable {
 
     private let node: String
     package private(set) var isHeld: Bool = false
-    private var open: [UInt64: VirtualClient] = [:]
+    private var open: [UInt64: VirtualClient.Endpoint] = [:]
     private var backlogs: [String: Backlog] = [:]
 
     package init(node: String) {
@@ -26,9 +26,10 @@ package struct ConnectionFeed: Sendable {
         for name in Array(self.backlogs.keys) { self.backlogs[name]?.hasNewHolder = true }
     }
 
-    package mutating func onConnection(_ client: VirtualClient, isOpen: Bool) {
-        self.open[client.number] = isOpen ? client : nil
-        for name in Array(self.backlogs.keys) { self.backlogs[name]?.numbers.insert(client.number) }
+    /// - Parameter endpoint: nil if the connection has ended.
+    package mutating func onConnection(_ number: UInt64, _ endpoint: VirtualClient.Endpoint?) {
+        self.open[number] = endpoint
+        for name in Array(self.backlogs.keys) { self.backlogs[name]?.numbers.insert(number) }
     }
 
     /// The partner needs the whole list, because its link is new or an update may have been lost.
@@ -44,7 +45,7 @@ package struct ConnectionFeed: Sendable {
         self.backlogs.filter { !$0.value.isEmpty }.sorted { $0.key < $1.key }.map { partner, backlog in
             var update = AddressUpdate(node: self.node, isHeld: self.isHeld, isFirst: backlog.isFirst)
             let numbers = backlog.numbers.prefix(VirtualClientsQuestion.pageSize).sorted()
-            update.opened = numbers.compactMap { self.open[$0] }
+            for number in numbers { update.opened[number] = self.open[number] }
             update.closed = numbers.filter { self.open[$0] == nil }
             self.backlogs[partner] = Backlog(isFirst: false, numbers: backlog.numbers.subtracting(numbers))
             return (partner, update)

@@ -5,7 +5,7 @@ package import NIOCore
 package struct PartnerConnections: Sendable {
     private struct Partner {
         var isHeld: Bool = false
-        var open: [UInt64: VirtualClient] = [:]
+        var open: [UInt64: VirtualClient.Endpoint] = [:]
     }
 
     /// A host that has lost the address closes its connections, but can no longer tell their clients.
@@ -24,10 +24,10 @@ package struct PartnerConnections: Sendable {
         var partner = self.partners.removeValue(forKey: update.node) ?? Partner()
         var closed = update.isFirst ? Array(exchange(&partner.open, with: [:]).values) : []
         closed += update.closed.compactMap { partner.open.removeValue(forKey: $0) }
-        for client in update.opened { partner.open[client.number] = client }
+        partner.open.merge(update.opened) { $1 }
         partner.isHeld = update.isHeld
         self.partners[update.node] = partner
-        for client in closed { self.lingering.append((client.endpoint, now + Self.lingerTime)) }
+        for endpoint in closed { self.lingering.append((endpoint, now + Self.lingerTime)) }
         while let first = self.lingering.first, first.until <= now || self.lingering.count > Self.lingeringMax {
             self.lingering.removeFirst()
         }
@@ -35,7 +35,7 @@ package struct PartnerConnections: Sendable {
 
     /// The connections that clients may still believe to be open.
     package func endpoints(now: NIODeadline) -> Set<VirtualClient.Endpoint> {
-        let open = self.partners.values.flatMap { $0.open.values.map(\.endpoint) }
+        let open = self.partners.values.flatMap(\.open.values)
         return Set(open).union(self.lingering.filter { $0.until > now }.map(\.endpoint))
     }
 }

@@ -12,8 +12,8 @@ package struct AddressUpdate: ControlQuestion, Equatable {
     package var isHeld: Bool
     /// The update begins a new list of connections.
     package var isFirst: Bool
-    package var opened: [VirtualClient] = []
-    /// The numbers of connections.
+    /// Connections are identified by their numbers.
+    package var opened: [UInt64: VirtualClient.Endpoint] = [:]
     package var closed: [UInt64] = []
 }
 

@@ -47,8 +47,8 @@ final class VirtualAddressService: Sendable {
     /// - Parameter onChange: called when the holder changes, or the ability to hold the address.
     func start(on node: StatusCollector, onChange: @escaping @Sendable () async -> Void) async {
         self.release.clear()
-        self.broker.observeClients(at: self.address.bytes) { [weak self] client, isOpen in
-            self?.changeFeed { $0.onConnection(client, isOpen: isOpen) }
+        self.broker.observeClients(at: self.address.bytes) { [weak self] number, endpoint in
+            self?.changeFeed { $0.onConnection(number, endpoint) }
         }
         let watch = InterfaceWatch { [changes = self.interfaceChanges.continuation] in changes.yield() }
         self.state.withLock { ($0.watch, $0.onChange, $0.lastCheck) = (watch, onChange, .now()) }

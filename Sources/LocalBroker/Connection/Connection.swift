@@ -119,11 +119,13 @@ final class Connection: ChannelInboundHandler {
         self.remote = RemoteEndpoint(context.channel.remoteAddress)
         self.descriptor = self.socket(context)
         self.id = self.shard.add(self)
+        self.announceIfAtVirtualAddress()
         self.enter()
         self.check(at: self.shard.due(afterSeconds: self.shard.configuration.connectTimeoutSeconds))
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
+        self.announceEndAtVirtualAddress()
         self.leave()
         self.context = nil
     }

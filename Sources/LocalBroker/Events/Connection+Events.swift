@@ -5,7 +5,6 @@ extension Connection {
     /// The client has been told that it is connected.
     func noteConnected() {
         self.core.onAnnounced()
-        self.announceIfAtVirtualAddress()
         self.shard.tell(.connected, of: self.clientID)
         self.publishEvent(ending: nil)
         guard self.shard.notes([.connected, .disconnected]) else { return }
@@ -17,7 +16,6 @@ extension Connection {
     /// Must be called before the connection loses its session, and with it the client identifier.
     func noteDisconnected() {
         guard self.core.isAnnounced else { return }
-        self.announceEndAtVirtualAddress()
         self.shard.tell(.disconnected(self.ending), of: self.clientID)
         self.publishEvent(ending: self.ending)
         guard self.shard.notes(.disconnected) else { return }

@@ -7,17 +7,17 @@ import Synchronization
 struct VirtualAddressState: Sendable {
     /// The four bytes of the address.
     let bytes: [UInt8]
-    let onChange: @Sendable (VirtualClient, _ isOpen: Bool) -> Void
+    let onChange: @Sendable (_ number: UInt64, VirtualClient.Endpoint?) -> Void
     var isHeld: Bool = false
 }
 
 extension Broker {
-    /// Reports each client that connects to an IPv4 address or disconnects from it. Call it before clients are accepted.
+    /// Reports each TCP connection to an IPv4 address, even before its login. Call it before clients are accepted.
     ///
-    /// - Parameter onChange: runs on the client's event loop, and must return at once.
+    /// - Parameter onChange: runs on the client's event loop, and must return at once. It gets nil at the end.
     package func observeClients(
         at address: [UInt8],
-        onChange: @escaping @Sendable (VirtualClient, _ isOpen: Bool) -> Void
+        onChange: @escaping @Sendable (_ number: UInt64, VirtualClient.Endpoint?) -> Void
     ) {
         self.shared.virtualAddress.withLock { $0 = VirtualAddressState(bytes: address, onChange: onChange) }
     }
@@ -61,36 +61,41 @@ extension Shard {
 }
 
 extension Connection {
-    /// Call it once the client has been accepted.
     func announceIfAtVirtualAddress() {
         guard let state = self.shard.shared.virtualAddress.withLock({ $0 }),
             Self.ipv4Bytes(self.context?.channel.localAddress) == state.bytes
         else { return }
         self.isAtVirtualAddress = true
-        if let client = self.virtualClient { state.onChange(client, true) }
+        state.onChange(self.virtualNumber, self.endpoint)
     }
 
-    /// Call it before the connection's will is taken.
     func announceEndAtVirtualAddress() {
-        guard self.isAtVirtualAddress, let state = self.shard.shared.virtualAddress.withLock({ $0 }) else { return }
-        let unknown = VirtualClient.Endpoint(host: "", port: 0, localPort: 0)
-        state.onChange(VirtualClient(number: self.virtualNumber, endpoint: unknown, id: "", user: nil), false)
-        if !state.isHeld { self.shard.lateWills.dropIfOutdated(of: self) }
+        guard self.isAtVirtualAddress else { return }
+        self.shard.shared.virtualAddress.withLock { $0 }?.onChange(self.virtualNumber, nil)
+    }
+
+    /// The client has connected to the virtual address, which this host no longer holds.
+    var hasLostItsAddress: Bool {
+        self.isAtVirtualAddress && self.shard.shared.virtualAddress.withLock { $0?.isHeld == false }
+    }
+
+    /// A PROXY header names another client, but the TCP connection is the proxy's.
+    private var endpoint: VirtualClient.Endpoint? {
+        guard let channel = self.context?.channel, let host = Self.ipv4Bytes(channel.remoteAddress),
+            let port = channel.remoteAddress?.port, let localPort = channel.localAddress?.port
+        else { return nil }
+        return VirtualClient.Endpoint(
+            host: host.map { String($0) }.joined(separator: "."),
+            port: UInt16(clamping: port),
+            localPort: UInt16(clamping: localPort)
+        )
     }
 
     fileprivate var virtualClient: VirtualClient? {
-        // A PROXY header names another client, but the TCP connection is the proxy's.
-        guard let session = self.session, let channel = self.context?.channel,
-            let host = Self.ipv4Bytes(channel.remoteAddress), let port = channel.remoteAddress?.port,
-            let localPort = channel.localAddress?.port
-        else { return nil }
+        guard let session = self.session, let endpoint = self.endpoint else { return nil }
         var client = VirtualClient(
             number: self.virtualNumber,
-            endpoint: VirtualClient.Endpoint(
-                host: host.map { String($0) }.joined(separator: "."),
-                port: UInt16(clamping: port),
-                localPort: UInt16(clamping: localPort)
-            ),
+            endpoint: endpoint,
             id: session.clientID.text,
             user: session.state.userName?.text
         )

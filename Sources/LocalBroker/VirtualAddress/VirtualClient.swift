@@ -12,7 +12,7 @@ package struct VirtualClient: Codable, Hashable, Sendable {
     }
 
     /// Longer client IDs and user names are cut, which bounds the size of a list of clients.
-    package static let nameLengthMax: Int = 128
+    private static let nameLengthMax: Int = 128
 
     /// Identifies the connection within its process.
     package var number: UInt64

@@ -66,6 +66,7 @@ struct WillOrdering {
             lastReadSeconds: connection.timer.lastReceived.seconds
         )
         connection.will?.id = id
+        if connection.hasLostItsAddress { self.shard.lateWills.dropIfOutdated(of: connection) }
     }
 
     /// Disconnects clients whose wills have reached a subscriber, and repairs the wills of connections that only appear

@@ -34,7 +34,7 @@ struct ConnectionFeedTests {
 
     @Test func aPartnerGetsAllConnectionsInPagesAndThenOnlyChanges() {
         var (feed, partner) = (ConnectionFeed(node: "gw1"), PartnerConnections())
-        for number in 1...1200 { feed.onConnection(client(UInt64(number)), isOpen: true) }
+        for number in 1...1200 { feed.onConnection(UInt64(number), client(UInt64(number)).endpoint) }
         #expect(feed.takeUpdates().isEmpty)
         feed.restart(for: "gw2")
         #expect(self.deliver(&feed, to: &partner) == 3)
@@ -50,9 +50,9 @@ struct ConnectionFeedTests {
     func aClosedConnectionIsStillWokenForAWhile(isUpdateLost: Bool) {
         var (feed, partner) = (ConnectionFeed(node: "gw1"), PartnerConnections())
         feed.restart(for: "gw2")
-        for number: UInt64 in [1, 2] { feed.onConnection(client(number), isOpen: true) }
+        for number: UInt64 in [1, 2] { feed.onConnection(number, client(number).endpoint) }
         _ = self.deliver(&feed, to: &partner)
-        feed.onConnection(client(1), isOpen: false)
+        feed.onConnection(1, nil)
         if isUpdateLost {
             _ = feed.takeUpdates()
             feed.restart(for: "gw2")

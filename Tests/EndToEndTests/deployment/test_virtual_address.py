@@ -231,8 +231,10 @@ def test_idle_devices_are_woken_after_a_power_cut_and_stay_online(pair):
         watcher = stack.enter_context(pair.start(PAHO_PYTHON, "plant/plugs/#", "watcher", survivor.host.address))
         watcher.wait_for("subscribed")
         *returning, _dead = [stack.enter_context(plug(pair, number)) for number in range(4)]
+        logging_in = stack.enter_context(pair.open())
         pair.wait_until_healthy()
         pair.cut_power(pair.holder())
+        logging_in.expect_end()
         for number, device in enumerate(returning):
             device.expect_end()
             # The first ones are usually back before the replica is promoted.
