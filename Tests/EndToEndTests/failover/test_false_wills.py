@@ -84,7 +84,8 @@ def test_an_unplugged_standby_reports_no_device_dead(cluster, network, tmp_path,
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [2], indirect=True)
-def test_a_bridge_corrects_a_will_that_it_has_forwarded(cluster, network, tmp_path):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_bridge_corrects_a_will_that_it_has_forwarded(cluster, network, tmp_path, restarts):
     with contextlib.ExitStack() as stack:
         remote = stack.enter_context(remote_broker("mosquitto", tmp_path))
         uplinks = [stack.enter_context(Uplink(remote, host.prefix, 1883)) for host in network.hosts]
@@ -112,10 +113,13 @@ def test_a_bridge_corrects_a_will_that_it_has_forwarded(cluster, network, tmp_pa
                 headquarters.wait_for("persistent", len(headquarters.states["persistent"]) + 1)
 
         wait_for_state("offline")
+        wait_for_bridge(standby, queued_messages=0)
         uplinks[1].fail()
-        hosts.heal()
-        wait_for_merge(nodes, offline=0)
-        until(lambda: retained(standby) == retained(active), "the retained values are restored")
         uplinks[0].restore()
-        uplinks[1].restore()
+        wait_for_bridge(active, state="connected")
+        if restarts:
+            assert standby.terminate() == 0
+        hosts.heal()
+        if restarts:
+            standby.start()
         wait_for_state("online")

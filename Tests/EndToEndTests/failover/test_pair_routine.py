@@ -127,14 +127,14 @@ def test_a_shared_backlog_is_not_stored_again_for_each_session(site, shards):
     for box in site.boxes:
         box.flags += ["--shards", str(shards)]
     a, b = site.start()
-    for number in range(10):
+    for number in range(20):
         leave_session(a, f"panel-{number}", "data/#")
-    send(a, "news", range(1500), 1, 200)
+    send(a, "news", range(1500), 1, 1000)
     a.kill()
-    wait_for_adoption(b)
+    until(lambda: status(b)["broker"]["queued_messages"] == 20 * 1500, "the queues are adopted")
     assert b.terminate() == 0
     with contextlib.closing(sqlite3.connect(b.data / "dunlin.db")) as database:
-        assert database.execute("SELECT count(*) FROM message").fetchone()[0] <= 2 * 1500
+        assert 1500 <= database.execute("SELECT count(*) FROM message").fetchone()[0] <= 2 * 1500
     expect_numbers(b.start(), "panel-9", range(1500))
 
 

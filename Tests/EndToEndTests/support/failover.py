@@ -4,6 +4,7 @@ import contextlib
 import os
 
 from support.dunlin import until
+from support.initial_settings import pair_variables
 from support.node_status import wait_for_links
 from support.replicas import in_step
 
@@ -12,12 +13,14 @@ OUTAGES = int(os.environ.get("DUNLIN_OUTAGES", "1"))
 
 
 def cluster_with_copies(cluster, tmp_path, has_data, hosts, flags=(), replicas=1):
-    """A node for each host, which may be None."""
+    """A node for each host, which may be None. A pair with data directories has the settings of `init`."""
     nodes = []
     for number, host in enumerate(hosts):
         options = {"address": host.address, "prefix": host.prefix} if host else {}
         data = ["--data", str(tmp_path / f"data{number}")] if has_data else []
         options["flags"] = ["--replicas", str(replicas), *data, *flags]
+        if has_data and len(hosts) == 2:
+            options["environment"] = pair_variables()
         nodes.append(cluster.node(f"n{number}", join=nodes[:1], **options))
     wait_for_copies(nodes, replicas)
     for node in nodes:

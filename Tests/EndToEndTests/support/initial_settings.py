@@ -25,3 +25,9 @@ def _written(binary: str, flags: tuple[str, ...]) -> dict[str, Any]:
 def initial_settings(*flags: str, binary: str = BINARY) -> dict[str, Any]:
     """Everything in the `dunlin.yaml` of `init FLAGS`, except for addresses, listeners and paths."""
     return dict(_written(binary, flags))
+
+
+def pair_variables() -> dict[str, str]:
+    """The same as environment variables, which a test's flags override, and without the need to log in."""
+    settings = {key: value for key, value in initial_settings().items() if key not in ("users", "replicas")}
+    return {"DUNLIN_" + key.upper().replace("-", "_"): str(value) for key, value in settings.items()}

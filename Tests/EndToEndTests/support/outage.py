@@ -10,6 +10,7 @@ from typing import Any
 from support.dunlin import Node, unique, until
 from support.durable import Flow
 from support.failover import wait_for_copies
+from support.initial_settings import pair_variables
 from support.members import wait_for_state
 from support.network import Network
 from support.node_status import status, wait_for_routes
@@ -23,13 +24,14 @@ MARKER = "data/marker"
 
 
 class Hosts:
-    """Nodes with data directories, each on its own host."""
+    """Nodes with data directories, each on its own host. A pair has the settings of `init`."""
 
     def __init__(self, cluster: Any, network: Network, directory: pathlib.Path, flags: Sequence[str] = ()) -> None:
         self._cluster = cluster
         self._network = network
         self._directory = directory
         self._flags = flags
+        self._variables: dict[str, str] = {}
         self._nodes: list[Node] = []
         self._isolated: list[Node] = []
         self.data: dict[Node, pathlib.Path] = {}
@@ -41,6 +43,7 @@ class Hosts:
 
     def start(self, count: int, can_lose_power: bool = False) -> list[Node]:
         """Starts a cluster. Returns a primary, its replica node and then the remaining nodes."""
+        self._variables = pair_variables() if count == 2 else {}
         primary, *others = nodes = [self.add(can_lose_power) for _ in range(count)]
         wait_for_copies(nodes)
         for node in nodes:
@@ -60,7 +63,7 @@ class Hosts:
             flags=["--data", str(data), "--drain-time", "0", *self._flags],
             address=host.address,
             prefix=host.prefix,
-            environment=disk.environment if disk else None,
+            environment=self._variables | (disk.environment if disk else {}),
         )
         self._nodes.append(node)
         self.data[node] = data
