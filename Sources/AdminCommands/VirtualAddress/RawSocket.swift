@@ -1,5 +1,6 @@
 package import Dunlin
 package import DunlinControl
+import NIOCore
 
 #if canImport(Glibc)
 import Glibc
@@ -29,7 +30,7 @@ package final class RawSocket {
         #endif
         // VRRP requires this value.
         self.set(CInt(IPPROTO_IP), IP_TTL, to: 255)
-        guard Self.withAddress(source, { bind(descriptor, $0, $1) }) == 0 else { throw .last }
+        guard Self.withAddress(source, { Int(bind(descriptor, $0, $1)) }) == 0 else { throw .last }
     }
 
     deinit {
@@ -77,16 +78,10 @@ package final class RawSocket {
         setsockopt(self.descriptor, level, option, &value, socklen_t(MemoryLayout<CInt>.size))
     }
 
-    private static func withAddress<Result>(
-        _ address: IPv4Address,
-        _ body: (UnsafePointer<sockaddr>, socklen_t) -> Result
-    ) -> Result {
-        var value = sockaddr_in()
-        value.sin_family = sa_family_t(AF_INET)
-        value.sin_addr.s_addr = address.number.bigEndian
-        // The socket API takes every kind of address as a `sockaddr` with a length.
-        return withUnsafePointer(to: value) {
-            body(UnsafeRawPointer($0).assumingMemoryBound(to: sockaddr.self), socklen_t(MemoryLayout<sockaddr_in>.size))
-        }
+    private static func withAddress(_ address: IPv4Address, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Int) -> Int
+    {
+        // Four bytes are always a valid address. The pointer does not leave the closure.
+        let value = try? SocketAddress(packedIPAddress: ByteBuffer(bytes: address.bytes), port: 0)
+        return value?.withSockAddr { body($0, socklen_t($1)) } ?? -1
     }
 }

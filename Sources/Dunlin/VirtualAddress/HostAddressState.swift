@@ -14,12 +14,12 @@ struct HostAddressState: Equatable, Sendable {
 
     /// Nil if the system does not list its addresses, as when the process has no file descriptor left.
     static func read(_ address: IPv4Address) -> HostAddressState? {
-        // The list is valid until it is freed, and its IPv4 entries point to `sockaddr_in` structures.
+        // The list is valid until it is freed, and each `sockaddr_in` has its address at offset 4.
         var list: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&list) == 0 else { return nil }
         defer { freeifaddrs(list) }
         func number(_ pointer: UnsafeMutablePointer<sockaddr>?) -> UInt32? {
-            pointer.map { UInt32(bigEndian: UnsafeRawPointer($0).load(as: sockaddr_in.self).sin_addr.s_addr) }
+            pointer.map { UInt32(bigEndian: UnsafeRawPointer($0).load(fromByteOffset: 4, as: UInt32.self)) }
         }
         var state = HostAddressState()
         var next = list

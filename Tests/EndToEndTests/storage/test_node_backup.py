@@ -88,7 +88,7 @@ def test_the_directory_is_relative_to_who_gives_the_command(node, tmp_path):
     assert (done.returncode, done.stderr) == (0, "")
     first, second, *_ = done.stdout.splitlines()
     assert first.startswith(f"Backed up n to {here}/monday (")
-    assert second.endswith("copy these files there.")
+    assert second.endswith("empty data directory.")
     assert names(here) == ["monday"]
 
 
