@@ -23,6 +23,8 @@ package struct ClusterConfiguration: Sendable {
     package var lastBootEpoch: UInt64?
     package var logger: Logger
     var paging: PagingSettings = PagingSettings()
+    /// For a promoted replica, the free space of the disk that it shares with its host.
+    var freeDiskBytes: @Sendable () -> Int? = { nil }
 
     package init(name: String, bootEpoch: UInt64, logger: Logger) {
         self.name = name

@@ -205,6 +205,7 @@ package final class ClusterService: Sendable {
             settings: settings,
             routes: routes
         )
+        takeover.freeDiskBytes = configuration.freeDiskBytes
         links.value.takeover = takeover
         hub.observer = takeover
         failover.observer = takeover

@@ -37,10 +37,12 @@ struct LocalStandInMaker: StandInMaker {
             turn: copy.turn,
             lastContact: copy.lastContact
         )
+        var configuration = StandIn.configuration(of: broker.identity, from: self.configuration)
+        configuration.freeDiskBytes = { host.freeDiskBytes }
         do {
             let cluster = try await ClusterService.start(
                 broker: broker,
-                configuration: StandIn.configuration(of: broker.identity, from: self.configuration),
+                configuration: configuration,
                 sharedRetained: host.retained
             )
             return StandIn(copy, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)

@@ -63,7 +63,7 @@ extension TakeoverShell {
         // Only a promoted replica and its host share a disk, and cannot fail separately.
         let isForHost: Bool = StandIn.isHosted(self.hub.configuration.name, by: key.newOwner)
         let releases: Bool =
-            isForHost && self.core.releasesPages(queuedBytes: session.queuedBytes, freeBytes: self.broker.freeDiskBytes)
+            isForHost && self.core.releasesPages(queuedBytes: session.queuedBytes, freeBytes: self.freeDiskBytes())
         session.head(releases: releases) { [weak self] head in
             guard let self else { return }
             self.carryOut(self.core.onHeadRead(key, head))

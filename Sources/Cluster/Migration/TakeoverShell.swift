@@ -19,6 +19,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     let broker: Broker
     let loop: any EventLoop
     let logger: Logger
+    var freeDiskBytes: @Sendable () -> Int? = { nil }
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
     /// The broker retains it, or `ClusterHost.onFirstPeer` until then.
