@@ -49,6 +49,9 @@ protocol PeerLifecycle: AnyObject {
     /// Whether another peer has taken the place of this process.
     func isReplaced(_ node: NodeID) -> Bool
 
+    /// Whether a peer has only copies of this process's sessions, whose originals get the same messages.
+    func isOwnReplica(_ name: String) -> Bool
+
     /// Called once per heartbeat interval, after expired peers have been dropped.
     func onHeartbeat(now: NIODeadline)
 }

@@ -269,7 +269,8 @@ extension LinkHub {
         // While the member might have returned, no other group member could receive these.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
-        if disposal == .lost { OutgoingLink.report(lost: sender.onPeerGone(), for: name, self) }
+        guard disposal == .lost, self.lifecycle?.isOwnReplica(name) != true else { return }
+        OutgoingLink.report(lost: sender.onPeerGone(), for: name, self)
     }
 
     /// The counters for members that are gone.
