@@ -6,13 +6,15 @@ in network namespaces with keepalived. Each client subscribes to 20 messages a s
 gap between two of them, and its own delay is that gap when only its connection is closed.
 
 The exit status is 1 if a client needs more than its own delay plus 0.5 s in a switchover or plus 3 s after a power cut,
-or if the idle connections are not reset within a second of the address's move. All figures are medians.
+or if the idle connections are not reset within a second of the address's move. All figures are medians,
+so a client with a varying delay can miss by chance unless you raise --rounds.
 """
 
 import argparse
 import contextlib
 import importlib
 import itertools
+import json
 import os
 import resource
 import selectors
@@ -75,9 +77,10 @@ def gaps(pair: Any, clients: list[Any], event: Callable[[], object]) -> list[flo
     return [max(later - earlier for earlier, later in itertools.pairwise(own)) - INTERVAL for own in times]
 
 
-def close_connections(pair: Any, clients: list[Any]) -> None:
-    for client in clients:
-        pair.connect(client.library.name, clean=False).reset()
+def close_connections(pair: Any) -> None:
+    """Takes over each client's ID. Home Assistant chooses its own."""
+    for client in json.loads(pair.holder().run("node clients --state connected --json"))["items"]:
+        pair.connect(client["id"], clean=False).reset()
 
 
 def cut_power(pair: Any) -> None:
@@ -120,7 +123,7 @@ def measure(pair: Any, rounds: int) -> dict[str, dict[str, float]]:
         for client in clients:
             client.wait_for("subscribed")
         events: dict[str, Callable[[], object]] = {
-            "own delay": lambda: close_connections(pair, clients),
+            "own delay": lambda: close_connections(pair),
             "switchover": lambda: pair.holder().run("node switchover"),
             "power cut": lambda: cut_power(pair),
         }
