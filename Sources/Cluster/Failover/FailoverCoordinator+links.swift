@@ -111,7 +111,5 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func isReplaced(_ node: NodeID) -> Bool { self.isStoodInFor(node) || self.hasSuccessor(node) }
 
-    func isOwnReplica(_ name: String) -> Bool {
-        StandIn.descends(name, from: NodeID(name: self.hub.configuration.name, epoch: self.hub.configuration.epoch))
-    }
+    var hasOutbox: Bool { self.outbox?.isDurable == true }
 }

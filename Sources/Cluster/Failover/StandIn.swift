@@ -89,11 +89,6 @@ final class StandIn: Sendable {
     /// Whether the name is that of a promoted replica in the process of `host`.
     static func isHosted(_ name: String, by host: String) -> Bool { name.hasSuffix(Self.suffix(ofHost: host)) }
 
-    /// Whether the name is that of a promoted replica of a process, or of one that was detached from such a replica.
-    static func descends(_ name: String, from owner: NodeID) -> Bool {
-        name.hasPrefix("\(owner.name)~\(String(owner.epoch, radix: 36))~")
-    }
-
     private static func suffix(ofHost host: String) -> String {
         var host = host
         let hash = UInt32(truncatingIfNeeded: host.withUTF8 { StableHash.hash(UnsafeRawBufferPointer($0)) })

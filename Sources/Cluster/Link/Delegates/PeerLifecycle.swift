@@ -49,8 +49,8 @@ protocol PeerLifecycle: AnyObject {
     /// Whether another peer has taken the place of this process.
     func isReplaced(_ node: NodeID) -> Bool
 
-    /// Whether a peer has only copies of this process's sessions, whose originals get the same messages.
-    func isOwnReplica(_ name: String) -> Bool
+    /// Whether an outbox stores what absent peers' persistent sessions need, and counts what it discards.
+    var hasOutbox: Bool { get }
 
     /// Called once per heartbeat interval, after expired peers have been dropped.
     func onHeartbeat(now: NIODeadline)

@@ -269,7 +269,8 @@ extension LinkHub {
         // While the member might have returned, no other group member could receive these.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
-        guard disposal == .lost, self.lifecycle?.isOwnReplica(name) != true else { return }
+        // An outbox releases a backlog only if no persistent session needs it. Retained messages are synchronized.
+        guard disposal == .lost, self.lifecycle?.hasOutbox != true else { return }
         OutgoingLink.report(lost: sender.onPeerGone(), for: name, self)
     }
 
