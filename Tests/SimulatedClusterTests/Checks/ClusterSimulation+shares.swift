@@ -76,18 +76,22 @@ extension ClusterSimulation {
         guard receipts.isEmpty else { return nil }
         guard !self.ledger.isScripted, self.mayBeLost(job: number, of: members) else { return "came to nobody" }
         self.tally.jobs.excused += 1
+        if self.mayEndWithSession(job: number, of: members) { self.tally.endedJobs += 1 }
         return nil
+    }
+
+    /// Once its delivery has begun, a QoS 2 job ends with the member's session. [MQTT-4.8.2-5]
+    private func mayEndWithSession(job number: Int, of members: [ClusterLedger.Subscription]) -> Bool {
+        guard self.ledger.messages[number].qos == .exactlyOnce else { return false }
+        return members.contains {
+            $0.qos == .exactlyOnce && self.mayHaveEnded($0, since: number)
+                && (!self.clients[$0.client].isKept || self.isExcused(number, $0))
+        }
     }
 
     /// A job is lost only as any other message for one of the members would be, and only if no other can be given it.
     private func mayBeLost(job number: Int, of members: [ClusterLedger.Subscription]) -> Bool {
-        let isExactlyOnce = self.ledger.messages[number].qos == .exactlyOnce
-        // Once its delivery has begun, a QoS 2 job ends with the member's session. [MQTT-4.8.2-5]
-        let mayEndWithSession = members.contains {
-            $0.qos == .exactlyOnce && self.mayHaveEnded($0, since: number)
-                && (!self.clients[$0.client].isKept || self.isExcused(number, $0))
-        }
-        if isExactlyOnce, mayEndWithSession { return true }
+        if self.mayEndWithSession(job: number, of: members) { return true }
         // Behind a partition, such a session can outlast the client's next one.
         let ended = members.filter { $0.generation != self.ledger.clients[$0.client].generation }.map {
             self.clients[$0.client]

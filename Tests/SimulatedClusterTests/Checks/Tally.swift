@@ -20,6 +20,8 @@ struct Tally {
     var wills = Count()
     var disconnects = Count()
     var recoveries = Count()
+    /// The excused QoS 2 jobs that MQTT forbids giving to another member, which needs no fault.
+    var endedJobs = 0
     private(set) var runs = 0
     private(set) var counted = 0
     private var findings: [String: Int] = [:]
@@ -27,6 +29,7 @@ struct Tally {
 
     mutating func add(_ simulation: ClusterSimulation) {
         self.runs += 1
+        self.endedJobs += simulation.tally.endedJobs
         for (_, count) in Self.columns {
             self[keyPath: count].checked += simulation.tally[keyPath: count].checked
             self[keyPath: count].excused += simulation.tally[keyPath: count].excused
@@ -52,7 +55,8 @@ struct Tally {
         let percent = weather == .links ? 0 : weather == .pair ? 4 : weather.isOperated ? 1 : 8
         var counts = Self.columns.map { name, column in
             let count = self[keyPath: column]
-            let burst = weather == .links ? 0 : column == \.deliveries ? 200 : 10
+            let withoutFaults = column == \.jobs ? min(self.endedJobs, 10) : 0
+            let burst = weather == .links ? withoutFaults : column == \.deliveries ? 200 : 10
             return (name: "excused \(name)", count: count.excused, ceiling: burst + count.checked * percent / 100)
         }
         for (cause, count) in self.causes {
