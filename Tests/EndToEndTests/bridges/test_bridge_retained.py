@@ -7,6 +7,7 @@ import pytest
 
 from support.backups import backup
 from support.bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
+from support.data_files import stored_rows
 from support.dunlin import Client, unique, until
 from support.durable import Flow
 from support.failover import wait_for_copies
@@ -184,7 +185,7 @@ def test_a_restored_pair_does_not_replace_newer_remote_values(cluster, tmp_path,
     wait_for_copies([runner, standby])
     retain(runner, valve="old")
     wait_for_values(remote, standby, valve="old")
-    wait_for_bridge(runner, node="runner", queued_messages=0)
+    until(lambda: not stored_rows(tmp_path / "runner", "SELECT * FROM delivery"), "the acknowledgement is stored")
     wait_for_replica_writes(runner, standby)
     for node in (runner, standby):
         backup(node, tmp_path / f"{node.name}.backup")

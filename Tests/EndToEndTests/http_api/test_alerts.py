@@ -100,7 +100,9 @@ def test_dropped_qos_0_messages_raise_no_alert(cluster):
 
 @support.page.WIDE
 def test_the_console_dismisses_an_alert(cluster, tmp_path, page):
-    node = next(full_queue(cluster, tmp_path)).node
+    expected = next(full_queue(cluster, tmp_path))
+    node = expected.node
+    until(lambda: matching(alerts(node), expected), "all drops are counted")
     page.on("dialog", lambda dialog: dialog.accept())
     page.goto(support.page.address(node, "alerts"))
     page.get_by_role("button", name="Dismiss").click()
