@@ -7,8 +7,8 @@ import Support
 enum ShortHelp {
     private static let commonOptions: [String] = [
         "config", "bind", "mqtt-port", "mqtts-port", "console-port", "data", "join", "name",
-        "replicas", "cluster-key-file", "cluster-secret", "users/--no-users", "password-file", "acl-file", "tls-cert",
-        "tls-key", "uplink-to", "log-level", "log-format", "version",
+        "replicas", "cluster-key-file", "users/--no-users", "password-file", "acl-file", "tls-cert", "tls-key",
+        "uplink-to", "log-level", "log-format", "version",
     ]
 
     /// Whether the parser threw this error to show the top-level help. Its error types are not public, so the text is
