@@ -185,6 +185,7 @@ final class FailoverCoordinator {
         }
         self.broker?.setPeerDates(leads: self.hub.peers.values.compactMap(\.clock.wallLead))
         self.volumes.update()
+        self.keeper?.onHeartbeat()
         self.backlogs.onHeartbeat()
         self.outbox?.review()
         for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {

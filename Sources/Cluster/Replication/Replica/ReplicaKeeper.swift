@@ -197,6 +197,14 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
+    /// An idle primary sends no batch to refuse, so it is told of a full disk. Its replica is deleted when it reconnects.
+    func onHeartbeat() {
+        guard self.room.shortage == .diskShort else { return }
+        for kept in self.owners.values where kept.receiver.isWhole {
+            kept.link?.send(.copied(kept.receiver.onFailed(.diskShort)))
+        }
+    }
+
     // MARK: Opening
 
     /// The owners of which there is a whole copy, as the processes that they were.

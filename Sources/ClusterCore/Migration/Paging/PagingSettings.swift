@@ -4,10 +4,10 @@ package struct PagingSettings: Hashable, Sendable {
     package var queueBytesMin: Int = 4 << 10
     /// Larger queues move inline while the total in transit to one peer stays below this.
     package var inlineBytesMax: Int = 256 << 10
-    /// From this size, a promoted replica deletes the pages that its host has stored.
-    package var releaseBytesMin: Int = (64 << 20) + 1
-    /// It does not if the free disk space is this many times the queue's size.
+    /// A promoted replica deletes the pages that its host has stored, unless this many times the queue's size is free.
     package var ampleSpaceFactor: Int = 16
+    /// If the free space is unknown, it deletes them from this size.
+    package var releaseBytesMin: Int = (64 << 20) + 1
     package var firstPageBytes: Int = 8 << 10
     package var pageBytesMin: Int = 2 << 10
     package var pageBytesMax: Int = 512 << 10

@@ -20,7 +20,8 @@ extension TakeoverCore {
     /// - Parameter freeBytes: nil if the free space is unknown.
     package func releasesPages(queuedBytes: Int, freeBytes: Int?) -> Bool {
         let paging = self.settings.paging
-        return queuedBytes >= paging.releaseBytesMin && (freeBytes ?? 0) / paging.ampleSpaceFactor < queuedBytes
+        guard let freeBytes else { return queuedBytes >= paging.releaseBytesMin }
+        return freeBytes / paging.ampleSpaceFactor < queuedBytes
     }
 
     /// The broker has found the session, and its queue moves in pages.

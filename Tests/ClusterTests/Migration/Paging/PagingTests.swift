@@ -249,7 +249,7 @@ struct PagingTests {
 }
 
 struct PageReleaseTests {
-    @Test(arguments: [(64, 100, false), (65, 100, true), (65, 1039, true), (65, 1040, false), (65, nil, true)])
+    @Test(arguments: [(15, 12, true), (65, 1039, true), (65, 1040, false), (64, nil, false), (65, nil, true)])
     func pagesAreDeletedOnlyIfTheDiskMightFillUp(queuedMiB: Int, freeMiB: Int?, releases: Bool) {
         let core = TakeoverCore(name: "n", epoch: 0)
         #expect(core.releasesPages(queuedBytes: queuedMiB << 20, freeBytes: freeMiB.map { $0 << 20 }) == releases)
