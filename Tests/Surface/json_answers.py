@@ -17,6 +17,7 @@ LOCAL_RESULTS: dict[str, str] = {
     "backup": "BackupCommand.Report",
     "ban": "NodeCommandOptions.ChangeResult",
     "role": "NodeCommandOptions.ChangeResult",
+    "switchover": "SwitchoverReport",
     "user": "NodeCommandOptions.ChangeResult",
     "user import": "ImportReport",
 }
@@ -26,6 +27,7 @@ LIST_RESULT: str = "NodeCommandOptions.ListResult"
 # Requests whose responses no command prints.
 UNPRINTED: set[str] = {"directory", "directory-change", "directory-list", "retained", "cluster-trace"}
 UNPRINTED |= {"local-queue", "queue-size", "sessions", "history-sample"}
+UNPRINTED |= {"address-update", "stale-connections", "switchover", "virtual-clients"}
 
 
 class Answers:
