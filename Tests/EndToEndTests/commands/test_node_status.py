@@ -230,6 +230,9 @@ def test_every_field_is_documented_and_every_documented_field_is_there(cluster, 
     missing |= {"node.certificate_expiry"}
     # Its disk works.
     missing |= {"storage.error"}
+    # It has no virtual address, and is not stopping.
+    address_fields = ("address", "holders", "unreported", "keepalived_running", "interface_up")
+    missing |= {"node.leaving", *(f"virtual_address.{field}" for field in address_fields)}
     assert names(page, "field") == (paths(answer) | missing) - set(BY_TOPIC) - {"gossip.health_score"}
 
     topics = names(page, "topic")
