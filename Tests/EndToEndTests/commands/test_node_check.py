@@ -147,7 +147,9 @@ def test_every_field_and_kind_is_documented(cluster):
     assert answer["settings"] == ["queue-full is drop-newest on first and reject on second"]
     page = section("reference/admin-commands.md", "Check")
     of_one = ["kind", "node", "other", "message", "table", "other_table"]
-    assert names(page, "field") == fields(answer, "differences") | {f"differences[].{field}" for field in of_one}
+    # The nodes agree, and have no data directory to warn of.
+    absent = {"warnings", *(f"differences[].{field}" for field in of_one)}
+    assert names(page, "field") == fields(answer, "differences") | absent
     source = (ROOT / "Sources/Control/CheckQuestion.swift").read_text()
     kinds = re.findall(r"\w+", re.search(r"enum Kind[^\n]*\n *case ([^}]+)", source)[1])
     assert names(page, "kind") == set(kinds)
