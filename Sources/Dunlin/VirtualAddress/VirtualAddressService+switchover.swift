@@ -91,6 +91,7 @@ extension VirtualAddressService {
                     "\(partner) has not taken \(self.address); see 'journalctl -u keepalived' on both hosts"
                 )
             }
+            // The condition has two sources, this host and the partner, and the clients do not wait for this loop.
             try await Task.sleep(for: .milliseconds(20))
         }
     }
