@@ -5,6 +5,7 @@ import Synchronization
 
 /// Samples the process's memory and tells the shards how much less to take in. Owned by the first shard's event loop.
 final class MemoryWatch {
+    private var trims: TrimSchedule = TrimSchedule()
     private var governor: MemoryGovernor
     private let shared: BrokerShared
     private let eventLoop: any EventLoop
@@ -54,7 +55,7 @@ final class MemoryWatch {
         case .left: logger.notice("memory is below the high-water mark again", metadata: metadata)
         case .none: break
         }
-        if directive.trims {
+        if self.trims.onSample(residentBytes: resident, now: .now()) || directive.trims {
             NIOThreadPool.singleton.submit { state in
                 if state == .active { ProcessMemory.trim() }
             }

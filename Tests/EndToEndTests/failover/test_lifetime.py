@@ -44,6 +44,8 @@ OUTAGES = [10 * MINUTE, 3 * HOUR, 10 * DAY, 100 * DAY]
 DISK_BYTES = scaled(32, 128) << 20
 # The alerts that the absence of a partner explains.
 ALONE = {"member_dead", "no_replica"}
+# How much a node's use of each resource may grow.
+MARGINS = {"memory": 16 << 20, "descriptors": 20, "largest database": 1 << 20, "databases": 0, "files": 8}
 
 
 def expect_soon(read, expected):
@@ -270,15 +272,20 @@ class Lifetime:
             process = pathlib.Path(f"/proc/{box.process.pid}")
             memory = int((process / "status").read_text().split("RssAnon:")[1].split()[0]) << 10
             descriptors = len(os.listdir(process / "fd"))
-            # The logs are left out, because they fill up to a fixed size. The backlog grows by a few rows for each
-            # number of the line.
-            disk = sum(file.stat().st_size for file in box.data.rglob("dunlin.db")) - 200 * self.line.count
-            return memory, descriptors, disk, len(list(box.data.rglob("*")))
+            # A file keeps its size when its queues move to the partner, so a node has room for the backlog in its own
+            # database and in its partner's replica. Neither may hold it twice. The logs fill up to a fixed size.
+            sizes = [file.stat().st_size for file in box.data.rglob("dunlin.db")]
+            # The backlog grows by a few rows for each number of the line.
+            return memory, descriptors, max(sizes) - 200 * self.line.count, len(sizes), len(list(box.data.rglob("*")))
 
-        now = [max(pair) for pair in zip(*map(use, self.site.boxes), strict=True)]
-        self._baseline = self._baseline or now
-        for used, first, margin in zip(now, self._baseline, (16 << 20, 20, 1 << 20, 8), strict=True):
-            assert used <= first + margin, f"memory, descriptors, disk and files grew from {self._baseline} to {now}"
+        def excess_use():
+            now = [max(pair) for pair in zip(*map(use, self.site.boxes), strict=True)]
+            self._baseline = self._baseline or now
+            rows = zip(MARGINS.items(), now, self._baseline, strict=True)
+            return {name: (first, used) for (name, margin), used, first in rows if used > first + margin}
+
+        # Free memory returns to the system a few seconds after a transfer.
+        expect_soon(excess_use, {})
 
     def run_alone(self, box, explained=ALONE):
         wait_for_adoption(box)
