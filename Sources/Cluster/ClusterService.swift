@@ -61,6 +61,11 @@ package final class ClusterService: Sendable {
             self.node.withLock { $0 = node }
         }
 
+        func forget(_ name: String) {
+            guard let node = self.node.withLock({ $0 }) else { return }
+            Task { _ = await node.removeDeparted(name) }
+        }
+
         func confirmDead(name: String, epoch: UInt64) {
             self.node.withLock { $0 }?.confirmDead(name: name, bootEpoch: epoch)
         }
@@ -236,6 +241,7 @@ package final class ClusterService: Sendable {
     /// Tells this ring of members that are proven dead from now on.
     package func follow(_ ring: GossipNode) {
         self.ring.set(ring)
+        self.loop.execute { [ring = self.ring] in self.state.value.failover.members.onForgotten = ring.forget }
     }
 
     /// Sends what is queued, says goodbye to the peers and closes all links; backups get all that is stored by then. The
@@ -368,6 +374,7 @@ extension ClusterService.Links {
             return self.hub.memberGone(name: member.name, epoch: epoch)
         }
         if member.tags[ReplicaConfiguration.countTag] != nil { self.failover.broker?.enableReconciliation() }
+        self.failover.members.addresses[member.name] = RegisterKeeper.address(member.address, member.port)
         self.hub.memberAlive(name: member.name, epoch: epoch, address: address)
     }
 }

@@ -25,8 +25,20 @@ package protocol NodeLifecycleDelegate: Sendable {
 
 /// The order in which a node joins its cluster, drains and stops. Real and simulated nodes both run it.
 package struct NodeLifecycle: Sendable {
+    /// The outcome of a drain.
+    package struct Handover: Sendable {
+        package var sessionsLeft: Int
+        /// Other nodes could have taken those sessions, and the operator did not interrupt the drain.
+        package var hasFailed: Bool
+
+        package init(sessionsLeft: Int, hasFailed: Bool = false) {
+            self.sessionsLeft = sessionsLeft
+            self.hasFailed = hasFailed
+        }
+    }
+
     package static let syncTimeout: TimeAmount = .seconds(2)
-    /// How long other nodes may take to adopt the sessions of offline clients. Paged transfers extend it.
+    /// How long the migration of offline clients' sessions may go on without progress.
     package static let handoverTimeout: TimeAmount = .seconds(15)
     /// How much of that may be spent on adopting the sessions of a node that has just failed.
     private static let adoptionTimeout: TimeAmount = .seconds(8)
@@ -96,7 +108,7 @@ package struct NodeLifecycle: Sendable {
     /// clients and waits for nothing.
     ///
     /// - Parameter servers: the addresses to which clients are redirected, by listener.
-    package func drain(over duration: TimeAmount, to servers: [String: [String]]) async {
+    package func drain(over duration: TimeAmount, to servers: [String: [String]]) async -> Handover {
         let loop: any EventLoop = self.broker.linkLoop
         // The announcement makes the other nodes poll at once, so the bridges must be vacant by then.
         let releaseStart: NIODeadline = loop.now
@@ -104,22 +116,25 @@ package struct NodeLifecycle: Sendable {
         let releaseTime: TimeAmount = loop.now - releaseStart
         await self.delegate.announceDrain()
         await self.broker.drainClients(over: duration, to: servers)
-        guard let cluster = self.cluster, !self.delegate.isTerminated else { return }
+        guard let cluster = self.cluster, !self.delegate.isTerminated else {
+            return Handover(sessionsLeft: self.broker.sessionCount)
+        }
         let deadline: NIODeadline = loop.now + Self.handoverTimeout - releaseTime
         await self.delegate.awaitBridgeSuccessors()
         await cluster.finishFailovers(within: Self.adoptionTimeout)
-        guard !self.delegate.isTerminated else { return }
-        let peers: Set<String> = await self.delegate.activePeers()
+        guard !self.delegate.isTerminated else { return Handover(sessionsLeft: self.broker.sessionCount) }
+        let peers = await cluster.destinations(among: self.delegate.activePeers())
         let timeout: TimeAmount = max(deadline - loop.now, Self.handoverTimeout - Self.adoptionTimeout)
         let (offered, left): (Int, Int) = await cluster.giveSessionsAway(to: peers, within: timeout)
-        guard offered > 0 || left > 0, !self.delegate.isTerminated else { return }
+        guard offered > 0 || left > 0, !self.delegate.isTerminated else { return Handover(sessionsLeft: left) }
         // When the whole cluster stops, no node is expected to accept the sessions.
-        let isLast: Bool = await self.delegate.activePeers().isEmpty
+        let isLast: Bool = await self.delegate.activePeers().isDisjoint(with: peers)
         self.logger.log(
             level: left == 0 || isLast ? .notice : .warning,
             "finished migrating offline sessions to other nodes",
             metadata: ["offered": "\(offered)", "left": "\(left)"]
         )
+        return Handover(sessionsLeft: left, hasFailed: left > 0 && !isLast && !Task.isCancelled)
     }
 
     /// May be called repeatedly.

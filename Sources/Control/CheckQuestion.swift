@@ -16,7 +16,7 @@ package struct CheckQuestion: ControlQuestion {
     package struct Difference: Codable, Equatable, Sendable {
         package enum Kind: String, Codable, CaseIterable, Sendable {
             case rejected, dead, silent, unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
-                backlog, bridge, files, directory
+                backlog, bridge, files, directory, sessions
         }
 
         package var kind: Kind
@@ -78,7 +78,7 @@ package struct CheckQuestion: ControlQuestion {
 
 extension CheckQuestion.Answer {
     /// - Parameter members: all of the ring. Nodes without links cannot be asked.
-    /// - Parameter dead: The result of `DeadMembers.find`.
+    /// - Parameter dead: The failed members that are not replaced.
     /// - Parameter isRejected: Whether a key mismatch prevents the node from joining its cluster.
     package init(node: String, _ check: ClusterCheck, members: [Member], dead: [String] = [], isRejected: Bool = false)
     {
@@ -276,6 +276,10 @@ extension CheckQuestion.Difference.Kind {
             """
             Restart the node or restore its network. If it will not return, remove it with "\(ProgramName.current) \
             forget NAME".
+            """
+        case .sessions:
+            """
+            Start the node with the data directory that has them, or give them up with "\(ProgramName.current) forget NAME".
             """
         case .silent:
             "Check the node's host and log. It may be hung, overloaded, or running a version without this command."

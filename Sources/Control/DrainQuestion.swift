@@ -1,3 +1,5 @@
+import Support
+
 /// Asks a node to send its clients to other nodes and stop.
 package struct DrainQuestion: ControlQuestion {
     package static let command = "drain"
@@ -23,5 +25,31 @@ package struct DrainQuestion: ControlQuestion {
             let action: String = self.servers == 0 ? "disconnecting \(clients)" : "redirecting \(clients) to \(nodes)"
             return "\(self.node) is \(action) and shutting down\n"
         }
+    }
+}
+
+/// Asks how a node's drain has ended, for `node drain`.
+package struct HandoverQuestion: ControlQuestion {
+    package static let command: String = "handover"
+
+    package struct Answer: Codable, Equatable, Sendable {
+        /// How many persistent sessions are on the node.
+        package var sessions: Int
+        /// The node has stopped migrating them.
+        package var isOver: Bool
+
+        package init(sessions: Int, isOver: Bool) {
+            self.sessions = sessions
+            self.isOver = isOver
+        }
+    }
+
+    package init() {}
+
+    package static func failure(sessions count: Int) -> String {
+        """
+        \(count) persistent session\(count == 1 ? "" : "s") did not move to another node; keep this node's data directory \
+        until '\(ProgramName.current) check' passes on another node, or start the node and drain it again
+        """
     }
 }

@@ -1,4 +1,5 @@
 package import Cluster
+import DunlinClusterCore
 package import Gossip
 package import LocalBroker
 package import Logging
@@ -26,18 +27,8 @@ package struct ForgetQuestionHandler: Sendable {
     private let ring: GossipNode
     private let cluster: ClusterService?
     private let logger: Logger
-    /// Calls `MemberReplacements.forget`.
-    private let forgetFailure: @Sendable (_ name: String, _ isDryRun: Bool) -> Bool
 
-    package init(
-        node: String,
-        broker: Broker,
-        ring: GossipNode,
-        cluster: ClusterService?,
-        logger: Logger,
-        forgetFailure: @escaping @Sendable (_ name: String, _ isDryRun: Bool) -> Bool
-    ) {
-        self.forgetFailure = forgetFailure
+    package init(node: String, broker: Broker, ring: GossipNode, cluster: ClusterService?, logger: Logger) {
         self.node = node
         self.broker = broker
         self.ring = ring
@@ -82,7 +73,7 @@ package struct ForgetQuestionHandler: Sendable {
         }
         guard presence != .live else { return ForgetLocallyQuestion.Answer(isKnown: true, isLive: true) }
         let holdsData: Bool = await self.holdsData(of: name)
-        let isKnown: Bool = self.forgetFailure(name, question.isDryRun) || presence == .departed || holdsData
+        let isKnown: Bool = presence == .departed || holdsData
         let backlog: Int? = await self.cluster?.status().outbox.first { $0.member == name }?.messages
         if !question.isDryRun {
             await self.cluster?.forget(member: name)
@@ -95,7 +86,8 @@ package struct ForgetQuestionHandler: Sendable {
 
     /// A stored record, a replica or an outbox can outlast its member's entry in the member list.
     private func holdsData(of name: String) async -> Bool {
-        if await self.cluster?.absentMembers()[name] != nil { return true }
+        if await self.cluster?.absences().contains(where: { $0.name == name }) == true { return true }
+        if await self.cluster?.absentDurableMembers().contains(name) == true { return true }
         let status: ClusterStatus? = await self.cluster?.status()
         if status?.outbox.contains(where: { $0.member == name }) == true { return true }
         guard let replicas: ReplicaStatus = status?.replicas else { return false }

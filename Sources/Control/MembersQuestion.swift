@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import Gossip
 import Support
 
@@ -30,11 +31,17 @@ package struct MembersQuestion: ControlQuestion {
         /// nil for the node itself, and until the first measurement.
         package var roundTripMilliseconds: Double?
         package var tags: [String: String]
+        /// The node that has taken the place of this absent member.
+        package var replacedBy: String?
+        /// True if its persistent sessions are on no running node, and otherwise nil.
+        package var sessionsMissing: Bool?
 
         package enum CodingKeys: String, CodingKey {
             case name, address, state, incarnation
             case roundTripMilliseconds = "round_trip_ms"
             case tags
+            case replacedBy = "replaced_by"
+            case sessionsMissing = "sessions_missing"
         }
     }
 }
@@ -44,6 +51,32 @@ extension MembersQuestion.Answer {
         self.node = node
         self.healthScore = healthScore
         self.members = members.map(MembersQuestion.Entry.init)
+    }
+
+    /// Adds the recorded members that gossip no longer lists.
+    ///
+    /// - Parameter durable: the members for which data is kept. They are listed even if they are replaced.
+    package mutating func add(_ absent: AbsentMembers, durable: Set<String>) {
+        for absence in absent.all {
+            if !self.members.contains(where: { $0.name == absence.name }),
+                absence.replacedBy == nil || durable.contains(absence.name)
+            {
+                let state = absence.hasLeft ? "left" : "dead"
+                self.members.append(
+                    MembersQuestion.Entry(
+                        name: absence.name,
+                        address: absence.address,
+                        state: state,
+                        incarnation: 0,
+                        tags: ["role": "dunlin"]
+                    )
+                )
+            }
+            guard let index = self.members.firstIndex(where: { $0.name == absence.name }) else { continue }
+            self.members[index].replacedBy = absence.replacedBy
+            if absence.sessions == .missing { self.members[index].sessionsMissing = true }
+        }
+        self.members = self.members.prefix(1) + self.members.dropFirst().sorted { $0.name < $1.name }
     }
 
     /// For people. All of it may come from other nodes.
@@ -61,7 +94,12 @@ extension MembersQuestion.Answer {
             ].map(\.escaped)
         }
         let health = self.healthScore == 0 ? "healthy" : "0 is healthy"
-        return TextTable.render([heading] + rows)
+        let notes = self.members.compactMap { member in
+            member.sessionsMissing == true
+                ? "The persistent sessions of \(member.name.escaped) are on no running node.\n"
+                : member.replacedBy.map { "\(member.name.escaped) was replaced by \($0.escaped).\n" }
+        }
+        return TextTable.render([heading] + rows) + (notes.isEmpty ? "" : "\n" + notes.joined())
             + "\nReported by \(self.node.escaped), whose health score is \(self.healthScore) (\(health)).\n"
     }
 }

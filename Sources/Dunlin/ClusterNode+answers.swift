@@ -20,6 +20,7 @@ extension ClusterNode {
         answers.add(DeleteSessionQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(UserSessionsQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(DismissQuestion.self, self.dismissHandler)
+        answers.add(HandoverQuestion.self) { [broker, handover] _ in await handover.report(of: broker) }
         self.addVirtualAddressCommands(to: &answers)
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(BacklogQuestion.self) { question in
@@ -42,9 +43,7 @@ extension ClusterNode {
             ring: ring,
             cluster: self.cluster,
             logger: self.logger
-        ) { [feed = self.memberFeed] name, isDryRun in
-            feed.replacements.withLock { $0.forget(name, isDryRun: isDryRun) }
-        }
+        )
     }
 
     /// Answers what changes nothing.
@@ -75,13 +74,15 @@ extension ClusterNode {
         answers.add(MembersQuestion.self) { _ in
             guard let ring = status.ring else { throw ControlFailure.isAlone }
             let score = await ring.statistics().healthScore
-            return MembersQuestion.Answer(node: identity.name, healthScore: score, members: await ring.members())
+            var answer = MembersQuestion.Answer(node: identity.name, healthScore: score, members: await ring.members())
+            let durable = await status.cluster?.absentDurableMembers() ?? []
+            answer.add(await AbsentMembers(ring: ring, cluster: status.cluster), durable: durable)
+            return answer
         }
         answers.add(BridgesQuestion.self) { _ in BridgesQuestion.Answer(items: await status.bridges()) }
         answers.add(BridgeListQuestion.self) { _ in await BridgeSurvey.take(from: status).list }
-        let feed: MemberFeed = self.memberFeed
         answers.add(DeadMembers.self) { _ in
-            await DeadMembers.Answer(ring: status.ring, cluster: status.cluster, feed.replacements.withLock { $0 })
+            DeadMembers.Answer(await AbsentMembers(ring: status.ring, cluster: status.cluster))
         }
         answers.add(AccessFilesQuestion.self) { _ in broker.accessFileReport() }
         let monitor: AlertMonitor = self.alertMonitor
@@ -125,7 +126,7 @@ extension ClusterNode {
     /// Compares the nodes for `node check`. Nil without clustering or links.
     var consistencyCheck: (@Sendable () async throws -> CheckQuestion.Answer)? {
         guard let ring: GossipNode = self.ring, let cluster: ClusterService = self.cluster else { return nil }
-        return { [status = self.statusCollector, directory = self.directoryService, feed = self.memberFeed] in
+        return { [status = self.statusCollector, directory = self.directoryService] in
             async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
             async let files: [CheckQuestion.Difference] = AccessFilesQuestion.differences(
                 of: status.identity.name,
@@ -134,15 +135,15 @@ extension ClusterNode {
             )
             async let directories: [CheckQuestion.Difference] = directory.differences()
             let check: ClusterCheck = await cluster.check()
-            let replacements: MemberReplacements = feed.replacements.withLock { $0 }
-            let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster, replacements)
+            let absent = await AbsentMembers(ring: ring, cluster: cluster)
             var answer: CheckQuestion.Answer = CheckQuestion.Answer(
                 node: status.identity.name,
                 check,
                 members: await ring.members(),
-                dead: dead,
+                dead: absent.dead,
                 isRejected: await ring.isRejected()
             )
+            answer.add(absent.differences)
             answer.add(await bridges.differences)
             answer.add(await directories)
             answer.add(try await files)

@@ -23,11 +23,7 @@ extension ClusterNode {
         guard let ring: GossipNode = self.ring else { return [] }
         let members: [Member] = await ring.members().filter { $0.isReachable && $0.tags["role"] == "dunlin" }
         var names: Set<String> = Set(members.map(\.name))
-        if let cluster: ClusterService = self.cluster {
-            let replacements: MemberReplacements = self.memberFeed.replacements.withLock { $0 }
-            // This throws only if a constant request cannot be encoded.
-            names.formUnion((try? await DeadMembers.find(ring: ring, cluster: cluster, replacements)) ?? [])
-        }
+        if let cluster = self.cluster { names.formUnion(await AbsentMembers(ring: ring, cluster: cluster).dead) }
         return names.subtracting([self.name])
     }
 }

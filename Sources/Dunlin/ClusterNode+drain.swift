@@ -10,7 +10,7 @@ import Synchronization
 extension ClusterNode {
     /// How long a stop may take behind its notice, except for the last writes to the disk. Whoever stops a node must not kill it before.
     ///
-    /// Moving deep queues takes additional time. If the node is killed meanwhile, they remain in its storage and replica.
+    /// Moving many sessions takes additional time. If the node is killed meanwhile, they remain in its storage and replica.
     package static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
         let links = LinkConfiguration(name: "", epoch: 0).stopTimeout
         let clients = .seconds(Int64(drainSeconds)) + Broker.finishingTimeMax
@@ -40,14 +40,28 @@ extension ClusterNode {
     /// - Parameter hint: for the log, how to end the wait.
     func drain(hint: String) async {
         let servers = self.servers(await self.ring?.members() ?? [])
-        guard !servers.isEmpty else { return await self.broker.finishExchanges(onlyAtVirtualAddress: false) }
+        guard !servers.isEmpty else {
+            await self.broker.finishExchanges(onlyAtVirtualAddress: false)
+            return self.handover.finish(
+                NodeLifecycle.Handover(sessionsLeft: await self.broker.persistentSessionCount())
+            )
+        }
         let duration: TimeAmount = .seconds(Int64(self.configuration.drainSeconds))
-        await self.lifecycle(drainHint: hint).drain(over: duration, to: servers)
+        self.handover.finish(await self.lifecycle(drainHint: hint).drain(over: duration, to: servers))
     }
+
+    /// How many sessions a drain has failed to migrate, although other nodes could have taken them.
+    package var strandedSessions: Int { self.handover.handover.map { $0.hasFailed ? $0.sessionsLeft : 0 } ?? 0 }
+
+    /// Whether a session, or a page of a queue, has moved recently.
+    package func isTransferringSessions() async -> Bool { await self.cluster?.transferTimeLeft() != nil }
 
     /// The other nodes' addresses for the clients of each listener, by its name.
     package func servers(_ members: [Member]) -> [String: [String]] {
-        let others = ClientServers.members(members).filter { !$0.isLocal }
+        var others = ClientServers.members(members).filter { !$0.isLocal }
+        // A client takes its session along.
+        let durable = others.filter { $0.tags[ClusterService.directoryTag] != nil }
+        if self.configuration.dataPath != nil, !durable.isEmpty { others = durable }
         return ClientServers.addresses(self.configuration.broker.listeners.map(\.name), of: others)
     }
 }

@@ -18,8 +18,10 @@ extension ClusterNode {
         let knowsOthers = !self.configuration.join.isEmpty || !known.isEmpty
         // Nobody can know this node yet if the system has just chosen its port.
         let isUnknown: Bool = !knowsOthers && self.configuration.gossipPort == 0
+        let isFirstNode = knowsOthers && known.isEmpty ? await self.staysAloneAsSeed(ring) : false
         let patience: TimeAmount? =
-            knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipProfile.callsAwaited
+            isFirstNode
+            ? .milliseconds(1) : knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipProfile.callsAwaited
         let loadsSessions: Bool = self.configuration.asksForSessions(of: self.broker)
         let isInStep: Bool = await self.untilEnd(cluster) {
             await self.lifecycle().join(loadsSessions: loadsSessions, patience: patience)
@@ -38,6 +40,23 @@ extension ClusterNode {
             "no previously known member responds; retrying for one hour",
             metadata: ["members": "\(names.joined(separator: ", "))"]
         )
+    }
+
+    /// A node that is its own only seed may replace the seed of a running cluster, and must give that time to find it.
+    ///
+    /// - Returns: whether it has waited in vain.
+    private func staysAloneAsSeed(_ ring: GossipNode) async -> Bool {
+        let start = NIODeadline.now()
+        while !self.isEnding {
+            let isLoneSeed = await ring.isLoneSeed()
+            guard isLoneSeed != false else { return false }
+            let limit =
+                isLoneSeed == nil ? NodeLifecycle.syncTimeout : self.configuration.gossipProfile.seedDiscoveryTime
+            guard .now() - start < limit else { return true }
+            // Cancellation ends the loop.
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+        return false
     }
 
     /// Runs `body`, which waits for other nodes, but not for longer than this one is to go on.

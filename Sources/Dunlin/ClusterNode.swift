@@ -36,6 +36,7 @@ public final class ClusterNode: Service {
     /// Nil without a virtual address.
     let virtualAddress: VirtualAddressService?
     package let peerHistories = PeerHistories()
+    let handover: HandoverResult = HandoverResult()
     let state = Mutex(State())
 
     struct State {
@@ -73,7 +74,6 @@ public final class ClusterNode: Service {
         self.memberFeed = memberFeed
         let alertFile = AlertFile(directory: configuration.dataPath, logger: configuration.logger)
         self.alertMonitor = AlertMonitor(losses: alertFile.stored.losses, broker: broker, logger: configuration.logger)
-        { memberFeed.replacements.withLock { $0 } }
         self.healthService = HealthService(monitor: self.alertMonitor, file: alertFile, logger: configuration.logger)
         self.directoryService = DirectoryService(
             broker: broker,
@@ -157,7 +157,6 @@ public final class ClusterNode: Service {
             }
             if bindsListeners { try await broker.bindListeners() }
             let ring = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
-                memberFeed.replacements.withLock { $0.onEvent(event) }
                 if let change = ClusterMemberEvent(event) { memberFeed.tell(change) }
                 if case .nameConflict(let name, let holder, _, localIsRefused: true) = event {
                     fate.fail(.nameTaken(name, holder: holder))
@@ -271,14 +270,16 @@ public final class ClusterNode: Service {
             await self.abandon()
             throw error
         }
-        // A node that has not served clients has none. It keeps the sessions of its storage.
-        if isServing {
+        // A node that has not served clients has none. It keeps the sessions of its storage, as does one that has lost
+        // its name, because no peer would accept them.
+        if isServing, self.fate.error?.code != .nameTaken {
             await conduct.drain {
                 await self.announceEnd(hint: conduct.drainHint)
                 await self.drain(hint: conduct.drainHint)
             }
         }
         await self.lifecycle().closeClients()
+        await self.handover.waitUntilReported()
         await conduct.onClientsGone()
         await self.stop()
         if let error = self.fate.error { throw error }

@@ -1,4 +1,3 @@
-import DunlinControl
 import Synchronization
 
 /// Hands changes among the members to everybody who reads them.
@@ -13,7 +12,6 @@ final class MemberFeed: Sendable {
     private static let eventsMax = 10_000
 
     private let state = Mutex(State())
-    let replacements: Mutex<MemberReplacements> = Mutex(MemberReplacements())
 
     func tell(_ event: ClusterMemberEvent) {
         let readers = self.state.withLock(\.readers)

@@ -86,6 +86,7 @@ struct NodeProcess {
             throw error
         }
         await console?.stop()
+        if node.strandedSessions > 0 { throw NodeError.sessionsLeft(node.strandedSessions) }
     }
 
     /// - Returns: nil if no port is wanted, or if the one that was not asked for is taken: a broker can serve its clients
@@ -144,7 +145,12 @@ struct NodeProcess {
             ServiceNotification.sendReady(logger: self.logger)
             watchdog?.watch(node.eventLoops)
         }
-        conduct.drain = { body in await self.stopping.drain(body) }
+        conduct.drain = { body in
+            let extending = Task { await ServiceNotification.extendTimeout { await node.isTransferringSessions() } }
+            await self.stopping.drain(body)
+            extending.cancel()
+            await extending.value
+        }
         conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
         conduct.onClientsGone = {
             watchdog?.watch([])
@@ -169,13 +175,14 @@ struct NodeProcess {
     }
 }
 
-/// Why a node did not start that has nothing to do with the node itself.
+/// Why the process fails, apart from the errors of the node itself.
 enum NodeError: Error, CustomStringConvertible {
     case noControlSocket(reason: String)
     case noTokens(reason: String)
     case noBridgeFile(reason: String)
     case noHTTPAccess(reason: String)
     case noListeners
+    case sessionsLeft(Int)
     case noConsolePort(reason: String)
     case noLogFile(path: String, reason: String)
 
@@ -184,6 +191,7 @@ enum NodeError: Error, CustomStringConvertible {
         switch self {
         case .noControlSocket(let reason): "cannot open the control socket: \(reason)"
         case .noTokens(let reason), .noBridgeFile(let reason), .noHTTPAccess(let reason): reason
+        case .sessionsLeft(let count): HandoverQuestion.failure(sessions: count)
         case .noListeners:
             """
             no MQTT listener is enabled, so clients cannot connect; enable one under listeners (a converted file \

@@ -101,7 +101,7 @@ struct DocumentationTests {
             "retained request", "goodbye", "control", "relay", "relay answer", "clocks", "copy", "copied",
             "connections", "check request", "check report", "question", "answer", "held", "written", "backpressure",
             "outbox", "completed jobs", "waiting publisher", "verified passwords", "retired directories",
-            "write request",
+            "write request", "membership",
         ]
         #expect(names.count == LinkFrameType.allCases.count)
         for (type, name) in zip(LinkFrameType.allCases, names) {

@@ -109,6 +109,7 @@ struct ClusterSimulationTests {
         #expect(tally.deliveries.checked > tally.deliveries.excused)
         #expect(weather != .pair || tally.recoveries.checked >= tally.runs)
         #expect(weather != .pair || tally.runs < 3 || 2 * tally.wills.checked >= tally.runs)
+        #expect(weather != .machines || tally.runs < 10 || 4 * tally.missingMembers.checked >= tally.runs)
         #expect(tally.counted <= tally.ceiling(for: weather))
         #expect(tally.excesses(for: weather) == [])
     }

@@ -1,4 +1,4 @@
-import DunlinClusterCore
+package import DunlinClusterCore
 import LocalBroker
 package import NIOCore
 
@@ -12,7 +12,14 @@ extension ClusterService {
         if !self.replicaTags.isEmpty {
             await self.wait(atMost: timeout) { $0.hub.isStartAbandoned || $0.failover.routesToAllSessions }
         }
-        await self.run { self.state.value.failover.outbox?.start() }
+        await self.wait(atMost: timeout) { links in
+            links.failover.outbox?.routeExchange.request(includingPeers: true)
+            return links.hub.isStartAbandoned || links.failover.outbox?.routeExchange.isWaiting != true
+        }
+        await self.run {
+            self.state.value.failover.members.onServing()
+            self.state.value.failover.outbox?.start()
+        }
         await self.broker.peerRoutesApplied()
     }
 
@@ -28,13 +35,23 @@ extension ClusterService {
             let deadline: NIODeadline = self.loop.now + time
             await self.wait(atMost: time) { $0.failover.canLeave(probedAt: start) }
             guard self.loop.now >= deadline else { return }
-            remaining = await self.pagingTimeLeft()
+            remaining = await self.transferTimeLeft()
         }
     }
 
-    /// The members with a data directory that are absent and not forgotten, and whether each has left gracefully.
-    package func absentMembers() async -> [String: Bool] {
-        await self.run { self.state.value.failover.records.absent.mapValues(\.hasLeft) } ?? [:]
+    /// The members that are absent and not forgotten.
+    package func absences() async -> [MemberAbsence] {
+        await self.run { self.state.value.failover.members.absences } ?? []
+    }
+
+    /// The absent members with a data directory, for which this node keeps deletions and ended sessions.
+    package func absentDurableMembers() async -> Set<String> {
+        await self.run { Set(self.state.value.failover.records.absent.keys) } ?? []
+    }
+
+    /// The peers that have reported whether they have a data directory.
+    package func peerStorage() async -> [String: Bool] {
+        await self.run { self.state.value.hub.peers.compactMapValues(\.hasStorage) } ?? [:]
     }
 
     /// Calls `body` on the link loop if a peer reports that this node's data directory was replaced or forgotten.

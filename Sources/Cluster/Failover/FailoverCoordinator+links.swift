@@ -80,8 +80,21 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
+        peer.hasStorage = report.isDurable
         self.records.onLinked(NodeID(name: peer.name, epoch: peer.epoch), isDurable: report.isDurable)
         self.outbox?.onReport(report, from: peer)
+    }
+
+    func onMembership(_ message: MembershipMessage, from peer: LinkPeer) {
+        switch message {
+        case .register(let json):
+            self.members.onRegister(json, from: peer.name)
+            self.records.update()
+            self.outbox?.routeExchange.onAvailable(peer)
+        case .routesRequest: self.outbox?.routeExchange.respond(to: peer)
+        case .routes(let routes): self.outbox?.onRoutes(routes, areAll: true)
+        case .routesEnd(let members): self.outbox?.routeExchange.onEnd(members, from: peer)
+        }
     }
 
     func linkAnnounced(_ name: String) {

@@ -22,6 +22,7 @@ final class FailoverCoordinator {
     var succession: Succession?
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
     private(set) lazy var records = MemberRecordKeeper(self)
+    private(set) lazy var members: RegisterKeeper = RegisterKeeper(self)
     private lazy var volumes = VolumeReporter(self)
     /// Nil without a broker.
     private(set) var outbox: OutboxCoordinator?
@@ -81,7 +82,7 @@ final class FailoverCoordinator {
 
     /// Members from before a restart count as absent until they are linked.
     func onStart(of broker: Broker) {
-        self.records.restore(broker.storedMemberRecords)
+        self.records.restore(broker.storedMemberRecords, known: broker.keptMembers)
         let outbox = OutboxCoordinator(self, broker: broker)
         outbox.restore()
         self.outbox = outbox
@@ -98,6 +99,10 @@ final class FailoverCoordinator {
         let hub: LinkHub = self.hub
         let absent: [AbsentMember] = members.filter { $0.name != hub.configuration.name && hub.peers[$0.name] == nil }
         self.core.learn(absent, isPresumed: isPresumed, now: hub.loop.now)
+        // Release 0.5.0 sends no member register.
+        for member in absent where member.hasLeft && !isPresumed && member.ageSeconds != AbsentMember.unknownAge {
+            self.members.register.onLeft(member.name)
+        }
         for member in absent where member.hasLeft && member.ageSeconds == AbsentMember.unknownAge {
             self.backlogs.onMissedDeparture(of: member.name)
         }
@@ -110,6 +115,7 @@ final class FailoverCoordinator {
         self.reunionSettlesAt = self.hub.loop.now + Self.mergePatience
         self.records.onLinkUp(name)
         self.outbox?.onLinkUp(name)
+        self.members.onLinkUp(name)
     }
 
     /// A peer has been declared dead, has left, or has restarted.
@@ -185,6 +191,7 @@ final class FailoverCoordinator {
         }
         self.broker?.setPeerDates(leads: self.hub.peers.values.compactMap(\.clock.wallLead))
         self.volumes.update()
+        self.members.onHeartbeat()
         self.keeper?.onHeartbeat()
         self.backlogs.onHeartbeat()
         self.outbox?.review()

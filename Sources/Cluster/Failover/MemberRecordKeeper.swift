@@ -48,7 +48,8 @@ final class MemberRecordKeeper {
 
     var isPair: Bool { self.records.members.count == 1 }
 
-    func restore(_ text: String?) {
+    func restore(_ text: String?, known: [KnownMember]) {
+        defer { self.failover.members.restore(self.records, known: known) }
         guard let text else { return }
         guard let records = try? JSONDecoder().decode(MemberRecords.self, from: Data(text.utf8)) else {
             return self.hub.logger.warning(
@@ -129,6 +130,7 @@ final class MemberRecordKeeper {
     func onLinked(_ node: NodeID, isDurable: Bool) {
         let directory: DataDirectoryID? = self.announced[node.name]
         if self.records.isOtherDirectory(directory, of: node.name) { self.replacedAt[node.name] = nil }
+        self.register(node, directory: directory, isDurable: isDurable)
         if isDurable {
             self.records.onLinked(node, directory: directory, ownEpoch: self.hub.configuration.epoch)
         } else {
@@ -137,14 +139,34 @@ final class MemberRecordKeeper {
         self.update()
     }
 
+    /// Call it while the records and the roster still describe the member's previous process.
+    private func register(_ node: NodeID, directory: DataDirectoryID?, isDurable: Bool) {
+        let members = self.failover.members
+        members.onPresent(node)
+        if let directory { members.register.onDirectoryInUse(directory, by: node.name) }
+        guard let record = self.records.members[node.name], let id = record.directory,
+            !isDurable || self.records.isOtherDirectory(directory, of: node.name)
+        else { return }
+        members.register.onDirectoryReplaced(
+            id,
+            of: NodeID(name: node.name, epoch: record.epoch),
+            hadSessions: self.failover.outbox?.members.roster[node.name]?.state == .active
+        )
+    }
+
     func onGone(_ name: String, hasLeft: Bool) {
         self.announced[name] = nil
-        if hasLeft { self.records.onLeft(name) }
+        self.failover.members.addresses[name] = nil
+        if hasLeft {
+            self.records.onLeft(name)
+            self.failover.members.register.onLeft(name)
+        }
         self.update()
     }
 
     func onForgotten(_ name: String) {
         self.records.onForgotten(name)
+        self.failover.members.register.onForgotten(name)
         self.update()
     }
 
@@ -153,6 +175,8 @@ final class MemberRecordKeeper {
         guard let broker: Broker = self.failover.broker, !self.hub.isStopping,
             !OutboxStorage(of: broker).isPromotedReplica
         else { return }
+        self.failover.members.update()
+        if !self.failover.members.register.isEmpty { self.records.register = self.failover.members.register }
         let now: NIODeadline = self.hub.loop.now
         self.replacedAt = self.records.members.reduce(into: [:]) { times, member in
             if member.value.replaced != nil { times[member.key] = self.replacedAt[member.key] ?? now }

@@ -8,10 +8,8 @@ extension ClusterService {
     /// How long the number of sessions may stay the same before the rest is given up. Their connections are about to be
     /// closed, or other nodes are about to have them.
     private static let stillMax = TimeAmount.seconds(2)
-    /// How often a session is offered. A busy node may miss its time to claim it.
+    /// How often a session is offered while no other moves. A busy node may miss its time to claim it.
     private static let offersMax = 3
-    /// How far each page of a queue extends a deadline.
-    private static let timePerPage: TimeAmount = .seconds(15)
 
     /// Tells the peers of sessions that were created without a claim, so that they look for them here.
     package func announce(_ sessions: [HeldSession]) {
@@ -23,12 +21,20 @@ extension ClusterService {
         }
     }
 
+    /// The peers that may receive this node's sessions. Stored sessions go only to nodes with storage.
+    func destinations(among peers: Set<String>) async -> Set<String> {
+        await self.run {
+            let links = self.state.value
+            return links.failover.hasOutbox ? peers.filter { links.hub.peers[$0]?.hasStorage != false } : peers
+        } ?? []
+    }
+
     /// Gives away the sessions of clients that are not connected, and waits for those that are on their way. Ends when
     /// the task is cancelled.
     ///
     /// - Parameters:
     ///   - peers: names of the nodes to have them. Those without a link get none.
-    ///   - timeout: after this, the sessions that are left stay here, unless queues are still moving in pages.
+    ///   - timeout: after this, the sessions that are left stay here, unless sessions or pages of queues are still moving.
     /// - Returns: how many were offered, and how many sessions are left.
     package func giveSessionsAway(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
         // Sessions that stay here may outlive this process both on its disk and in its replica.
@@ -38,7 +44,7 @@ extension ClusterService {
         var count = self.broker.sessionCount
         var changedAt = self.broker.linkLoop.now
         while self.broker.sessionCount > 0, !Task.isCancelled {
-            if self.broker.linkLoop.now >= end, await self.pagingTimeLeft() == nil { break }
+            if self.broker.linkLoop.now >= end, await self.transferTimeLeft() == nil { break }
             let sessions = await self.broker.sessionsAway().filter { offers[$0, default: 0] < Self.offersMax }
             if !sessions.isEmpty {
                 for session in sessions { offers[session, default: 0] += 1 }
@@ -49,6 +55,7 @@ extension ClusterService {
                 try? await self.broker.linkLoop.scheduleTask(in: Self.pause) {}.futureResult.get()
             }
             if self.broker.sessionCount != count {
+                if self.broker.sessionCount < count { offers = offers.mapValues { _ in 0 } }
                 count = self.broker.sessionCount
                 changedAt = self.broker.linkLoop.now
             }
@@ -60,23 +67,25 @@ extension ClusterService {
         return (offers.count, self.broker.sessionCount)
     }
 
-    /// How much longer to wait because a page has moved recently; nil if none has.
-    func pagingTimeLeft() async -> TimeAmount? {
-        let deadline: NIODeadline = await self.run { self.pagingDeadline } ?? NIODeadline.distantPast
+    /// How much longer to wait because a session or a page has moved recently; nil if none has.
+    package func transferTimeLeft() async -> TimeAmount? {
+        let deadline: NIODeadline = await self.run { self.transferDeadline } ?? NIODeadline.distantPast
         let now: NIODeadline = self.loop.now
         return deadline > now ? deadline - now : nil
     }
 
     /// On the link loop.
-    private var pagingDeadline: NIODeadline {
-        guard let last = self.state.value.takeover?.pagingLog.lastPageAt else { return .distantPast }
-        return last + Self.timePerPage
+    private var transferDeadline: NIODeadline {
+        let takeover = self.state.value.takeover
+        guard let last = [takeover?.pagingLog.lastPageAt, takeover?.core.lastOfferTakenAt].compactMap(\.self).max()
+        else { return .distantPast }
+        return last + NodeLifecycle.handoverTimeout
     }
 
-    private func succeed(_ promise: EventLoopPromise<Void>, unlessPagingAt deadline: NIODeadline) {
+    private func succeed(_ promise: EventLoopPromise<Void>, unlessProgressingAt deadline: NIODeadline) {
         self.loop.scheduleTask(deadline: deadline) { () -> Void in
-            guard self.pagingDeadline > self.loop.now else { return promise.succeed() }
-            self.succeed(promise, unlessPagingAt: self.pagingDeadline)
+            guard self.transferDeadline > self.loop.now else { return promise.succeed() }
+            self.succeed(promise, unlessProgressingAt: self.transferDeadline)
         }
     }
 
@@ -85,7 +94,7 @@ extension ClusterService {
         let over = self.broker.linkLoop.makePromise(of: Void.self)
         self.broker.linkLoop.submit {
             guard let takeover = self.state.value.takeover else { return over.succeed() }
-            self.succeed(over, unlessPagingAt: end)
+            self.succeed(over, unlessProgressingAt: end)
             takeover.giveAway(sessions, to: peers).cascade(to: over)
         }.whenFailure { over.fail($0) }
         await withTaskCancellationHandler {

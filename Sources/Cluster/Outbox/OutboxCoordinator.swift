@@ -22,6 +22,7 @@ final class OutboxCoordinator {
     private let sender: OutboxSender
     private let router: OutboxRouter
     private(set) var routes: StoredRoutes
+    private(set) lazy var routeExchange: RouteExchange = RouteExchange(self, hub: self.hub)
     private var lanes: [OutboxLane] = []
     private var formerSessions: [FormerSessions] = []
     private var markers = HeldMarkers()
@@ -70,14 +71,37 @@ final class OutboxCoordinator {
     /// Uses the stored routes for the members whose own have not arrived. Call it before clients are accepted.
     func start() {
         self.isStarted = true
-        for peer in self.hub.peers.values where peer.incoming?.isTableCurrent != true {
-            guard self.members.roster[peer.name]?.state == .active else { continue }
-            peer.oldRoutes = self.routes.all
-            self.hub.host.applyRoutes(peer.oldRoutes(besides: peer.table.all), of: peer.outlet)
-        }
+        for peer in self.hub.peers.values { self.useStoredRoutes(for: peer) }
         self.review()
         self.failover.updateCondition()
         for segment in self.queue.segments where segment.progress.isQueued { segment.lane?.divert() }
+    }
+
+    private func useStoredRoutes(for peer: LinkPeer) {
+        guard peer.incoming?.isTableCurrent != true, self.members.roster[peer.name]?.state == .active else { return }
+        peer.oldRoutes = self.routes.all
+        self.hub.host.applyRoutes(peer.oldRoutes(besides: peer.table.all), of: peer.outlet)
+    }
+
+    /// A peer's stored routes have been added to this node's.
+    ///
+    /// - Parameter members: may have persistent sessions, and have never sent their tables to this process.
+    func onRoutesFetched(for members: [NodeID]) {
+        for member in members where !self.failover.core.isSuperseded(member) {
+            let peer = self.hub.peers[member.name]
+            guard peer?.incoming == nil else { continue }
+            self.members.roster.learn(MemberRoster.Entry(member, .active))
+            if let peer {
+                if self.isStarted { self.useStoredRoutes(for: peer) }
+            } else if let lane = self.lane(to: member.name), lane.outlet.isAway {
+                if !lane.isParked {
+                    self.hub.gone[member.name]?.routes = self.routes.all
+                    self.hub.gone[member.name]?.hasOldRoutes = true
+                }
+                self.hub.host.replaceRoutes(self.routes.all, of: lane.outlet)
+            }
+        }
+        self.review()
     }
 
     // MARK: Outlets
@@ -122,7 +146,10 @@ final class OutboxCoordinator {
 
     func onUnlinked(_ peer: LinkPeer) {
         peer.outlet.lane?.isLinked = false
-        let isKnown: Bool = self.isStarted || peer.table.sequence > 0
+        self.routeExchange.noteTable(of: peer)
+        let isKnown: Bool =
+            self.isStarted && peer.hasStorage != nil
+            || self.routeExchange.hasHadTable(of: NodeID(name: peer.name, epoch: peer.epoch))
         self.members.roster.onUnlinked(peer.name, hasPersistentRoutes: !isKnown || !peer.keptRoutes.isEmpty)
         self.scheduleReview(in: .zero)
     }
@@ -264,6 +291,7 @@ final class OutboxCoordinator {
             "this node has no data directory, and no more memory for share groups whose members are unreachable"
         )
         self.members.update()
+        self.routeExchange.request(includingPeers: false)
         let gaps: Set<SegmentProgress.Gap> = self.members.gaps
         self.reviewLanes(isComplete: gaps.isEmpty)
         self.reviewFormerSessions(gaps: gaps)

@@ -71,7 +71,7 @@ final class RosterKeeper {
         } else {
             self.peersWithMessages.remove(peer.name)
         }
-        for entry in report.absent where self.hub.peers[entry.node.name] == nil {
+        for entry in report.absent where !self.hasOwnNews(of: entry.node) {
             guard entry.node.name != self.hub.configuration.name, !self.failover.core.isSuperseded(entry.node) else {
                 continue
             }
@@ -81,6 +81,13 @@ final class RosterKeeper {
         let released: [String] = self.absent.filter { $0.state == .released }.map(\.node.name)
         let members: Set<String> = Set(released).subtracting(report.absent.map(\.node.name))
         self.doubted[peer.name] = members.isEmpty ? nil : (members, self.hub.loop.now + Self.returnPatience)
+    }
+
+    /// Gossip may still list a member that failed just before this node started, and the report will not be repeated.
+    private func hasOwnNews(of node: NodeID) -> Bool {
+        guard let peer = self.hub.peers[node.name] else { return false }
+        return peer.epoch != node.epoch || peer.incoming != nil || peer.table.sequence > 0
+            || self.failover.outbox?.routeExchange.hasHadTable(of: node) != false
     }
 
     /// Applies what the links and failovers have shown.

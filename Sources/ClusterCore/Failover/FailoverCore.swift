@@ -102,6 +102,14 @@ package struct FailoverCore: Sendable {
         self.processOrders[process.name]?.isSuperseded(process.epoch) == true
     }
 
+    /// Whether the last failover of a member was that of a data directory which it no longer uses, and whose last known
+    /// process is this one.
+    package func hasAdoptedDirectory(of process: NodeID) -> Bool {
+        guard let epoch = self.successors[process.name]?.epoch else { return false }
+        return epoch == process.epoch
+            || self.isRecovered(process) && self.isSuperseded(NodeID(name: process.name, epoch: epoch))
+    }
+
     private func rank(_ name: String, _ epoch: UInt64, _ batch: UInt64) -> (Int, UInt64, UInt64) {
         let (era, position): (Int, UInt64) = self.processOrders[name, default: ProcessOrder()].rank(epoch)
         return (era, position, batch)

@@ -23,6 +23,8 @@ package struct MemberRecords: Codable, Hashable, Sendable {
 
     package private(set) var members: [String: Record] = [:]
     package private(set) var retired: [RetiredDirectory] = []
+    /// Nil in the records of release 0.5.0.
+    package var register: MemberRegister?
 
     package init() {}
 

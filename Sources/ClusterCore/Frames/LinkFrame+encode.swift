@@ -22,6 +22,7 @@ extension LinkFrame {
         case .writeRequest: LinkFrameType.writeRequest.rawValue
         case .verifiedPasswords: LinkFrameType.verifiedPasswords.rawValue
         case .retiredDirectories: LinkFrameType.retiredDirectories.rawValue
+        case .membership: LinkFrameType.membership.rawValue
         case .outbox: LinkFrameType.outbox.rawValue
         case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
@@ -133,6 +134,8 @@ extension LinkFrame {
         case .retiredDirectories(let directories):
             body.writeLinkInteger(UInt64(directories.count))
             for directory in directories { body.writeMultipleIntegers(directory.id, directory.epoch) }
+        case .membership(let message):
+            message.encode(into: &body)
         case .outbox(let report):
             report.encode(into: &body)
         case .backpressure(let filters):
@@ -225,7 +228,7 @@ extension LinkFrame {
         body.writeBytes(bytes)
     }
 
-    private static func encode(_ changes: [TableChange], into body: inout ByteBuffer) {
+    static func encode(_ changes: [TableChange], into body: inout ByteBuffer) {
         body.writeLinkInteger(UInt64(changes.count))
         for change in changes {
             body.writeInteger(change.interest ?? Self.removed)

@@ -39,6 +39,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case retiredDirectories = 139
     // Release 0.5.0 sends 140, which is skipped.
     case writeRequest = 141
+    case membership = 142
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -156,6 +157,7 @@ package enum LinkFrame: Hashable, Sendable {
     /// Digests of passwords that clients have logged in with at the initiator. Only on an encrypted link.
     case verifiedPasswords([UInt128])
     case retiredDirectories([RetiredDirectory])
+    case membership(MembershipMessage)
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

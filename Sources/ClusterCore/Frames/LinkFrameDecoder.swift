@@ -138,6 +138,8 @@ package struct LinkFrameDecoder: Sendable {
                 directories.append(RetiredDirectory(id: try reader.integer(), epoch: try reader.integer()))
             }
             return .retiredDirectories(directories)
+        case .membership:
+            return .membership(try MembershipMessage(&reader))
         case .outbox:
             return .outbox(try OutboxReport(&reader))
         case .backpressure:
@@ -263,7 +265,7 @@ package struct LinkFrameDecoder: Sendable {
         return batch
     }
 
-    private static func changes(_ reader: inout BodyReader) throws(LinkError) -> [TableChange] {
+    static func changes(_ reader: inout BodyReader) throws(LinkError) -> [TableChange] {
         let count = try reader.count(bytesEach: 3)
         var changes: [TableChange] = []
         changes.reserveCapacity(count)

@@ -26,7 +26,8 @@ package struct IntakeBudget {
 
     package mutating func spend(on frame: LinkFrame) {
         switch frame {
-        case .snapshotEntries(let entries), .tableDelta(_, let entries): self.tableEntries += entries.count
+        case .snapshotEntries(let entries), .tableDelta(_, let entries), .membership(.routes(let entries)):
+            self.tableEntries += entries.count
         case .connections(let page): self.tableEntries += page.connections.count
         case .retainedRecords(let batch, _): self.tableEntries += batch.count
         case .control(let body): self.controlBytes += body.readableBytes

@@ -4,7 +4,7 @@ package import NIOCore
 ///
 /// A broken link is opened again at once. If that fails, the next attempt follows after 50 ms, then after twice as long
 /// each time, up to half a second, with jitter. That goes on for as long as the member is alive. Time and randomness
-/// are passed in.
+/// are passed in. Links that keep breaking right after their hello back off in the same way.
 package struct LinkConnector: Hashable, Sendable {
     /// How an attempt or a connection ended.
     package enum Ending: Hashable, Sendable {
@@ -29,7 +29,13 @@ package struct LinkConnector: Hashable, Sendable {
     package static let backoffMin = TimeAmount.milliseconds(50)
     package static let backoffMax = TimeAmount.milliseconds(500)
 
+    /// A link that lasts this long has worked.
+    private static let briefTime: TimeAmount = .milliseconds(500)
+
     private var failures = 0
+    /// The number of consecutive links that have not.
+    private var briefLinks: Int = 0
+    private var upSince: NIODeadline?
     /// Whether this process of the peer has accepted a direct link and not said goodbye. Only then does a refused
     /// connection prove its death. Otherwise its listener may not be open yet.
     private var wasUp = false
@@ -40,7 +46,8 @@ package struct LinkConnector: Hashable, Sendable {
     ///
     /// - Parameter isDirect: whether no relay is between. Only after a direct link does a refused direct connection
     ///   prove anything.
-    package mutating func onUp(isDirect: Bool) {
+    package mutating func onUp(isDirect: Bool, now: NIODeadline) {
+        self.upSince = now
         self.failures = 0
         if isDirect { self.wasUp = true }
     }
@@ -55,10 +62,15 @@ package struct LinkConnector: Hashable, Sendable {
     package mutating func onDown(
         _ ending: Ending,
         wasConnected: Bool,
+        now: NIODeadline,
         using generator: inout some RandomNumberGenerator
     ) -> Instruction {
         if ending == .goodbye { self.wasUp = false }
         let isProof = ending == .reborn || (ending == .connectionRefused && self.wasUp)
+        if wasConnected, let since = self.upSince.take() {
+            self.briefLinks = now - since < Self.briefTime ? self.briefLinks + 1 : 0
+            self.failures += max(0, self.briefLinks - 2)
+        }
         if wasConnected, self.failures == 0 {
             self.failures = 1
             return Instruction(retryAfter: .zero, isProofOfDeath: isProof)

@@ -23,6 +23,9 @@ package struct LinkReceiver: Hashable, Sendable {
     /// The first sequence numbers of batches that are taken in and not stored yet.
     private var unstored: [UInt64] = []
 
+    /// The two ends disagree about the stream's sequence numbers, so only a new stream is accepted.
+    private var isBroken: Bool = false
+
     package init() {}
 
     /// - Parameter highest: the last sequence number of the stream that this node had stored before it was restarted.
@@ -34,10 +37,11 @@ package struct LinkReceiver: Hashable, Sendable {
 
     /// A connection begins.
     ///
-    /// - Returns: the last sequence number that need not come again, or `nil` if the stream is an old one.
+    /// - Returns: the last sequence number that need not come again, or `nil` if the stream is old or broken.
     package mutating func onHello(stream: UInt64) -> UInt64? {
-        guard stream >= self.stream, stream > 0 else { return nil }
+        guard stream >= self.stream, stream > 0, stream > self.stream || !self.isBroken else { return nil }
         if stream > self.stream {
+            self.isBroken = false
             self.stream = stream
             self.highest = 0
             self.unstored = []
@@ -45,6 +49,11 @@ package struct LinkReceiver: Hashable, Sendable {
         self.next = nil
         self.answered = self.stored
         return self.answered
+    }
+
+    /// The connection has ended with an error. A sequence error would recur on every connection of this stream.
+    package mutating func onFailure(_ error: LinkError) {
+        if error.code == .sequence { self.isBroken = true }
     }
 
     private var stored: UInt64 { self.unstored.first.map { $0 - 1 } ?? self.highest }

@@ -25,6 +25,7 @@ extension TakeoverCore {
         let clientID = departure.claim.clientID
         let wasOffered = self.offers?.open[clientID] != nil
         if wasOffered { self.givenAway[clientID] = self.id(of: key.newOwner) }
+        if self.offers != nil { self.lastOfferTakenAt = now }
         // Who waits here for the session may never have asked where it is now. Tell them at once: after its last offer this
         // node may stop before it has answered them.
         func hint(_ claim: UInt64, _ owner: NodeID) -> TakeoverMessage {

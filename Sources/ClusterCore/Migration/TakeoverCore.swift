@@ -195,6 +195,8 @@ package struct TakeoverCore: Sendable {
     var offers: Offers?
     /// Who has taken them, by client, until the client's next claim.
     var givenAway: [String: NodeID] = [:]
+    /// When a peer last took a session while this node was offering its sessions.
+    package internal(set) var lastOfferTakenAt: NIODeadline?
     var puller: PagePuller
     /// When paged transfers are next checked and reported; nil if there are none.
     var pagingTimer: NIODeadline?

@@ -3,8 +3,8 @@ package import NIOCore
 
 /// Chooses the backups of a node among the other members.
 ///
-/// All members stand in a ring, sorted by a hash of their names. The next ones behind the owner are its backups, those
-/// in other zones first. So the copies of a cluster are spread over its nodes, and few change when members come or go.
+/// The members of each zone are ranked by a hash of their names. A node prefers those with its own rank in other zones, and
+/// then the next ones in its own zone. Zones of equal size therefore give every node the same number of replicas.
 package struct BackupChoice: Sendable {
     /// Another member, as the owner knows it.
     package struct Member: Hashable, Sendable {
@@ -151,9 +151,10 @@ package struct BackupChoice: Sendable {
         Set(self.members.lazy.filter { $0.zone != self.owner.zone && names.contains($0.name) }.map(\.zone)).count
     }
 
-    private func fits(_ member: Member) -> Bool {
-        member.hasReplicas && !member.isDraining
-            && (member.hasStorage || !self.owner.hasStorage)
+    private func fits(_ member: Member) -> Bool { self.canHold(member) && !member.isDraining }
+
+    private func canHold(_ member: Member) -> Bool {
+        member.hasReplicas && (member.hasStorage || !self.owner.hasStorage)
     }
 
     /// One member of each other zone comes before a second one of any.
@@ -166,12 +167,25 @@ package struct BackupChoice: Sendable {
     /// The members in the order in which they are preferred.
     private func ring(_ members: [Member]) -> [Member] {
         let own = Self.place(self.owner)
-        let sorted = members.sorted { Self.place($0) < Self.place($1) }
-        let ring = sorted.filter { Self.place($0) > own } + sorted.filter { Self.place($0) < own }
-        return ring.filter { $0.zone != self.owner.zone } + ring.filter { $0.zone == self.owner.zone }
+        // Draining members keep their ranks, so that the other replicas stay in place.
+        let sorted = members.filter(self.canHold).sorted { Self.place($0) < Self.place($1) }
+        var zones = Dictionary(grouping: sorted) { $0.zone ?? "" }
+        let ownZone = self.owner.zone ?? ""
+        let neighbors = zones.removeValue(forKey: ownZone) ?? []
+        let rank = neighbors.count { Self.place($0) < own }
+        let others = zones.sorted { $0.key < $1.key }.map { $0.value.rotated(by: rank) }
+            .rotated(by: zones.keys.count { $0 < ownZone } + rank)
+        let rounds = (0..<(others.map(\.count).max() ?? 0)).map { round in
+            others.compactMap { $0.dropFirst(round).first }
+        }
+        return rounds.flatMap(\.self) + neighbors.rotated(by: rank)
     }
 
     private static func place(_ member: Member) -> (UInt64, String) {
         (Array(member.name.utf8).withUnsafeBytes { StableHash.hash($0) }, member.name)
     }
+}
+
+extension Array {
+    fileprivate func rotated(by offset: Int) -> [Element] { self.indices.map { self[($0 + offset) % self.count] } }
 }

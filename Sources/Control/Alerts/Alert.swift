@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import Support
 
 /// A condition that needs an operator's attention. docs/reference/metrics.md lists the kinds.
@@ -8,6 +9,9 @@ package struct Alert: Codable, Equatable, Sendable {
         case memberUnresponsive = "member_unresponsive"
         case memberStopped = "member_stopped"
         case memberRejected = "member_rejected"
+        case seedUnreachable = "seed_unreachable"
+        case sessionsMissing = "sessions_missing"
+        case noStorage = "no_storage"
         case addressUnavailable = "address_unavailable"
         case addressConflict = "address_conflict"
         case addressAtRisk = "address_at_risk"
@@ -49,7 +53,7 @@ package struct Alert: Codable, Equatable, Sendable {
             switch self {
             case .memberUnresponsive, .memberStopped, .notAccepting, .linkDown, .linkCongested, .linkBehind,
                 .outboxWaiting, .noReplica, .bridgeDown, .bridgeFailing, .checkFailed, .addressUnavailable,
-                .addressConflict, .addressAtRisk:
+                .addressConflict, .addressAtRisk, .seedUnreachable, .sessionsMissing:
                 true
             default: false
             }
@@ -130,6 +134,23 @@ extension Alert {
             "Node \(name) was stopped and has not returned.",
             advice:
                 "Start it, or see its log if it fails to start. If it is retired, remove it with '\(ProgramName.current) forget'."
+        )
+    }
+
+    static func sessionsMissing(_ absence: MemberAbsence) -> Alert {
+        let member = absence.formerOwner ?? absence.name
+        let place = absence.formerOwner == nil ? member : "the previous data directory of \(member)"
+        return Alert(
+            .sessionsMissing,
+            .critical,
+            node: member,
+            subject: absence.formerOwner == nil ? "" : absence.name,
+            "The persistent sessions of \(place) are on no running node.",
+            advice:
+                """
+                Keep that disk, and start the node with it. If it is lost, give up the sessions with \
+                '\(ProgramName.current) forget \(absence.name)'.
+                """
         )
     }
 

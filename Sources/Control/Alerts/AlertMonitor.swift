@@ -21,16 +21,9 @@ package final class AlertMonitor: Sendable {
     package let losses: LossMonitor
     package let certificates = CertificateFiles()
     private let adoptions = Mutex(AdoptionWatch())
-    private let replacements: @Sendable () -> MemberReplacements
 
-    package init(
-        losses: LossRecords,
-        broker: Broker,
-        logger: Logger,
-        replacements: @escaping @Sendable () -> MemberReplacements
-    ) {
+    package init(losses: LossRecords, broker: Broker, logger: Logger) {
         self.losses = LossMonitor(losses, broker: broker, logger: logger)
-        self.replacements = replacements
     }
 
     private static var time: Int { Int(Date().timeIntervalSince1970) }
@@ -39,9 +32,12 @@ package final class AlertMonitor: Sendable {
     package func localAlerts(_ status: StatusQuestion.Answer, of node: StatusCollector) async -> [Alert] {
         var condition: NodeCondition = NodeCondition(status: status, time: Self.time)
         let members: [Member] = await node.ring?.members() ?? []
-        condition.dead = await DeadMembers.Answer(ring: node.ring, cluster: node.cluster, self.replacements()).dead
+        condition.absent = await AbsentMembers(ring: node.ring, cluster: node.cluster)
         condition.suspect = members.filter { $0.state == .suspect && $0.tags["role"] == "dunlin" }.map { $0.name }
-        condition.stopped = await node.ring?.stoppedMembers() ?? []
+        condition.unreachedSeeds = await node.ring?.unreachedSeeds() ?? []
+        if status.storage == nil {
+            condition.lacksStorage = await node.cluster?.peerStorage().values.contains(true) == true
+        }
         condition.isMemoryShort = node.broker.isMemoryShort
         condition.ignoresUsers = node.broker.ignoresUsers
         condition.serviceOutages = node.broker.authenticationOutages
@@ -81,11 +77,8 @@ package final class AlertMonitor: Sendable {
         async let survey: BridgeSurvey = BridgeSurvey.take(from: node)
         async let others: AlertsQuestion.Answer = Self.askPeers(of: node)
         let comparison: Task<CheckQuestion.Answer, any Error>? = check.map(self.recentCheck)
-        var dead: [String] = own.filter { $0.knownKind == .memberDead }.map { $0.node }
-        if let ring: GossipNode = node.ring, let cluster: ClusterService = node.cluster {
-            dead = try await DeadMembers.find(ring: ring, cluster: cluster, self.replacements())
-        }
         let peers: AlertsQuestion.Answer = try await others
+        let dead = await AbsentMembers(ring: node.ring, cluster: node.cluster).dead
         let bridges: BridgeListQuestion.Answer = await survey.list
         return AlertsQuestion.Answer(
             merging: own + peers.items,

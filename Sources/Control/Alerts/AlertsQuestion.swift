@@ -18,7 +18,7 @@ package struct AlertsQuestion: ControlQuestion {
 extension AlertsQuestion.Answer {
     /// Combines the alerts of all responding nodes, so that each problem appears once.
     ///
-    /// - Parameter dead: The result of `DeadMembers.find`, which overrides the views of single nodes.
+    /// - Parameter dead: The failed members according to this node, whose view overrides that of its peers.
     /// - Parameter bridges: One item per bridge of the cluster. It reveals bridges that no node runs.
     /// - Parameter differences: The result of `node check`. Each becomes an alert unless another alert explains it.
     init(
@@ -42,6 +42,7 @@ extension AlertsQuestion.Answer {
             switch alert.knownKind {
             case .memberDead, .memberUnresponsive: continue
             case .memberStopped: if dead.contains(alert.node) || items.contains(alert) { continue }
+            case .sessionsMissing: if items.contains(alert) { continue }
             case .linkDown, .linkBehind, .linkCongested: if dead.contains(alert.subject) { continue }
             case .bridgeDown: if down.contains(alert.subject) { continue }
             case .clockSkew:
@@ -75,6 +76,7 @@ extension CheckQuestion.Difference.Kind {
         case .dead, .silent: [.memberDead, .memberUnresponsive]
         case .unlinked, .link: [.linkDown, .memberDead, .memberUnresponsive]
         case .behind: [.linkBehind, .linkDown]
+        case .sessions: [.sessionsMissing]
         case .clock: [.clockSkew]
         case .backup, .replicas, .backlog: [.noReplica]
         case .unknown, .table, .retained, .bridge, .files, .directory: []

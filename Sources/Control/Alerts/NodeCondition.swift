@@ -11,9 +11,11 @@ struct NodeCondition: Sendable {
     var status: StatusQuestion.Answer
     /// Seconds since the Unix epoch.
     var time: Int
-    var dead: [String] = []
+    var absent: AbsentMembers = AbsentMembers()
     var suspect: [String] = []
-    var stopped: [String] = []
+    var unreachedSeeds: [String] = []
+    /// A peer has a data directory, and this node has none.
+    var lacksStorage: Bool = false
     var losses = LossRecords()
     var fillingQueues: [FillingQueue] = []
     /// By client ID.
@@ -35,8 +37,8 @@ struct NodeCondition: Sendable {
     private var name: String { self.status.node.name }
 
     var alerts: [Alert] {
-        var alerts: [Alert] = self.dead.map(Alert.dead) + self.suspect.map(Alert.unresponsive)
-        alerts += self.stopped.map(Alert.stopped) + self.losses.alerts(of: self.name) + self.certificateAlerts
+        var alerts: [Alert] = self.absent.alerts + self.suspect.map(Alert.unresponsive)
+        alerts += self.losses.alerts(of: self.name) + self.certificateAlerts
         alerts += self.status.virtualAddress?.alerts(of: self.name, partners: self.status.linkedMembers) ?? []
         let report: Report = { kind, severity, subject, message, advice in
             alerts.append(Alert(kind, severity, node: self.name, subject: subject, message, advice: advice))
@@ -67,6 +69,14 @@ struct NodeCondition: Sendable {
                 "",
                 "Node \(self.name) cannot join its cluster because its key or link certificate does not match.",
                 "Compare --cluster-key-file, --cluster-secret and --link-tls-ca with those of the other nodes."
+            )
+        } else if !self.unreachedSeeds.isEmpty {
+            report(
+                .seedUnreachable,
+                .warning,
+                "",
+                "Node \(self.name) has never reached \(self.unreachedSeeds.joined(separator: ", ")), and may run apart from its cluster.",
+                "Start the other nodes, or correct --join. Check that the gossip port is open for TCP and UDP."
             )
         }
         if self.status.node.acceptsClients == false {
@@ -139,6 +149,15 @@ struct NodeCondition: Sendable {
                 "",
                 "Node \(self.name) cannot write to its storage.",
                 "Free space on its data volume, or see its log for the error."
+            )
+        }
+        if self.lacksStorage {
+            report(
+                .noStorage,
+                .warning,
+                "",
+                "Node \(self.name) has no data directory, unlike other nodes, so a crash loses the sessions of its clients.",
+                "Restart it with --data."
             )
         }
         for folder in self.retiredFolders {

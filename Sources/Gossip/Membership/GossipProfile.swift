@@ -102,6 +102,13 @@ package struct GossipProfile: Sendable, Equatable {
     /// restart have found it by then, so that what its clients publish reaches them: see `Absentees`.
     package var callsAwaited: TimeAmount { self.callInterval.scaled(5) }
 
+    /// How long a cluster member waits for a missing seed's response, and then before its next attempt.
+    var missingSeedTimeout: TimeAmount { self.probeTimeout * 4 }
+    var missingSeedInterval: TimeAmount { self.probeInterval * 2 }
+
+    /// A running cluster finds a replaced seed within this time.
+    package var seedDiscoveryTime: TimeAmount { self.missingSeedTimeout + self.missingSeedInterval * 2 }
+
     /// A silent member is declared dead within this time, in any ring of up to a thousand nodes
     /// (`docs/internals/gossip.md`).
     package var verdictTimeout: TimeAmount { self.probeInterval * 22 }

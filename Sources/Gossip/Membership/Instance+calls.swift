@@ -62,7 +62,7 @@ extension Instance {
             switch purpose {
             case .nameLookup(let address, _), .join(let address, _): address == absentee.address
             case .reconnect(let name, let attempt): name == absentee.name && attempt == Self.answeredCall
-            case .antiEntropy, .ping, .call, .holder: false
+            case .antiEntropy, .ping, .call, .holder, .incumbent: false
             }
         }
     }

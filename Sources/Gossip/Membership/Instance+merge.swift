@@ -10,6 +10,7 @@ extension Instance {
         case .indirectPing(let ping): self.onIndirectPing(ping, from: source)
         case .ack(let sequence, _): self.onAck(sequence)
         case .nack(let sequence): self.onNack(sequence)
+        case .suspect where self.isClaimant(source), .dead where self.isClaimant(source): self.statistics.ignored += 1
         case .suspect(let accusation): if self.isRefutable(accusation.incarnation) { self.merge(suspect: accusation) }
         case .dead(let accusation): if self.isRefutable(accusation.incarnation) { self.merge(dead: accusation) }
         case .alive(let alive): self.merge(alive: alive)
@@ -71,7 +72,11 @@ extension Instance {
             // lower, but the incarnation is higher, as the node has refuted what the ring remembered. So the
             // incarnation decides, and the epoch where it is the same. If either were enough, two starts would each
             // replace the other, and the echo of a dead one would go round for ever.
-            guard (claim.incarnation, new) > (known.incarnation, old) else {
+            let isNewer = (claim.incarnation, new) > (known.incarnation, old)
+            if known.isActive, claim.address != known.address {
+                return self.onClaim(claim, against: known, isNewer: isNewer)
+            }
+            guard isNewer else {
                 self.statistics.ignored += 1
                 return
             }
@@ -89,7 +94,7 @@ extension Instance {
         self.revive(known, as: claim)
     }
 
-    private mutating func replace(_ known: Peer, by claim: Peer) {
+    mutating func replace(_ known: Peer, by claim: Peer) {
         self.suspicions[known.name] = nil
         self.store(claim)
         self.broadcastAlive(claim)
@@ -134,12 +139,8 @@ extension Instance {
         if address == self.settings.address, !self.hasMetOthers { return }
         let own = self.settings
         let earlier = EarlierStart(alive)
-        // If both started at the same moment the address decides, so that both sides reach the same result.
-        let isEarlier =
-            earlier.bootEpoch.map { ($0, address.description) < (self.bootEpoch, own.address.description) } ?? false
-        if address != own.address, isEarlier {
-            // It started before this node. If it is still alive, this node must give up the name.
-            self.checkHolder(at: address, earlier, then: nil)
+        if address != own.address, self.startedAfter(earlier, at: address) {
+            self.checkHolder(at: address, earlier, isEstablished: false, then: nil)
             return
         }
         if address != own.address { self.emitConflict(self.name, holder: own.address, claimant: address) }
@@ -148,10 +149,13 @@ extension Instance {
     }
 
     /// Reports two nodes with one name, but not each time: both keep talking until one of them gives way.
-    mutating func emitConflict(_ name: String, holder: NodeAddress, claimant: NodeAddress) {
+    ///
+    /// - Returns: whether it was reported now.
+    @discardableResult
+    mutating func emitConflict(_ name: String, holder: NodeAddress, claimant: NodeAddress) -> Bool {
         let now = self.now
         self.conflicts = self.conflicts.filter { now - $0.value < .seconds(30) }
-        guard self.conflicts[name] == nil, self.conflicts.count < Self.conflictsMax else { return }
+        guard self.conflicts[name] == nil, self.conflicts.count < Self.conflictsMax else { return false }
         self.conflicts[name] = now
         self.emit(
             .nameConflict(
@@ -161,6 +165,7 @@ extension Instance {
                 localIsRefused: false
             )
         )
+        return true
     }
 
     // MARK: Suspect and dead

@@ -14,6 +14,8 @@ struct Seed: Sendable {
     var silentSince: NIODeadline?
     var lastNotice: NIODeadline?
     var lastReason = ""
+    /// At the last attempt, it stood only for this node; nil before the first attempt has ended.
+    var isSelf: Bool?
 }
 
 /// Joining through seeds. Every seed is tried for ever, at all its addresses, which are looked up anew each time.
@@ -43,6 +45,39 @@ extension Instance {
         return self.finish()
     }
 
+    /// Whether this node is or has been in a cluster, which a replaced seed depends on to find it.
+    private var hasCluster: Bool { self.hasMetOthers || !self.settings.acquaintances.isEmpty }
+
+    /// Whether only other nodes can bring this one into a cluster; nil while a seed has not been tried.
+    var isOwnOnlySeed: Bool? {
+        if self.seeds.isEmpty || self.seeds.contains(where: { $0.isSelf == false }) { return false }
+        return self.seeds.allSatisfy { $0.isSelf == true } ? true : nil
+    }
+
+    /// The indexes of the failing seeds, unless this node has reached one or remembers a cluster.
+    var unreachedSeeds: [Int] {
+        guard !self.hasReachedSeed, self.settings.acquaintances.isEmpty else { return [] }
+        return self.seeds.indices.filter { self.seeds[$0].failures > 0 }
+    }
+
+    /// A connection attempt to a host that is off must not keep this node from noticing its replacement.
+    func timeout(forSeed index: Int?) -> TimeAmount? {
+        guard let index, self.hasCluster, self.seeds[index].failures > 0 || self.now < self.seedsWatchedUntil else {
+            return nil
+        }
+        return self.profile.missingSeedTimeout
+    }
+
+    /// A member has stopped responding. It may be a seed, under any of its addresses.
+    mutating func watchSeeds() {
+        // A member that leaves still responds for a moment.
+        self.seedsWatchedUntil = self.now + GossipProfile.leaveTimeMax + self.profile.seedDiscoveryTime
+        let due = self.now + self.profile.probeInterval
+        for index in self.seeds.indices {
+            self.seeds[index].nextAttempt = self.seeds[index].nextAttempt.map { min($0, due) }
+        }
+    }
+
     mutating func attemptSeeds() {
         for index in self.seeds.indices {
             guard let attempt = self.seeds[index].nextAttempt, attempt <= self.now else { continue }
@@ -69,6 +104,7 @@ extension Instance {
                 $0 != self.settings.address && !self.ownAddresses.contains($0) && !members.contains($0)
             }
             let targets = others.prefix(Self.addressesMax)
+            if allowed.contains(where: members.contains) { self.hasReachedSeed = true }
             if targets.isEmpty {
                 let isStranger = allowed.isEmpty && !addresses.isEmpty
                 if isStranger {
@@ -78,6 +114,7 @@ extension Instance {
                         "public addresses require a cluster key; set --cluster-key-file or --cluster-secret"
                     )
                 } else {
+                    self.seeds[index].isSelf = !allowed.contains(where: members.contains)
                     self.settle(index)
                 }
             }
@@ -105,11 +142,14 @@ extension Instance {
     mutating func onOwnAnswer(_ address: NodeAddress, seed: Int?) {
         if self.ownAddresses.count < Self.ownAddressesMax { self.ownAddresses.insert(address) }
         guard let seed else { return }
+        self.seeds[seed].isSelf = self.seeds[seed].isSelf ?? true
         self.seeds[seed].answeredNow = true
         self.closeAttempt(seed)
     }
 
     mutating func seedAnswered(_ index: Int) {
+        self.hasReachedSeed = true
+        self.seeds[index].isSelf = false
         if !self.seeds[index].hasAnswered {
             self.seeds[index].hasAnswered = true
             self.notice(.seedAnswered(seed: index))
@@ -123,6 +163,7 @@ extension Instance {
 
     mutating func seedFailed(_ index: Int, _ reason: String) {
         self.seeds[index].lastReason = reason
+        self.seeds[index].isSelf = false
         self.closeAttempt(index)
     }
 
@@ -141,7 +182,10 @@ extension Instance {
         let failures = self.seeds[index].failures
         self.seeds[index].hasAnswered = false
         let factor = Double(1 << min(failures - 1, 6))
-        let delay = min(Self.retryFirst.scaled(factor), Self.retryMost)
+        let delay = min(
+            Self.retryFirst.scaled(factor),
+            self.hasCluster ? self.profile.missingSeedInterval : Self.retryMost
+        )
         self.plan(index, delay)
         self.noticeSilence(of: index)
     }
@@ -177,7 +221,8 @@ extension Instance {
         // Alone, the name of the seed still means only this node: the others are about to start, so it looks again
         // soon.
         let isAlone = self.activeCount == 0
-        self.plan(index, isAlone ? Self.recheckAlone : Self.recheck)
+        let inCluster = self.now < self.seedsWatchedUntil ? self.profile.missingSeedInterval : Self.recheck
+        self.plan(index, isAlone ? Self.recheckAlone : inCluster)
     }
 
     private mutating func plan(_ index: Int, _ delay: TimeAmount) {

@@ -13,7 +13,9 @@ enum StreamPurpose: Equatable, Sendable {
     case call(String)
     /// Is the other holder of this node's name alive? With what the ring knows of it, and the join that goes on if it
     /// is not.
-    case holder(NodeAddress, EarlierStart, then: Pending?)
+    case holder(NodeAddress, EarlierStart, isEstablished: Bool, then: Pending?)
+    /// Is this member alive, whose name another process claims?
+    case incumbent(String)
 
     /// A join that waits for the answer.
     struct Pending: Equatable, Sendable {
@@ -45,8 +47,11 @@ extension Instance {
             self.onStreamAck(sequence)
         case (.call(let name), .success(.ack)): self.onAbsenteeAnswered(name)
         case (.ping, _), (.call, _): break
-        case (.holder(let address, _, _), .success(.ack)): self.yieldName(to: address)
-        case (.holder(_, let earlier, let pending), _): self.keepName(after: earlier, pending)
+        case (.holder(let address, let rival, let isEstablished, _), .success(.ack)):
+            self.onRivalAlive(rival, at: address, isEstablished: isEstablished)
+        case (.holder(_, let earlier, _, let pending), _): self.keepName(after: earlier, pending)
+        case (.incumbent(let name), .success(.ack)): self.onIncumbentChecked(name, isAlive: true)
+        case (.incumbent(let name), _): self.onIncumbentChecked(name, isAlive: false)
         case (.nameLookup(let address, let seed), .success(.pushPull(let answer))) where self.isOwnTable(answer),
             (.join(let address, let seed), .success(.pushPull(let answer))) where self.isOwnTable(answer):
             self.onOwnAnswer(address, seed: seed)
@@ -63,7 +68,7 @@ extension Instance {
         return self.finish()
     }
 
-    private typealias Pending = StreamPurpose.Pending
+    typealias Pending = StreamPurpose.Pending
 
     /// A message came on a stream that somebody else opened.
     ///
@@ -96,7 +101,7 @@ extension Instance {
 
     // MARK: Push/pull
 
-    private func table(isJoin: Bool) -> [UInt8] {
+    func table(isJoin: Bool) -> [UInt8] {
         var exchange = PushPull(isJoin: isJoin)
         exchange.userState = self.serfState
         let ownState: MemberState = if case .running = self.phase { .alive } else { .left }
@@ -122,12 +127,14 @@ extension Instance {
             self.notice(.incompatible(from: theirs.first?.alive.node ?? ""))
             return
         }
+        guard !self.findsRival(in: exchange) else { return }
         if exchange.entries.contains(where: { $0.alive.node != self.name }) { self.hasMetOthers = true }
         for entry in exchange.entries {
             let state = MemberState(rawValue: entry.state)
             guard state == .alive || self.isRefutable(entry.alive.incarnation) else { continue }
             switch state {
             case .alive: self.merge(alive: entry.alive)
+            case .left where self.isNamesake(entry.alive): self.statistics.ignored += 1
             case .left:
                 self.merge(
                     dead: Accusation(
@@ -163,6 +170,10 @@ extension Instance {
             self.now
             + self.profile.pushPullInterval.scaled(Double(factor) * .random(in: 0.9...1.1, using: &self.generator))
         guard let peer = self.randomPeers(1, where: { $0.state == .alive }).first else { return }
+        self.exchangeTables(with: peer)
+    }
+
+    mutating func exchangeTables(with peer: Peer) {
         self.open(.antiEntropy, to: peer.address, self.table(isJoin: false))
     }
 
@@ -206,78 +217,6 @@ extension Instance {
             self.seedFailed(seed, "\(address): \(failure.text)")
         default: break
         }
-    }
-
-    // MARK: The name
-
-    /// Asks a member for its table, to see whether this node's name is taken. Sends an empty one, so that the ring does
-    /// not hear of this node yet.
-    mutating func lookUpName(at address: NodeAddress, seed: Int?) {
-        self.open(
-            .nameLookup(address, seed: seed),
-            to: address,
-            Message.pushPull(PushPull(isJoin: false)).encoded()
-        )
-    }
-
-    mutating func join(_ address: NodeAddress, seed: Int?) {
-        self.open(.join(address, seed: seed), to: address, self.table(isJoin: true))
-    }
-
-    private mutating func onNameLookup(_ answer: PushPull, _ pending: Pending) {
-        self.witness(userState: answer.userState)
-        let own = answer.entries.first { $0.alive.node == self.name }
-        guard !self.isAnnounced, let own, let state = MemberState(rawValue: own.state),
-            let address = NodeAddress(bytes: own.alive.address, port: own.alive.port)
-        else { return self.announce(pending) }
-        if address != self.settings.address, state == .alive || state == .suspect, self.isAllowed(address) {
-            self.checkHolder(at: address, EarlierStart(own.alive), then: pending)
-        } else {
-            self.keepName(after: EarlierStart(own.alive), pending)
-        }
-    }
-
-    /// The ring knows this name at another address: either this node has moved, or two nodes have one name. A ping to
-    /// that address tells which.
-    mutating func checkHolder(at address: NodeAddress, _ earlier: EarlierStart, then pending: StreamPurpose.Pending?) {
-        guard self.conflictCheck == nil else {
-            if let seed = pending?.seed { self.postpone(seed: seed) }
-            return
-        }
-        self.conflictCheck = address
-        let ping = Message.ping(Ping(sequence: 1, target: self.name)).encoded()
-        self.open(
-            .holder(address, earlier, then: pending),
-            to: address,
-            ping,
-            timeout: self.profile.probeTimeout + self.profile.probeTimeout
-        )
-    }
-
-    /// Nobody answers there: what the ring knows is an earlier start of this node.
-    private mutating func keepName(after earlier: EarlierStart, _ pending: Pending?) {
-        self.conflictCheck = nil
-        self.supersede(earlier)
-        if let pending { self.announce(pending) }
-    }
-
-    private mutating func yieldName(to holder: NodeAddress) {
-        self.phase = .refused
-        self.queue.removeAll()
-        self.hasFreshBroadcast = false
-        self.emit(
-            .nameConflict(
-                name: self.name,
-                holder: holder.description,
-                claimant: self.settings.address.description,
-                localIsRefused: true
-            )
-        )
-    }
-
-    private mutating func announce(_ pending: Pending) {
-        self.isAnnounced = true
-        self.join(pending.address, seed: pending.seed)
     }
 }
 

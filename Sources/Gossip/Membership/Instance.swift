@@ -110,6 +110,9 @@ struct Instance: Sendable {
     var streams: [StreamID: StreamPurpose] = [:]
     var lastStream: UInt64 = 0
     var seeds: [Seed]
+    var hasReachedSeed: Bool = false
+    /// Until then, even seeds that respond are tried often.
+    var seedsWatchedUntil: NIODeadline = .distantPast
     /// Whether another node's table was merged, and so others know this start of the node.
     var hasMetOthers = false
     /// Addresses of seeds that turned out to be this node itself.
@@ -118,6 +121,12 @@ struct Instance: Sendable {
     var isAnnounced: Bool
     /// The address of another holder of this node's name, while it is being checked.
     var conflictCheck: NodeAddress?
+    /// Another process with this node's name that did not respond.
+    var formerSelf: EarlierStart?
+    /// The members that know this node's name at another address.
+    var disowningPeers: Set<String> = []
+    /// Processes that claim the name of a live member from another address, by that name.
+    var claimants: [String: NameClaimant] = [:]
     /// Names that two nodes have, and when that was reported.
     var conflicts: [String: NIODeadline] = [:]
     /// Serf's Lamport clock of member events.
@@ -230,7 +239,7 @@ struct Instance: Sendable {
         self.now = now
         let meta = SerfTags.encode(tags, bootEpoch: self.bootEpoch)
         guard meta.count <= SerfTags.bytesMax else { return nil }
-        guard meta != self.meta else { return [] }
+        guard meta != self.meta, self.phase != .refused else { return [] }
         self.tags = SerfTags.decode(meta)
         self.meta = meta
         self.raiseIncarnation(above: self.incarnation)
@@ -292,6 +301,7 @@ struct Instance: Sendable {
         if known?.isActive != peer.isActive || known?.address != peer.address { self.onMoved(peer) }
         if known?.state == .dead, peer.state == .left { self.acquaintancesChanges += 1 }
         if known?.state != peer.state || known?.address != peer.address { self.updateStopped(peer) }
+        if known?.state == .alive, peer.state != .alive { self.watchSeeds() }
         if peer.state == .alive { self.aliveCount += 1 }
         if peer.isActive { self.activeCount += 1 }
         if peer.state == .dead { self.deadCount += 1 }
@@ -312,6 +322,8 @@ struct Instance: Sendable {
         self.absentees.remove(name)
         self.acquaintancesChanges += 1
         self.suspicions[name] = nil
+        self.claimants[name] = nil
+        self.disowningPeers.remove(name)
         self.probeList.remove(name)
     }
 

@@ -68,7 +68,7 @@ package enum MembershipEvent: Sendable, Equatable {
     /// The ring remembers an earlier start of this node with the same or a higher boot epoch, so this node takes this
     /// one from now on. Comes before others know of this start.
     case renumbered(bootEpoch: UInt64)
-    /// Two live nodes have one name. If `localIsRefused`, this node came later: it has fallen silent and must be
+    /// Two live nodes have one name. If `localIsRefused`, this node has lost: it has fallen silent and must be
     /// started under another name.
     case nameConflict(name: String, holder: String, claimant: String, localIsRefused: Bool)
 }

@@ -82,7 +82,10 @@ extension Instance {
     /// of them mean the other node, which may be asking too.
     private mutating func onConflict(_ query: SerfQuery, _ asker: NodeAddress) {
         let name = String(decoding: query.payload, as: UTF8.self)
-        if name == self.name { return self.emitConflict(name, holder: self.settings.address, claimant: asker) }
+        if name == self.name {
+            self.emitConflict(name, holder: self.settings.address, claimant: asker)
+            return
+        }
         guard let holder = self.peers[name] else { return }
         if holder.isActive, holder.address != asker {
             self.emitConflict(name, holder: holder.address, claimant: asker)

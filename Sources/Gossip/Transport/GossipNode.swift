@@ -129,6 +129,16 @@ package final class GossipNode: Sendable {
         await self.onLoop { (shell: GossipShell) -> [String] in shell.instance?.stopped.map(\.name) ?? [] } ?? []
     }
 
+    /// The seeds, as `HOST:PORT`, if this node has never reached one other than itself.
+    package func unreachedSeeds() async -> [String] {
+        await self.onLoop { shell in shell.instance?.unreachedSeeds.map(shell.describe(seed:)) ?? [] } ?? []
+    }
+
+    /// Whether this node is alone and has no seed but itself; nil until its seeds have been tried.
+    package func isLoneSeed() async -> Bool? {
+        await self.onLoop { shell in shell.instance?.activeCount == 0 ? shell.instance?.isOwnOnlySeed : false } ?? false
+    }
+
     /// Whether this node is alone because its cluster key does not match the cluster's.
     package func isRejected() async -> Bool {
         let isRejected: Bool? = await self.onLoop { (shell: GossipShell) -> Bool in

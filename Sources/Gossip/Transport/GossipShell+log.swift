@@ -25,7 +25,7 @@ extension GossipShell {
             )
         case .nameConflict(let name, let holder, let claimant, false):
             self.logger.error(
-                "two live nodes have the same name; refusing the newer one",
+                "two live nodes have the same name; the established node keeps it",
                 metadata: ["name": "\(name)", "holder": "\(holder)", "claimant": "\(claimant)"]
             )
         }
@@ -79,7 +79,7 @@ extension GossipShell {
         }
     }
 
-    private func describe(seed index: Int) -> String {
+    func describe(seed index: Int) -> String {
         let seeds = self.configuration.seeds
         return seeds.indices.contains(index) ? "\(seeds[index].host):\(seeds[index].port)" : "\(index)"
     }

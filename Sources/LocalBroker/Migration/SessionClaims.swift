@@ -110,6 +110,16 @@ extension Broker {
         return all
     }
 
+    package func persistentSessionCount() async -> Int {
+        var count = 0
+        for shard in self.shards {
+            let own = shard.eventLoop.submit { shard.value.sessions.values.count { $0.state.expirySeconds > 0 } }
+            // This fails only if the loop is shut down, and its sessions with it.
+            count += (try? await own.get()) ?? 0
+        }
+        return count
+    }
+
     /// Makes an empty session for one that another node gives away.
     ///
     /// - Parameter done: called on the link loop with the claim to make; nil if the client has a session here.

@@ -24,6 +24,15 @@ enum ServiceNotification {
         )
     }
 
+    /// Keeps the service manager from killing a node whose shutdown makes progress. Runs until the task is cancelled.
+    static func extendTimeout(while isProgressing: () async -> Bool) async {
+        guard let path = ProcessInfo.processInfo.environment["NOTIFY_SOCKET"], !path.isEmpty else { return }
+        // Sleeping fails only on cancellation, and a socket that does not work was reported at startup.
+        while (try? await Task.sleep(for: .seconds(1))) != nil {
+            if await isProgressing() { _ = Self.send("EXTEND_TIMEOUT_USEC=30000000", to: path) }
+        }
+    }
+
     /// - Returns: false with `errno` set if it fails.
     static func send(_ message: String, to path: String) -> Bool {
         #if os(Linux)

@@ -98,6 +98,10 @@ enum GoldenFrames {
         (.completedJobs([0x0102]), "0a 88 01 00 00 00 00 00 00 01 02"),
         (.waitingPublisher, "01 89"),
         (.writeRequest, "01 8d"),
+        (.membership(.register(ByteBuffer(string: "{}"))), "05 8e 00 02 7b 7d"),
+        (.membership(.routesRequest), "02 8e 01"),
+        (.membership(.routes([TableChange(filter: [0x61], interest: 5)])), "06 8e 02 01 05 01 61"),
+        (.membership(.routesEnd([NodeID(name: "a", epoch: 7)])), "06 8e 03 01 01 61 07"),
         (.verifiedPasswords([1 << 120 | 2]), "12 8a 01 01 00 00 00 00 00 00 00 00 00 00 00 00 00 00 02"),
         (
             .backpressure([.init(.busyGroup, filter: Array("$share/g/t".utf8))]),

@@ -280,14 +280,19 @@ struct LinkQueueTests {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()
         // There was no link to it yet, so its listener may not be open.
-        let early = connector.onDown(.connectionRefused, wasConnected: false, using: &generator)
+        let early = connector.onDown(.connectionRefused, wasConnected: false, now: .distantPast, using: &generator)
         #expect(!early.isProofOfDeath)
-        connector.onUp(isDirect: true)
-        let lost = connector.onDown(.other, wasConnected: true, using: &generator)
+        connector.onUp(isDirect: true, now: .distantPast)
+        let lost = connector.onDown(.other, wasConnected: true, now: .distantPast, using: &generator)
         #expect(lost == .init(retryAfter: .zero, isProofOfDeath: false))
         var delays: [TimeAmount] = []
         for _ in 0..<8 {
-            let refused = connector.onDown(.connectionRefused, wasConnected: false, using: &generator)
+            let refused = connector.onDown(
+                .connectionRefused,
+                wasConnected: false,
+                now: .distantPast,
+                using: &generator
+            )
             #expect(refused.isProofOfDeath)
             delays.append(refused.retryAfter)
         }
@@ -299,10 +304,10 @@ struct LinkQueueTests {
     func goodbye() {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()
-        connector.onUp(isDirect: true)
-        let gone = connector.onDown(.goodbye, wasConnected: true, using: &generator)
+        connector.onUp(isDirect: true, now: .distantPast)
+        let gone = connector.onDown(.goodbye, wasConnected: true, now: .distantPast, using: &generator)
         #expect(!gone.isProofOfDeath)
-        let refused = connector.onDown(.connectionRefused, wasConnected: false, using: &generator)
+        let refused = connector.onDown(.connectionRefused, wasConnected: false, now: .distantPast, using: &generator)
         #expect(!refused.isProofOfDeath)
     }
 

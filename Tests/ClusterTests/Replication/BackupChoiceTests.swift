@@ -181,4 +181,17 @@ struct BackupChoiceTests {
         #expect(BackupChoice.allowsCopies([fitting, diskless]))
         #expect(BackupChoice.allowsCopies([fitting, .init(name: "unknown", isLinked: false, hasReplicas: false)]))
     }
+
+    @Test("zones of equal size give every node the same number of replicas", arguments: 1...4, 1...3)
+    func balancedZones(zones: Int, replicas: Int) {
+        let all = (0..<4 * zones).map { Member(name: "node\($0)", zone: "zone\($0 % zones)") }
+        var held: [String: Int] = [:]
+        for owner in all {
+            var choice = BackupChoice(owner: owner, count: replicas)
+            choice.onMembers(all.filter { $0 != owner }, now: Self.start)
+            #expect(!choice.couldSpanMoreZones(than: choice.chosen))
+            for name in choice.chosen { held[name, default: 0] += 1 }
+        }
+        #expect(all.allSatisfy { held[$0.name] == replicas })
+    }
 }

@@ -115,12 +115,12 @@ struct MergeTests {
             "joined"
         ),
         Row(
-            "alive, later epoch, other address: replaced",
+            "alive, later epoch, other address: unchanged while the member is asked",
             [alive(5, epoch: 1)],
             alive(6, address: [10, 0, 0, 9], epoch: 2),
             .alive,
-            6,
-            "replaced"
+            5,
+            nil
         ),
         Row(
             "alive, later epoch, smaller incarnation: nothing, or two starts could each replace the other",

@@ -10,6 +10,7 @@ struct Tally {
         [
             ("deliveries", \.deliveries), ("deletions", \.deletions), ("jobs", \.jobs), ("retained", \.retained),
             ("wills", \.wills), ("disconnects", \.disconnects), ("recoveries", \.recoveries),
+            ("missing members", \.missingMembers),
         ]
     }
 
@@ -20,6 +21,7 @@ struct Tally {
     var wills = Count()
     var disconnects = Count()
     var recoveries = Count()
+    var missingMembers = Count()
     /// The excused QoS 2 jobs that MQTT forbids giving to another member, which needs no fault.
     var endedJobs = 0
     private(set) var runs = 0
@@ -44,7 +46,7 @@ struct Tally {
         switch weather {
         case .links: 0
         case .pauses, .crashes, .partitions, .all: 30 + self.deliveries.checked / 1_000
-        case .outages, .sites, .pair: 30 + self.deliveries.checked / 4_000
+        case .outages, .sites, .pair, .machines: 30 + self.deliveries.checked / 4_000
         }
     }
 

@@ -25,9 +25,11 @@ final class ClusterSimulation: @unchecked Sendable {
         case sites
         /// Two nodes with unreliable disks go through dozens of faults over weeks.
         case pair
+        /// Machines are added, drained, replaced and forgotten during faults, under new and reused names and addresses.
+        case machines
 
         /// Whether all nodes have disks and replicas, and an operator starts and stops them.
-        var isOperated: Bool { self == .outages || self == .sites || self == .pair }
+        var isOperated: Bool { [.outages, .sites, .pair, .machines].contains(self) }
     }
 
     let seed: UInt64
@@ -136,7 +138,8 @@ final class ClusterSimulation: @unchecked Sendable {
             return
         }
         guard !weather.isOperated else {
-            let count = weather == .pair ? 2 : Int.random(in: 2...5, using: &self.generator)
+            let count =
+                weather == .pair ? 2 : Int.random(in: (weather == .machines ? 3 : 2)...5, using: &self.generator)
             self.replicas = seed % 5 == 0 ? min(2, count - 1) : 1
             for _ in 0..<count { _ = self.addNode() }
             self.makeClients()

@@ -149,6 +149,15 @@ final class VirtualMembership {
             self.reunions.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
             process.links.backups?.note(tags: target.tags, of: target.name)
             if target.tags[ReplicaConfiguration.countTag] != nil { process.broker.enableReconciliation() }
+            if self.simulation.weather == .machines {
+                process.failover.members.addresses[target.name] = address.ipAddress
+                if !process.failover.records.admit(
+                    NodeID(name: target.name, epoch: epoch),
+                    directory: target.directoryID
+                ) {
+                    self.simulation.breaks("\(observer.name) refuses the data directory of \(target.name)")
+                }
+            }
             process.hub.memberAlive(name: target.name, epoch: epoch, address: address)
             process.links.backups?.updateMembers()
             observer.noteMember(target, hasLeft: false)

@@ -265,7 +265,7 @@ final class VirtualNetwork {
         let half = 0...self.delayMaxMilliseconds
         // A SYN, and what answers it.
         self.time.plan(at: self.time.now + self.random(half)) {
-            guard let host = Self.site(of: called), !self.isCut(site, host), !self.isCut(host, site) else { return }
+            guard let host = self.site(of: called), !self.isCut(site, host), !self.isCut(host, site) else { return }
             guard let listener = self.listeners["\(called)"] else {
                 self.time.plan(at: self.time.now + self.random(half), on: loop) {
                     guard isDone.set() else { return }
@@ -375,8 +375,13 @@ final class VirtualNetwork {
         try SocketAddress(ipAddress: "127.0.0.\(index + 1)", port: port)
     }
 
-    private static func site(of address: SocketAddress) -> VirtualSite? {
-        address.ipAddress?.split(separator: ".").last.flatMap { Int($0) }.map { .node($0 - 1) }
+    /// The nodes that use another address than that of their index, by host number.
+    var addressOwners: [Int: Int] = [:]
+
+    private func site(of address: SocketAddress) -> VirtualSite? {
+        address.ipAddress?.split(separator: ".").last.flatMap { Int($0) }.map {
+            .node(self.addressOwners[$0 - 1] ?? $0 - 1)
+        }
     }
 }
 

@@ -6,7 +6,7 @@ extension VirtualNode {
 
     func noteMember(_ other: VirtualNode, hasLeft: Bool) {
         guard self.disk != nil, let process = self.process else { return }
-        let member = KnownMember(name: other.name, host: "127.0.0.\(other.index + 1)", port: 7946, hasLeft: hasLeft)
+        let member = KnownMember(name: other.name, host: "127.0.0.\(other.host + 1)", port: 7946, hasLeft: hasLeft)
         guard !process.members.contains(member) else { return }
         process.members.removeAll { $0.name == member.name }
         process.members.append(member)

@@ -17,7 +17,7 @@ extension VirtualNode {
         Task(executorPreference: process.executor) {
             // A gradual drain is paced by the real clock, so it would not replay.
             if drains, !loop.isDead, !self.simulation.membership.peers(of: self).isEmpty {
-                await lifecycle.drain(over: .zero, to: [:])
+                _ = await lifecycle.drain(over: .zero, to: [:])
             }
             await lifecycle.stop()
         }

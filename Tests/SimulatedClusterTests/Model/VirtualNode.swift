@@ -12,6 +12,16 @@ import TestSupport
 final class VirtualNode: @unchecked Sendable {
     let index: Int
     let name: String
+    /// The number of its address.
+    var host: Int {
+        didSet { self.simulation.network.addressOwners[self.host] = self.index }
+    }
+    /// The ID of its data directory, which only the `machines` profile announces.
+    var directoryID: DataDirectoryID {
+        DataDirectoryID(
+            value: self.simulation.faults.diskReplacements[self.index, default: 0] << 8 | UInt64(self.index)
+        )
+    }
     /// Its data directory; nil if it has none.
     private(set) var disk: VirtualDisk?
     /// The replicas and promoted replicas that the last process left on the disk.
@@ -88,6 +98,7 @@ final class VirtualNode: @unchecked Sendable {
 
     init(index: Int, hasDisk: Bool, simulation: ClusterSimulation) {
         self.index = index
+        self.host = index
         self.name = "n\(index)"
         self.disk = hasDisk ? VirtualDisk() : nil
         self.diskDelayMaxMilliseconds = [0.2, 5, 40][Int.random(in: 0..<3, using: &simulation.generator)]
@@ -99,10 +110,10 @@ final class VirtualNode: @unchecked Sendable {
     var site: VirtualSite { .node(self.index) }
     var isAlive: Bool { self.process != nil }
     var linkAddress: SocketAddress {
-        get throws { try VirtualNetwork.address(ofNode: self.index, port: 7947) }
+        get throws { try VirtualNetwork.address(ofNode: self.host, port: 7947) }
     }
     var clientAddress: SocketAddress {
-        get throws { try VirtualNetwork.address(ofNode: self.index, port: 1883) }
+        get throws { try VirtualNetwork.address(ofNode: self.host, port: 1883) }
     }
 
     /// Starts a process. The simulation is told when it takes part, or that it cannot.
@@ -296,7 +307,7 @@ final class VirtualNode: @unchecked Sendable {
     /// Each has a port of its own.
     func standInTransport(_ loop: VirtualLoop) throws -> VirtualTransport {
         self.standInCount += 1
-        let address = try VirtualNetwork.address(ofNode: self.index, port: 20_000 + self.standInCount)
+        let address = try VirtualNetwork.address(ofNode: self.host, port: 20_000 + self.standInCount)
         return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
     }
 

@@ -23,7 +23,7 @@ extension ClusterSimulation {
     private func disturb() {
         guard self.isBusy else { return }
         switch self.weather {
-        case .links, .outages, .sites, .pair: self.breakLink()
+        case .links, .outages, .sites, .pair, .machines: self.breakLink()
         case .pauses: if self.chance(60) { self.pause() } else { self.slander() }
         case .crashes: if !self.living.isEmpty { self.crash(self.pick(self.living)) }
         case .partitions: self.part()
@@ -47,7 +47,7 @@ extension ClusterSimulation {
         let link = self.pick(links)
         // In this weather nobody is silent for long.
         let kind = Int.random(
-            in: 0..<(self.weather == .links || self.weather == .outages ? 8 : 10),
+            in: 0..<([.links, .outages, .machines].contains(self.weather) ? 8 : 10),
             using: &self.generator
         )
         self.tell("the connection from \(link.opener) to \(link.called) is reset, \(kind)")

@@ -194,13 +194,14 @@ extension ClusterSimulation {
         self.end(node, isTold: true)
     }
 
-    private func retire(_ node: VirtualNode) {
+    func retire(_ node: VirtualNode) {
         self.stopGracefully(node)
         node.isRetired = true
     }
 
-    func joinNewNode() {
+    func joinNewNode(atAddressOf predecessor: VirtualNode? = nil) {
         let node = self.addNode()
+        if let predecessor { node.host = predecessor.host }
         if let host = self.isolatedHost {
             self.network.cut(host.site, node.site)
             self.network.cut(node.site, host.site)
@@ -217,14 +218,14 @@ extension ClusterSimulation {
     // MARK: Waiting
 
     /// The running nodes on the surviving side.
-    private var reachable: [VirtualNode] { self.living.filter { $0 !== self.isolatedHost } }
+    var reachable: [VirtualNode] { self.living.filter { $0 !== self.isolatedHost } }
 
     func runFor(_ milliseconds: ClosedRange<Double>) {
         guard self.broken == nil else { return }
         self.time.run(until: self.time.now + self.random(milliseconds))
     }
 
-    private func waitUntilDeclaredDead(_ failed: NodeID) {
+    func waitUntilDeclaredDead(_ failed: NodeID) {
         self.wait("\(failed.name) is declared dead", stepMilliseconds: 20) {
             self.reachable.allSatisfy { $0.process?.hub.peers[failed.name]?.epoch != failed.epoch }
         }

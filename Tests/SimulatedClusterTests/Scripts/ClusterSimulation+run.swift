@@ -25,6 +25,8 @@ extension ClusterSimulation {
             self.playOutage()
         } else if self.weather == .sites {
             self.playSiteFailures()
+        } else if self.weather == .machines {
+            self.playMachineChanges()
         } else if let pair = self.pair {
             self.playPair(pair)
         } else {
@@ -37,9 +39,11 @@ extension ClusterSimulation {
         self.probe()
         self.judge()
         self.checkLossCounts()
+        if self.weather == .machines { self.expectMissingSessions(of: []) }
         self.forgetRetiredNodes()
         self.checkWillsOfDoomedDevices()
         self.leave()
+        if self.weather == .machines { self.destroyMachines() }
         self.end()
         return self.broken
     }

@@ -30,6 +30,8 @@ protocol PeerLifecycle: AnyObject {
     /// The peer has sent the state of its outbox.
     func onReport(_ report: OutboxReport, from peer: LinkPeer)
 
+    func onMembership(_ message: MembershipMessage, from peer: LinkPeer)
+
     // MARK: Removing a peer
 
     /// The links with a peer have been closed.

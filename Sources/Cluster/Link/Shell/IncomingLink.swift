@@ -112,6 +112,11 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// Whether the peer's messages must wait. Its bytes still count as a sign of life, and are answered.
     private var isHeld: Bool { self.peer.map { self.hub.held.contains($0.name) } ?? false }
 
+    /// Whether frames are being read, and some have arrived within a heartbeat interval.
+    var isResponsive: Bool {
+        !self.isHeld && self.hub.loop.now - self.lastHeard <= self.hub.configuration.heartbeatInterval
+    }
+
     /// Takes in frames that have waited.
     func goOn() {
         self.work()
@@ -215,6 +220,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             peer.statistics.retainedReceived += UInt64(batch.count)
             self.hub.host.applyRetained(self.timed(batch, from: peer), from: peer.name)
             if isLast { peer.retainedSync.onLastRecords() }
+            self.hub.retainedFetcher.onRecords(on: self, isLast: isLast)
         case .heartbeat(let beat):
             try self.onHeartbeat(beat, from: peer)
         case .clocks(let clocks):
@@ -235,6 +241,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.hub.admission?.onRetired(directories)
         case .outbox(let report):
             self.hub.lifecycle?.onReport(report, from: peer)
+        case .membership(let message):
+            self.hub.lifecycle?.onMembership(message, from: peer)
         case .checkRequest(let request):
             for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
         case .question(let number, let question):
@@ -376,12 +384,14 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         if !peer.departedShares.isEmpty, !self.keepsDepartedShares(of: peer) {
             self.hub.host.applyRoutes(peer.departedShares.release(), of: peer.outlet)
         }
-        let digests = self.hub.host.retainedDigests()
-        let own = digests.reduce(0, ^)
+        let own = self.hub.host.retainedDigests().reduce(0, ^)
         let isSending: Bool = peer.outgoing.feed?.isSendingRetained == true
-        if peer.retainedSync.onHeartbeat(peerDigest: beat.retainedDigest, ownDigest: own, isSending: isSending) {
-            self.send(.retainedRequest(digests: digests))
-        }
+        let differs = peer.retainedSync.onHeartbeat(
+            peerDigest: beat.retainedDigest,
+            ownDigest: own,
+            isSending: isSending
+        )
+        self.hub.retainedFetcher.onHeartbeat(on: self, differs: differs)
         // Answer every heartbeat, also if there is nothing to acknowledge, so that the opener knows that this node is
         // alive.
         self.acknowledge()
@@ -453,6 +463,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     private func fail(_ error: LinkError) {
         guard !self.isClosed else { return }
+        self.peer?.receiver.onFailure(error)
         self.hub.onFailure(error, peer: self.peer?.name ?? self.owner, address: self.context?.remoteAddress)
         if self.isIdentified, error.code != .goodbye, error.code != .silence { self.send(.goodbye(.protocolError)) }
         self.onClosed()

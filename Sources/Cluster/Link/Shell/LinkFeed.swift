@@ -179,10 +179,10 @@ final class LinkFeed {
     var isSendingRetained: Bool { self.retained != nil }
 
     /// Begins to send the retained messages in those buckets that differ from `digests`.
-    func startRetained(digests: [UInt64]) {
+    func startRetained(digests: [UInt64], omitting omitted: Set<Int>) {
         let own = self.host.retainedDigests()
         let buckets = RetainedSync.differingBuckets(own: own, theirs: digests)
-        self.retained = self.host.retained(inBuckets: buckets)
+        self.retained = self.host.retained(inBuckets: buckets.filter { !omitted.contains($0) })
     }
 
     private func sendRetainedPart() throws(LinkError) -> Bool {

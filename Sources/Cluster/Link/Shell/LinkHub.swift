@@ -18,6 +18,7 @@ package final class LinkHub {
     /// The hub retains these delegates, so they must not retain the hub. They are set before it listens.
     var admission: (any LinkAdmission)?
     var lifecycle: (any PeerLifecycle)?
+    private(set) lazy var retainedFetcher: RetainedFetcher = RetainedFetcher(self)
     var routePolicy: (any PeerRoutePolicy)?
     var requestHandler: (any LinkRequestHandler)?
     /// Nil if connections on the copy lane are refused.
@@ -48,7 +49,7 @@ package final class LinkHub {
     private var server: (any Channel)?
     /// Where a process on this host reaches this node's links.
     private(set) var ownAddress: SocketAddress?
-    private var incoming: [UInt64: IncomingLink] = [:]
+    private(set) var incoming: [UInt64: IncomingLink] = [:]
     private var lastIncoming: UInt64 = 0
     /// The credentials for new connections.
     var credentials: LinkCredentials
@@ -327,6 +328,7 @@ package final class LinkHub {
 
     func onIncomingClosed(_ link: IncomingLink) {
         self.incoming[link.number] = nil
+        self.retainedFetcher.onClosed(link)
     }
 
     // MARK: Time

@@ -22,6 +22,8 @@ package final class LinkPeer {
     var oldRoutes: [TableChange] = []
     /// For a promoted replica, the routes of its primary.
     var ownerInterests: [[UInt8]: UInt8] = [:]
+    /// Whether it has a data directory; nil until it has said so.
+    var hasStorage: Bool?
     /// Its process is proven dead.
     var isDead = false
     /// Gossip has declared it dead. That counts when this task runs, or the link breaks.

@@ -142,6 +142,7 @@ package final class OutgoingLink: LinkOpener {
         let instruction = self.connector.onDown(
             ending,
             wasConnected: wasConnected,
+            now: self.hub.loop.now,
             using: &self.hub.generator
         )
         if instruction.isProofOfDeath { self.onProofOfDeath(isCertain: ending == .reborn) }
@@ -196,6 +197,7 @@ package final class OutgoingLink: LinkOpener {
             metadata: ["peer": "\(self.name.nodeDisplayName)", "reason": "\(error)"]
         )
         let wasUp = self.phase == .up
+        if error.code == .sequence { self.sender.restart(stream: self.hub.nextStream()) }
         let isRebirth = self.lastRefusal == .wrongTarget && error.code == .refused
         let ending: LinkConnector.Ending = isRebirth ? .reborn : error.code == .goodbye ? .goodbye : .other
         self.onDown(ending, "\(error)", wasConnected: wasUp)
@@ -236,7 +238,7 @@ package final class OutgoingLink: LinkOpener {
             self.feed?.startSnapshot(of: self.hub.ownTable)
             self.drain()
         case (.up, .retainedRequest(let digests)):
-            self.feed?.startRetained(digests: digests)
+            self.feed?.startRetained(digests: digests, omitting: self.hub.retainedFetcher.arrivingBuckets)
             self.drain()
         case (.up, .checkReport(let part)):
             try self.hub.requestHandler?.onReport(part, from: self)
@@ -255,13 +257,7 @@ package final class OutgoingLink: LinkOpener {
         guard answer.verdict == .accepted else { throw self.refusal(answer) }
         guard let channel = self.channel else { return }
         let compressor = try self.hub.accept(answer, of: self.name, epoch: self.epoch)
-        let next: UInt64
-        do throws(LinkError) {
-            next = try self.sender.onConnected(peerSequence: answer.sequence)
-        } catch {
-            self.sender.restart(stream: self.hub.nextStream())
-            throw error
-        }
+        let next = try self.sender.onConnected(peerSequence: answer.sequence)
         let recordMax = Int(answer.frameBytesMax) - LinkProtocol.frameOverheadBytes
         self.sender.limits.recordBytesMax = max(1_024, min(self.hub.configuration.sender.recordBytesMax, recordMax))
         self.phase = .up
@@ -270,7 +266,7 @@ package final class OutgoingLink: LinkOpener {
         self.failedHandshakes = 0
         self.connects += 1
         self.lastRefusal = nil
-        self.connector.onUp(isDirect: self.via == nil)
+        self.connector.onUp(isDirect: self.via == nil, now: self.changedAt)
         let protection = self.opening?.name ?? "none"
         if self.via == nil { self.provenOpening = self.opening?.name } else { self.relayChoice.onUp() }
         self.keyChoice.reset()

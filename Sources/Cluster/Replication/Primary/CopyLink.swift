@@ -116,7 +116,12 @@ final class CopyLink: LinkOpener {
         let wasUp = self.phase == .up
         self.leaveConnection()
         if wasUp { self.shell?.onDisconnected(self) }
-        let instruction = self.connector.onDown(.other, wasConnected: wasUp, using: &self.hub.generator)
+        let instruction = self.connector.onDown(
+            .other,
+            wasConnected: wasUp,
+            now: self.hub.loop.now,
+            using: &self.hub.generator
+        )
         self.hub.loop.assumeIsolated().scheduleTask(in: instruction.retryAfter) { [weak self] in self?.connect() }
     }
 
@@ -164,7 +169,7 @@ final class CopyLink: LinkOpener {
         self.output?.offload(to: self.hub.workers, for: self)
         self.clocksDue = self.hub.loop.now
         self.phase = .up
-        self.connector.onUp(isDirect: true)
+        self.connector.onUp(isDirect: true, now: self.hub.loop.now)
         self.keyChoice.reset()
     }
 

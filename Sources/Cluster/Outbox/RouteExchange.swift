@@ -1,0 +1,95 @@
+import DunlinClusterCore
+import Support
+
+/// Fetches the peers' `StoredRoutes` if this process has never had the subscription table of a member, as when it joins
+/// during an outage.
+///
+/// Owned by the link loop.
+final class RouteExchange {
+    private struct Request {
+        /// The request or its response is lost if either connection changes.
+        var incoming: UInt64
+        var outgoing: UInt64 = 0
+        var members: Set<NodeID> = []
+        var isPending: Bool = false
+    }
+
+    private static let frameBytes: Int = 64 << 10
+
+    private unowned let outbox: OutboxCoordinator
+    private unowned let hub: LinkHub
+    /// The last process of each member whose table has arrived.
+    private var tables: [String: UInt64] = [:]
+    /// By peer, for those that understand requests.
+    private var requests: [String: Request] = [:]
+
+    init(_ outbox: OutboxCoordinator, hub: LinkHub) {
+        self.outbox = outbox
+        self.hub = hub
+    }
+
+    var isWaiting: Bool { self.requests.contains { $1.isPending && self.hub.peers[$0]?.outgoing.isLively == true } }
+
+    func hasHadTable(of node: NodeID) -> Bool { self.tables[node.name] == node.epoch }
+
+    func noteTable(of peer: LinkPeer) {
+        if peer.incoming?.isTableCurrent == true || peer.table.sequence > 0 { self.tables[peer.name] = peer.epoch }
+    }
+
+    func onAvailable(_ peer: LinkPeer) {
+        guard let number = peer.incoming?.number, self.requests[peer.name]?.incoming != number else { return }
+        self.requests[peer.name] = Request(incoming: number)
+        self.request(includingPeers: false)
+    }
+
+    /// - Parameter includingPeers: also for members that gossip lists as alive, because they may have just failed.
+    func request(includingPeers: Bool) {
+        let hub = self.hub
+        let members = hub.peers.values.filter { !$0.name.isPromotedReplicaName }
+        for peer in members { self.noteTable(of: peer) }
+        self.tables = self.tables.filter { hub.peers[$0.key] != nil || self.outbox.members.roster[$0.key] != nil }
+        self.requests = self.requests.filter { hub.peers[$0]?.incoming?.number == $1.incoming }
+        let peers = includingPeers ? members.map { NodeID(name: $0.name, epoch: $0.epoch) } : []
+        let unknown = Set((self.outbox.members.missing + peers).filter { !self.hasHadTable(of: $0) })
+        guard self.outbox.isDurable, !unknown.isEmpty else { return }
+        for (name, last) in self.requests.sorted(by: { $0.key < $1.key }) {
+            guard let link = hub.peers[name]?.outgoing, link.phase == .up,
+                last.isPending ? last.outgoing != link.connects : !unknown.isSubset(of: last.members)
+            else { continue }
+            self.requests[name] = Request(
+                incoming: last.incoming,
+                outgoing: link.connects,
+                members: unknown,
+                isPending: true
+            )
+            link.send(.membership(.routesRequest))
+        }
+    }
+
+    func respond(to peer: LinkPeer) {
+        var part: [TableChange] = []
+        var bytes = 0
+        for route in self.outbox.routes.all {
+            part.append(route)
+            bytes += route.filter.count + 4
+            guard bytes >= Self.frameBytes else { continue }
+            peer.outgoing.send(.membership(.routes(exchange(&part, with: []))))
+            bytes = 0
+        }
+        if !part.isEmpty { peer.outgoing.send(.membership(.routes(part))) }
+        let members = self.outbox.members.roster.all.filter {
+            $0.state == .active && self.hub.peers[$0.node.name]?.keptRoutes.isEmpty != true
+        }
+        peer.outgoing.send(.membership(.routesEnd(members.prefix(OutboxReport.absentMax).map(\.node))))
+    }
+
+    func onEnd(_ members: [NodeID], from peer: LinkPeer) {
+        self.requests[peer.name]?.isPending = false
+        let unknown = members.filter { $0.name != self.hub.configuration.name && !self.hasHadTable(of: $0) }
+        self.requests[peer.name]?.members.formUnion(unknown)
+        self.outbox.onRoutesFetched(for: unknown)
+    }
+}
+
+@available(*, unavailable)
+extension RouteExchange: Sendable {}

@@ -1,0 +1,55 @@
+/// A member that is absent and not forgotten, or a former data directory whose sessions are missing.
+package struct MemberAbsence: Hashable, Sendable {
+    /// Where the member's persistent sessions are.
+    package enum Sessions: Sendable {
+        /// Other nodes have them, or it had none.
+        case recovered
+        /// A failover is running, or has used a replica that may have lacked some.
+        case unconfirmed
+        case missing
+    }
+
+    package var name: String
+    package var address: String = ""
+    package var hasLeft: Bool = false
+    package var sessions: Sessions
+    /// Set only if its sessions are recovered.
+    package var replacedBy: String?
+    /// For a former data directory, the name of its member.
+    package var formerOwner: String?
+
+    package init(name: String, sessions: Sessions) {
+        self.name = name
+        self.sessions = sessions
+    }
+}
+
+extension MemberRegister {
+    /// The absences, sorted by name.
+    ///
+    /// - Parameter awaited: the absent members for whose sessions this node stores messages.
+    package func absences(awaited: [NodeID], failovers: FailoverCore, isPresent: (String) -> Bool) -> [MemberAbsence] {
+        let promoted = Set(failovers.pendingPromotions.map(\.name))
+        let names = Set(self.entries.filter { !$0.value.isForgotten }.keys).union(awaited.map(\.name))
+        var absences = names.filter { !isPresent($0) }.map { name in
+            var absence = MemberAbsence(name: name, sessions: .recovered)
+            absence.address = self.entries[name]?.address ?? ""
+            absence.hasLeft = self.entries[name]?.hasLeft == true
+            if let process = awaited.first(where: { $0.name == name }) {
+                absence.sessions = promoted.contains(name) || failovers.isRecovered(process) ? .unconfirmed : .missing
+            } else {
+                absence.replacedBy = self.entries[name]?.replacedBy
+            }
+            return absence
+        }
+        for (label, directory) in self.directories where !directory.isSettled && !promoted.contains(directory.member) {
+            guard !failovers.expectsPromotion(of: NodeID(name: directory.member, epoch: directory.epoch)) else {
+                continue
+            }
+            var absence = MemberAbsence(name: label, sessions: .missing)
+            absence.formerOwner = directory.member
+            absences.append(absence)
+        }
+        return absences.sorted { $0.name < $1.name }
+    }
+}

@@ -1,0 +1,43 @@
+import Cluster
+import DunlinControl
+import LocalBroker
+import NIOCore
+import Synchronization
+
+/// Keeps the outcome of a drain for the exit status, and for a `node drain` command that is polling for it.
+final class HandoverResult: Sendable {
+    private struct State {
+        var handover: NodeLifecycle.Handover?
+        var awaitedUntil: NIODeadline = .distantPast
+    }
+
+    /// How long a command that has stopped polling can delay the shutdown.
+    private static let patience: TimeAmount = .seconds(2)
+
+    private let state: Mutex<State> = Mutex(State())
+
+    var handover: NodeLifecycle.Handover? { self.state.withLock(\.handover) }
+
+    func finish(_ handover: NodeLifecycle.Handover) {
+        self.state.withLock { $0.handover = handover }
+    }
+
+    func report(of broker: Broker) async -> HandoverQuestion.Answer {
+        let count = await broker.persistentSessionCount()
+        return self.state.withLock { state in
+            if let handover = state.handover {
+                state.awaitedUntil = .distantPast
+                return HandoverQuestion.Answer(sessions: handover.sessionsLeft, isOver: true)
+            }
+            if count > 0 || state.awaitedUntil != .distantPast { state.awaitedUntil = .now() + Self.patience }
+            return HandoverQuestion.Answer(sessions: count, isOver: false)
+        }
+    }
+
+    func waitUntilReported() async {
+        while !Task.isCancelled, .now() < self.state.withLock(\.awaitedUntil) {
+            // Cancellation ends the loop.
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+    }
+}

@@ -1,0 +1,68 @@
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+
+@Suite("The member register")
+struct MemberRegisterTests {
+    private static let start = NIODeadline.uptimeNanoseconds(0)
+
+    private static func register(_ names: String...) -> MemberRegister {
+        var register = MemberRegister()
+        for name in names { register.onPresent(NodeID(name: name, epoch: 5), address: "\(name):1") }
+        return register
+    }
+
+    @Test("a return outranks what was recorded before, even with an earlier boot epoch")
+    func merging() {
+        var forgotten = Self.register("a")
+        forgotten.onForgotten("a")
+        var (returned, stale) = (forgotten, Self.register("a"))
+        returned.onPresent(NodeID(name: "a", epoch: 1), address: "a:2")
+        stale.merge(forgotten, ownName: "me")
+        #expect(stale == forgotten)
+        stale.merge(returned, ownName: "me")
+        stale.merge(forgotten, ownName: "me")
+        #expect(stale == returned && stale.entries["a"]?.isForgotten == false)
+    }
+
+    @Test("a member counts as replaced only once its sessions are recovered")
+    func replacement() {
+        var register = Self.register("a")
+        register.onReplaced("a", by: "b")
+        let before = register.absences(awaited: [NodeID(name: "a", epoch: 5)], failovers: FailoverCore()) { _ in false }
+        #expect(before.map(\.sessions) == [.missing] && before[0].replacedBy == nil)
+        #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
+    }
+
+    @Test("a node replaces one that fails after it has joined only in a working cluster of three or more")
+    func laterFailure() {
+        func choice(
+            peers: Set<String>,
+            haveSessions: Bool = true,
+            after time: TimeAmount = .minutes(1),
+            epoch: UInt64 = 5
+        ) -> String? {
+            let register = Self.register("a", "b", "c", "me")
+            var choice = ReplacementChoice(now: Self.start)
+            choice.onRegister(register, own: NodeID(name: "me", epoch: epoch))
+            for name in peers { choice.onPresent(name) }
+            choice.onServing(peers: peers, haveSessions: haveSessions)
+            return choice.member(in: register, for: "me", now: Self.start + time) { $0 != "a" }
+        }
+        #expect(choice(peers: ["a", "b", "c"]) == "a" && choice(peers: ["b"]) == "a")
+        #expect(choice(peers: ["a", "b"]) == nil && choice(peers: ["a", "b", "c"], haveSessions: false) == nil)
+        #expect(choice(peers: ["a", "b", "c"], after: .hours(2)) == nil)
+        #expect(choice(peers: ["b"], epoch: 6) == nil, "the name is not new")
+    }
+
+    @Test("forgotten members make room, and absent ones stay")
+    func limit() {
+        var register = Self.register("absent")
+        for number in 0..<600 {
+            register.onPresent(NodeID(name: "n\(number)", epoch: 9), address: "")
+            register.onForgotten("n\(number)")
+        }
+        #expect(register.entries.count == 512 && register.entries["absent"] != nil)
+    }
+}
