@@ -9,6 +9,7 @@ package struct BackupChoice: Sendable {
     /// Another member, as the owner knows it.
     package struct Member: Hashable, Sendable {
         package var name: String
+        package var epoch: UInt64 = 0
         package var zone: String?
         package var isLinked: Bool
         package var hasReplicas: Bool
@@ -66,10 +67,12 @@ package struct BackupChoice: Sendable {
 
     /// All other members that are alive, in any order. Call it whenever one of them has changed.
     package mutating func onMembers(_ members: [Member], now: NIODeadline) {
+        // A new process may accept replicas, even if it has restarted before it was missed.
+        let epochs = Dictionary(self.members.map { ($0.name, $0.epoch) }) { $1 }
+        let unchanged = Set(members.filter { epochs[$0.name] == $0.epoch }.map(\.name))
         self.members = self.ring(members)
-        // One that was gone comes back as another process, which may take copies.
-        self.refusing = self.refusing.filter { name, _ in members.contains { $0.name == name } }
-        self.silent = self.silent.filter { name, _ in members.contains { $0.name == name } }
+        self.refusing = self.refusing.filter { unchanged.contains($0.key) }
+        self.silent = self.silent.filter { unchanged.contains($0.key) }
         self.choose(now)
     }
 

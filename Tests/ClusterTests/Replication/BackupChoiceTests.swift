@@ -33,6 +33,18 @@ struct BackupChoiceTests {
         }
     }
 
+    @Test("a member that refused replicas while stopping is chosen as soon as it has restarted")
+    func quickRestart() {
+        var (choice, partner) = (BackupChoice(owner: Member(name: "a"), count: 1), Member(name: "b"))
+        choice.onMembers([partner], now: Self.start)
+        choice.onGivenUp("b", .refused(.unwilling), now: Self.start)
+        choice.onMembers([partner], now: Self.start)
+        #expect(choice.chosen == [])
+        partner.epoch += 1
+        choice.onMembers([partner], now: Self.start)
+        #expect(choice.chosen == ["b"])
+    }
+
     @Test("members of another zone come first")
     func zones() {
         let ranking = Self.ranking("a")

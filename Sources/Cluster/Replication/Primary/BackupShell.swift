@@ -348,6 +348,7 @@ extension BackupChoice.Member {
             isDraining: tags[ClusterService.drainingTag] != nil,
             hasStorage: tags[ReplicaConfiguration.storageTag] != nil
         )
+        self.epoch = peer.epoch
     }
 }
 
