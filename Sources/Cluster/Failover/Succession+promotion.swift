@@ -141,9 +141,12 @@ extension Succession {
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes: Bool = !self.isStopping && !isDone
         let copy: StoredCopy? = isDone ? nil : self.opened[notice.owner]?.copy
+        // The failover of the member's next data directory outranks this one, but has recovered none of its sessions.
+        let isAwaited =
+            self.failover.hasSuccessor(notice.owner) && self.failover.members.register.awaitsSessions(of: notice.owner)
         self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
             let stored: UInt64 = await standIn.stop()
-            let isNeeded: Bool = stored > 0 || copy?.head.wasPromoted == true || copy?.needsRepair == true
+            let isNeeded: Bool = isAwaited || stored > 0 || copy?.head.wasPromoted == true || copy?.needsRepair == true
             let unfinished: StoredCopy? = isNeeded ? copy : nil
             if deletes, unfinished == nil { standIn.deleteStorage() }
             bound.eventLoop.execute {

@@ -105,9 +105,11 @@ package struct FailoverCore: Sendable {
     /// Whether the last failover of a member was that of a data directory which it no longer uses, and whose last known
     /// process is this one.
     package func hasAdoptedDirectory(of process: NodeID) -> Bool {
+        if self.successors.contains(where: { NodeID(name: $0, epoch: $1.epoch).namesReplica(of: process) }) {
+            return true
+        }
         guard let epoch = self.successors[process.name]?.epoch else { return false }
-        return epoch == process.epoch
-            || self.isRecovered(process) && self.isSuperseded(NodeID(name: process.name, epoch: epoch))
+        return self.isRecovered(process) && self.isSuperseded(NodeID(name: process.name, epoch: epoch))
     }
 
     private func rank(_ name: String, _ epoch: UInt64, _ batch: UInt64) -> (Int, UInt64, UInt64) {

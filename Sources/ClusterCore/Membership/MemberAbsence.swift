@@ -43,7 +43,8 @@ extension MemberRegister {
             return absence
         }
         for (label, directory) in self.directories where !directory.isSettled && !promoted.contains(directory.member) {
-            guard !failovers.expectsPromotion(of: NodeID(name: directory.member, epoch: directory.epoch)) else {
+            let process = NodeID(name: directory.member, epoch: directory.epoch)
+            guard !failovers.heldReplicas.values.joined().contains(where: { $0.namesReplica(of: process) }) else {
                 continue
             }
             var absence = MemberAbsence(name: label, sessions: .missing)
@@ -51,5 +52,12 @@ extension MemberRegister {
             absences.append(absence)
         }
         return absences.sorted { $0.name < $1.name }
+    }
+}
+
+extension NodeID {
+    /// A replica has the name of its primary, with a suffix if its promotion was interrupted and the member has returned.
+    func namesReplica(of process: NodeID) -> Bool {
+        self == process || self.epoch == process.epoch && self.name.hasPrefix(process.name + "~")
     }
 }

@@ -50,6 +50,11 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         "\(String(member.unicodeScalars.prefix(60)))~\(DataDirectoryID(value: id))"
     }
 
+    /// Whether this process had a former directory whose sessions are neither recovered nor given up.
+    package func awaitsSessions(of process: NodeID) -> Bool {
+        self.directories.values.contains { !$0.isSettled && NodeID(name: $0.member, epoch: $0.epoch) == process }
+    }
+
     // MARK: Observations
 
     package mutating func onPresent(_ node: NodeID, address: String) {

@@ -45,7 +45,9 @@ def test_the_schema_is_documented(cluster):
     first, second = cluster.grow(2)
     wait_for_state(first, second.name, "alive")
     until(lambda: "round_trip_ms" in by_name(first)[second.name], "the round trip is measured")
-    assert names(section("reference/admin-commands.md", "Members"), "field") == fields(members(first), "members")
+    documented = names(section("reference/admin-commands.md", "Members"), "field")
+    of_absent_members = {"members[].replaced_by", "members[].sessions_missing"}
+    assert documented == fields(members(first), "members") | of_absent_members
 
 
 def test_members_as_a_table_and_how_they_end(cluster, tmp_path):

@@ -384,8 +384,11 @@ extension ClusterSimulation {
         client.reportsPresence = reportsPresence
         self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
         client.awayUntil = self.time.now + 3_600_000_000_000
+        let earlier = self.ledger.subscriptions.count
         self.move(client, to: node)
-        self.wait("it is subscribed") { self.ledger.subscriptions.allSatisfy { $0.acknowledgedAt != nil } }
+        self.wait("it is subscribed") {
+            self.ledger.subscriptions.dropFirst(earlier).allSatisfy { $0.acknowledgedAt != nil }
+        }
         self.run(milliseconds: 500)
         return client
     }
