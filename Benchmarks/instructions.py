@@ -3,6 +3,7 @@
 
     Benchmarks/instructions.py ../before/.build/release/node .build/release/node
     Benchmarks/instructions.py OLD NEW --scenarios cross-node --profiles /tmp/profiles
+    Benchmarks/instructions.py NODE NODE --scenarios=-q --bound 10 --new-flags="--failover-replay '#'"
 
 Build both with the same options. The count covers user space in all threads of all nodes. Each scenario is run with a
 small and a large number of messages, and the difference is reported, which leaves out startup and connections.
@@ -17,6 +18,7 @@ import json
 import os
 import re
 import select
+import shlex
 import shutil
 import subprocess
 import sys
@@ -24,7 +26,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cluster import Client
@@ -210,6 +212,7 @@ def main() -> int:
     parser.add_argument("--scenarios", default="", metavar="TEXT", help="run only scenarios whose name contains TEXT")
     parser.add_argument("--bound", type=float, default=3, metavar="PERCENT", help="the allowed increase (default: 3)")
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="save the profiles for callgrind_annotate in DIR")
+    parser.add_argument("--new-flags", type=shlex.split, default=[], metavar="FLAGS", help="more flags for NEW only")
     options = parser.parse_args()
     scenarios = [scenario for scenario in SCENARIOS if options.scenarios in scenario.name]
     if not scenarios:
@@ -220,7 +223,8 @@ def main() -> int:
     regressions = []
     for scenario in scenarios:
         old = measure(options.old, scenario, options.profiles and options.profiles / "old")
-        new = measure(options.new, scenario, options.profiles and options.profiles / "new")
+        changed = replace(scenario, flags=(*scenario.flags, *options.new_flags))
+        new = measure(options.new, changed, options.profiles and options.profiles / "new")
         percent = 100 * (new / old - 1)
         print(f"| {scenario.name} | {old:,.0f} | {new:,.0f} | {percent:+.1f} % |", flush=True)
         if percent > options.bound:

@@ -190,6 +190,9 @@
 #retain: true
 #protocol-version: [3.1, 3.1.1, 5]
 
+# Retain the last Sparkplug NBIRTH and DBIRTH under $sparkplug/certificates.
+#sparkplug-aware: false
+
 # Client IDs: whether to accept an empty ID and assign one, the prefix of assigned IDs, and whether to replace each
 # client's ID with its user name.
 #empty-client-id: true
@@ -242,6 +245,11 @@
 
 # Seconds before the wills of an unreachable node's clients are published. auto: 1.5 times the keep alive, 60 to 600.
 #failover-will-delay: auto
+
+# Topics whose messages are replayed to subscribers that lose their connection in a failover, within limits of seconds and bytes.
+#failover-replay: ["plant/#"]
+#failover-replay-time: 120
+#failover-replay-bytes: 16777216
 
 # Bridges -------------------------------------------------------------------------------------------------------------
 

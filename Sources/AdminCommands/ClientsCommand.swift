@@ -1,5 +1,6 @@
 import ArgumentParser
 import DunlinControl
+import LocalBroker
 import NIOCore
 import Support
 
@@ -27,6 +28,9 @@ struct ClientsCommand: ParsableCommand {
     @Option(help: "Show only clients in this state.")
     var state: ClientsQuestion.State?
 
+    @Flag(help: "Show only subscribers that would miss messages in a failover.")
+    var unprotected: Bool = false
+
     @Option(help: ArgumentHelp("Maximum number of clients to list.", valueName: "count"))
     var limit = ClientsQuestion.limitDefault
 
@@ -49,8 +53,12 @@ struct ClientsCommand: ParsableCommand {
     }
 
     func run() throws {
-        let question = ClientsQuestion(search: self.search, state: self.state, limit: self.limit, after: self.after)
+        var question = ClientsQuestion(search: self.search, state: self.state, limit: self.limit, after: self.after)
+        if self.unprotected { question.failover = .messages }
         let answer = try self.options.ask(question, within: .seconds(60))
+        guard question.isHonored(by: answer) else {
+            try NodeCommandOptions.fail("this node does not support --unprotected; restart it with this release")
+        }
         try self.options.show(answer, text: answer.table)
         if !self.options.json, answer.items.isEmpty {
             let hint: String =

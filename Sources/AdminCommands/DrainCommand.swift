@@ -11,16 +11,22 @@ struct DrainCommand: ParsableCommand {
 
     @OptionGroup var options: NodeCommandOptions
 
-    @Flag(help: "Do not wait until the node's persistent sessions have moved to other nodes.")
-    var noWait: Bool = false
+    @Flag(
+        inversion: .prefixedNo,
+        help: "Wait until the persistent sessions have moved (default, unless the drain is set to take over 30 s)."
+    )
+    var wait: Bool?
+
+    private static let unaskedWaitSecondsMax: Int = 30
 
     func run() throws {
         // Earlier releases do not report the outcome. Other errors recur in the next request.
-        let node = self.noWait ? nil : try? NodeFinder(wanted: self.options.node).find()
+        let node = self.wait == false ? nil : try? NodeFinder(wanted: self.options.node).find()
         let before = try? node?.ask(HandoverQuestion())
         let answer = try self.options.ask(DrainQuestion())
         try self.options.show(answer, text: answer.text)
         guard let node, var progress = before, progress.sessions > 0 else { return }
+        guard self.wait ?? (progress.plannedSeconds <= Self.unaskedWaitSecondsMax) else { return }
         while !progress.isOver {
             _ = DispatchSemaphore(value: 0).wait(timeout: .now() + .milliseconds(200))
             do throws(ControlFailure) {

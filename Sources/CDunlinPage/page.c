@@ -116,6 +116,9 @@ static const unsigned char payload_js[] = {
 static const unsigned char protobuf_js[] = {
 #embed "page/protobuf.js"
 };
+static const unsigned char protection_js[] = {
+#embed "page/protection.js"
+};
 static const unsigned char publish_js[] = {
 #embed "page/publish.js"
 };
@@ -200,6 +203,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("payload-views.js", "text/javascript" TEXT, payload_views_js),
     FILE_OF("payload.js", "text/javascript" TEXT, payload_js),
     FILE_OF("protobuf.js", "text/javascript" TEXT, protobuf_js),
+    FILE_OF("protection.js", "text/javascript" TEXT, protection_js),
     FILE_OF("publish.js", "text/javascript" TEXT, publish_js),
     FILE_OF("queue.js", "text/javascript" TEXT, queue_js),
     FILE_OF("retained.js", "text/javascript" TEXT, retained_js),

@@ -32,6 +32,7 @@ package struct ClientsQuestion: ControlQuestion {
     package var user: String?
     package var address: String?
     package var anyField: String?
+    package var failover: FailoverExposure.Cost?
     package var state: State?
     /// The most clients to list.
     package var limit: Int?
@@ -93,9 +94,12 @@ package struct ClientsQuestion: ControlQuestion {
         /// Earlier releases omit the number of subscriptions, and whether the session outlives its connection.
         package var subscriptions: Int?
         package var persistent: Bool?
+        package var failover: FailoverExposure?
+        package var keepAliveSeconds: Int?
 
         package enum CodingKeys: String, CodingKey {
-            case id, user, address, listener, version, state, traffic, subscriptions, persistent
+            case id, user, address, listener, version, state, traffic, subscriptions, persistent, failover
+            case keepAliveSeconds = "keep_alive_seconds"
             case connectedSince = "connected_since"
             case disconnectedSince = "disconnected_since"
             case queuedMessages = "queued_messages"
@@ -105,10 +109,13 @@ package struct ClientsQuestion: ControlQuestion {
 
 extension ClientsQuestion {
     /// Whether the node that responded applied all search criteria.
-    package func isHonored(by answer: Answer) -> Bool { self.clientSearch == nil || answer.searched == true }
+    package func isHonored(by answer: Answer) -> Bool {
+        (self.clientSearch == nil || answer.searched == true)
+            && (self.failover == nil || answer.items.allSatisfy { $0.failover != nil })
+    }
 
     private var clientSearch: ClientSearch? {
-        ClientSearch(user: self.user, address: self.address, anyField: self.anyField)
+        ClientSearch(user: self.user, address: self.address, anyField: self.anyField, cost: self.failover)
     }
 
     /// - Throws: `ControlFailure` if the limit or the cursor is invalid.
@@ -167,6 +174,8 @@ extension ClientsQuestion.Item {
         self.queuedMessages = client.queuedMessages
         self.subscriptions = client.subscriptionCount
         self.persistent = client.isPersistent
+        self.failover = client.exposure
+        self.keepAliveSeconds = client.keepAlive
         self.traffic = traffic.map { ClientsQuestion.Traffic($0) }
     }
 
@@ -194,6 +203,8 @@ extension ClientsQuestion.Item {
         try container.encodeIfPresent(self.traffic, forKey: .traffic)
         try container.encodeIfPresent(self.subscriptions, forKey: .subscriptions)
         try container.encodeIfPresent(self.persistent, forKey: .persistent)
+        try container.encodeIfPresent(self.failover, forKey: .failover)
+        try container.encode(self.keepAliveSeconds, forKey: .keepAliveSeconds)
     }
 }
 
@@ -221,12 +232,15 @@ extension ClientsQuestion.Traffic {
 extension ClientsQuestion.Answer {
     /// For people. Clients may choose long identifiers, so these are cut.
     package var table: String {
-        let heading = ["id", "user", "address", "listener", "version", "state", "since", "queued"]
+        let heading = [
+            "id", "user", "address", "listener", "version", "state", "since", "queued", "keep alive", "failover",
+        ]
         let rows: [[String]] = self.items.map { client in
             let since: String? = client.connectedSince ?? client.disconnectedSince
             let cells: [String?] = [
                 client.id.logged, client.user?.logged, client.address, client.listener, client.version,
                 client.state.rawValue, since, String(client.queuedMessages),
+                client.keepAliveSeconds.map { String($0) }, client.failover?.text,
             ]
             return cells.map { $0 ?? "-" }
         }

@@ -37,6 +37,8 @@ package struct HandoverQuestion: ControlQuestion {
         package var sessions: Int
         /// The node has stopped migrating them.
         package var isOver: Bool
+        /// How long the node is set to take over disconnecting its clients.
+        package var plannedSeconds: Int = 0
 
         package init(sessions: Int, isOver: Bool) {
             self.sessions = sessions

@@ -20,7 +20,11 @@ extension ClusterNode {
         answers.add(DeleteSessionQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(UserSessionsQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(DismissQuestion.self, self.dismissHandler)
-        answers.add(HandoverQuestion.self) { [broker, handover] _ in await handover.report(of: broker) }
+        answers.add(HandoverQuestion.self) { [broker, handover, configuration] _ in
+            var answer = await handover.report(of: broker)
+            answer.plannedSeconds = configuration.drainNoticeSeconds + configuration.drainSeconds
+            return answer
+        }
         self.addVirtualAddressCommands(to: &answers)
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(BacklogQuestion.self) { question in
@@ -60,6 +64,7 @@ extension ClusterNode {
         answers.add(ClientQuestion.self) { ClientQuestion.Answer(await broker.details(of: $0.id)) }
         answers.add(SubscriptionsQuestion.self) { try await $0.answer(by: broker) }
         answers.add(HistoryQuestion.self) { try await $0.answer(by: broker) }
+        answers.add(ProtectionQuestion.self) { _ in await broker.protectionSummary() }
         answers.add(GroupsQuestion.self) { await $0.answer(by: broker) }
         answers.add(ReceiversQuestion.self) { await $0.answer(by: broker) }
         answers.add(AccessQuestion.self) { question in
@@ -229,6 +234,7 @@ extension ClusterNode {
         if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.consoleAnswers }) { add(&answers) }
         self.addBridgePlacement(to: &answers)
         self.addVirtualAddressRequests(to: &answers)
+        self.replayService?.addRequests(to: &answers)
         self.addHealthRequests(to: &answers, refusal: isProven ? nil : Self.refusal(by: self.name))
         self.cluster?.answerQuestions { [answers] question in
             ByteBuffer(

@@ -52,6 +52,7 @@ private struct LifecycleDelegate: NodeLifecycleDelegate {
     func awaitBridgeSuccessors() async { await self.node.bridgeService.awaitSuccessors() }
 
     func willCloseLinks() async {
+        await self.node.replayService?.stop()
         await self.node.virtualAddress?.stop()
         await self.node.healthService.stop()
         await self.node.directoryService.stop()

@@ -35,6 +35,8 @@ public final class ClusterNode: Service {
     let healthService: HealthService
     /// Nil without a virtual address.
     let virtualAddress: VirtualAddressService?
+    /// Nil without links or replayed topics.
+    let replayService: ReplayService?
     package let peerHistories = PeerHistories()
     let handover: HandoverResult = HandoverResult()
     let state = Mutex(State())
@@ -85,6 +87,9 @@ public final class ClusterNode: Service {
         self.virtualAddress = configuration.virtualAddress.flatMap { IPv4Address($0) }.map {
             VirtualAddressService($0, broker: broker, dataPath: configuration.dataPath, logger: configuration.logger)
         }
+        self.replayService =
+            configuration.failoverReplayFilters.isEmpty
+            ? nil : cluster.map { ReplayService(broker: broker, cluster: $0) }
         var peers: BridgePeers?
         if let cluster, let ring {
             let stored: Set<String> = Set(broker.keptMembers.map(\.name)).subtracting([broker.identity.name])
@@ -210,6 +215,7 @@ public final class ClusterNode: Service {
     /// - Returns: false if the node has to stop already, and so serves nobody.
     package func serve() async -> Bool {
         if let cluster, let ring { await self.waitForOthers(cluster, ring) }
+        if !self.isEnding { await self.replayService?.start(self.configuration, on: self.statusCollector) }
         // Bridges subscribe first, so that they miss no message of the first clients.
         if !self.isEnding { await self.bridgeService.start(unless: { self.isEnding }) }
         guard !self.isEnding else { return false }

@@ -10,6 +10,7 @@ extension ClusterNodeConfiguration {
     func validate() throws(ClusterNodeError) {
         try self.validateNames()
         try self.validateNumbers()
+        try self.validateReplay()
         try self.validateClusterSecret()
         try self.validateDirectory()
         _ = try self.bridgePlans()
@@ -27,6 +28,23 @@ extension ClusterNodeConfiguration {
             throw Self.wrong(
                 "replication does not support custom storage; set replicas to 0"
             )
+        }
+    }
+
+    package static let replaySecondsRange: ClosedRange<Int> = 1...3_600
+    package static let replayBytesRange: ClosedRange<Int> = (64 << 10)...(1 << 30)
+
+    private func validateReplay() throws(ClusterNodeError) {
+        if let filter = self.failoverReplayFilters.first(where: { !FailoverReplay.isValid(filter: $0) }) {
+            throw Self.wrong(
+                "failoverReplayFilters must be topic filters outside $SYS and $share, unlike '\(filter.logged)'"
+            )
+        }
+        guard Self.replaySecondsRange.contains(self.failoverReplaySeconds) else {
+            throw Self.wrong("failoverReplaySeconds must be from 1 to 3600")
+        }
+        guard Self.replayBytesRange.contains(self.failoverReplayBytes) else {
+            throw Self.wrong("failoverReplayBytes must be from 64 KiB to 1 GiB")
         }
     }
 

@@ -64,6 +64,14 @@ public struct ClusterNodeConfiguration: Sendable {
     ///
     /// The name can have up to 64 printable ASCII characters, without spaces.
     public var zone: String?
+    /// The topic filters whose messages are replayed to subscribers that lose their connection in a failover or a stop.
+    ///
+    /// The default is none. Use the same filters on all nodes.
+    public var failoverReplayFilters: [String] = []
+    /// The time within which a subscriber must return to get a replay, from 1 to 3,600 seconds. The default is 120.
+    public var failoverReplaySeconds: Int = 120
+    /// The memory for the messages that this node can replay, from 64 KiB to 1 GiB, in bytes. The default is 16 MiB.
+    public var failoverReplayBytes: Int = 16 << 20
 
     /// Connections to other brokers. Give all nodes of a cluster the same bridges; one node runs each of them.
     public var bridges: [BridgeConfiguration] = []

@@ -6,6 +6,7 @@ import { addBan, outcome } from "./editor.js";
 import { age, amount, bytes, bytesASecond, clock, count, duration, payload, plural } from "./format.js";
 import { filterLink, stateBadge } from "./listing.js";
 import { showEvents } from "./overview.js";
+import { exposure, texts as protectionTexts } from "./protection.js";
 import { dataTable } from "./table.js";
 import { card, missingNotes, pageHeader, stat, stats } from "./ui.js";
 import { words } from "./words.js";
@@ -186,6 +187,7 @@ function describe(client, details) {
     details && [texts.session, details.session_expiry_seconds === 0 ? texts.clean : texts.persistent],
     details && [texts.expiry, expiry(details.session_expiry_seconds)],
     isConnected && details && [texts.keepAlive, details.keep_alive_seconds ? `${details.keep_alive_seconds} ${words.units.second}` : texts.off],
+    client.failover && [protectionTexts.heading, exposure(client.failover)],
     details?.will && [texts.will, h("span", { class: "mono client-will" }, details.will)]
   );
 }

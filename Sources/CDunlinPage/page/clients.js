@@ -4,6 +4,7 @@ import { ask } from "./api.js";
 import { choice, field, fill, h, link } from "./dom.js";
 import { age, bytesASecond, count, plural } from "./format.js";
 import { clearLink, clientLink, liveList, nodeField, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
+import { costChoices, exposure, remedies, texts as protectionTexts } from "./protection.js";
 import { dataTable } from "./table.js";
 import { emptyState, pageHeader } from "./ui.js";
 import { words } from "./words.js";
@@ -44,33 +45,34 @@ const texts = {
 const searchParameters = new Map([["id", "search"], ["user", "user"], ["address", "address"]]);
 
 export function show(main, parameters, view) {
-  const { search, state, sort, node, after } = parameters;
+  const { search, state, failover, sort, node, after } = parameters;
   const form = toolbar(
     (asked) => view.go("clients", asked),
     searchField(texts.search, search, texts.searchHint),
     field(texts.scope, choice("in", texts.scopes, parameters.in)),
     field(words.state, choice("state", texts.states, state)),
+    field(protectionTexts.heading, choice("failover", costChoices, failover)),
     nodeField(node, view),
     field(texts.sort, choice("sort", texts.orders, sort))
   );
-  const table = dataTable(texts.title, columns(Boolean(sort)), {
+  const table = dataTable(texts.title, columns(Boolean(sort), Boolean(failover)), {
     empty: empty(parameters),
     sort: sort ? { key: sort, descending: true } : undefined,
     onsort({ key }) {
       if (texts.orders.some(([order]) => order === key)) view.go("clients", { ...parameters, sort: key, after: undefined });
     },
   });
-  const request = { [searchParameters.get(parameters.in) ?? "any"]: search, state, sort, node, after, limit: pageSize };
+  const request = { [searchParameters.get(parameters.in) ?? "any"]: search, state, failover, sort, node, after, limit: pageSize };
   const footer = ({ items, next }) => {
     if (after || next) return pager(texts.onePage(items.length), { after, next, addressOf: (after) => link("clients", { ...parameters, after }) });
     return items.length > 0 && pager(sort && items.length === pageSize ? texts.top : plural(items.length, words.clients));
   };
   const list = liveList(view, sort ? 2 : 5, table, () => ask("clients", request, view.signal), footer);
-  fill(main, pageHeader(texts.title, { description: texts.description }), form, list);
+  fill(main, pageHeader(texts.title, { description: texts.description }), form, list, failover === "messages" && remedies());
 }
 
-function empty({ search, state, sort, node, after }) {
-  if (!(search || state || sort || node || after)) {
+function empty({ search, state, failover, sort, node, after }) {
+  if (!(search || state || failover || sort || node || after)) {
     return emptyState(texts.none, texts.noneText, { icon: "clients", action: h("a", { class: "button", href: link("publish") }, texts.test) });
   }
   const events = search ? h("a", { href: link("log", { text: search.replaceAll("*", "") }) }, texts.gone(search)) : undefined;
@@ -78,7 +80,7 @@ function empty({ search, state, sort, node, after }) {
 }
 
 /** Nodes measure traffic only for a ranked list. */
-function columns(isRanked) {
+function columns(isRanked, showsExposure) {
   const since = (item) => item.connected_since ?? item.disconnected_since;
   const plain = (heading, value, kind) => ({ heading, cell: value, value, class: kind });
   const ranked = (key, cell) => ({ heading: texts[key], key, order: "descending", class: "number", cell });
@@ -93,6 +95,7 @@ function columns(isRanked) {
     plain(texts.session, (item) => ({ true: texts.persistent, false: texts.clean })[item.persistent], "short list-minor"),
     plain(texts.subscriptions, (item) => item.subscriptions, "number list-minor"),
   ];
+  const protection = [{ heading: protectionTexts.heading, cell: (item) => item.failover && exposure(item.failover) }];
   return [
     { heading: texts.id, cell: (item) => clientLink(item.id), value: (item) => item.id },
     { heading: words.state, cell: (item) => stateBadge(item.state === "connected"), value: (item) => item.state, class: "short list-state" },
@@ -100,7 +103,7 @@ function columns(isRanked) {
     plain(texts.user, (item) => item.user, "list-text"),
     plain(texts.address, (item) => item.address, "mono short"),
     plain(words.node, (item) => words.nodeName(item.node), "short"),
-    ...(isRanked ? traffic : session),
+    ...(isRanked ? traffic : showsExposure ? protection : session),
     ranked("queued", (item) => count(item.queued_messages)),
   ];
 }

@@ -7,6 +7,7 @@ import { linkMap, nodeRows, nodeTable, texts as clusterTexts } from "./cluster.j
 import { fill, h, link } from "./dom.js";
 import { clock, count, plural } from "./format.js";
 import { historyPanel } from "./history.js";
+import { summaryLink } from "./protection.js";
 import { card, icon, missingNotes, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
@@ -35,6 +36,7 @@ function headline(alerts, statuses) {
 
 export function show(main, { range }, view) {
   const [heading, alertRows, missing, map, events] = [h("h2"), h("div"), h("div"), h("div"), h("div")];
+  const protection = h("div", { hidden: true });
   const activity = historyPanel(view, { range, onrange: (value) => history.replaceState(null, "", link("overview", { range: value })) });
   const [nodes, bridges] = [nodeTable(), bridgeTable()];
   const bridgeCard = card(bridgeTexts.title, { flush: true }, bridges.element);
@@ -42,7 +44,7 @@ export function show(main, { range }, view) {
   const eventCard = card(texts.events, { actions: h("a", { href: link("log") }, texts.allEvents) }, events);
   bridgeCard.hidden = mapCard.hidden = true;
   const sections = [
-    h("section", { class: "health" }, heading, alertRows),
+    h("section", { class: "health" }, heading, alertRows, protection),
     missing,
     activity.totals,
     activity.charts,
@@ -57,6 +59,7 @@ export function show(main, { range }, view) {
     const [tone, symbol, text] = headline(alerts, statuses);
     fill(heading, icon(symbol), text).className = tone;
     if (!statuses) return;
+    protection.hidden = members.length < 2;
     fill(missing, missingNotes([...new Map([...alerts.nodes, ...statuses.nodes].map((node) => [node.name, node])).values()]));
     const rows = nodeRows(statuses, members, alerts);
     nodes.update(rows);
@@ -78,6 +81,10 @@ export function show(main, { range }, view) {
     const items = answer.items.some((item) => item.bridges) ? (await ask("bridges", {}, view.signal)).items : [];
     bridgeCard.hidden = items.length === 0;
     bridges.update(items);
+  });
+  view.repeat(10, async () => {
+    const summary = await ask("protection", {}, view.signal);
+    fill(protection, summary.nodes.length === 0 && summaryLink(summary));
   });
   view.repeat(3, activity.refresh);
   view.repeat(5, async () => {

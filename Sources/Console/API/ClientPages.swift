@@ -1,4 +1,5 @@
 import DunlinControl
+import LocalBroker
 import Support
 
 /// Where a list goes on that comes from one node after the other.
@@ -34,6 +35,7 @@ struct ClientPages: Sendable {
     var user: String?
     var address: String?
     var anyField: String?
+    var failover: FailoverExposure.Cost?
     var state: ClientsQuestion.State?
     var limit = Self.limitDefault
     var after: PageCursor?
@@ -65,6 +67,7 @@ struct ClientPages: Sendable {
         question.user = self.user
         question.address = self.address
         question.anyField = self.anyField
+        question.failover = self.failover
         return question
     }
 }

@@ -50,6 +50,7 @@ struct ConsoleAPI: Sendable {
         case .access: return ConsoleResponse(json: try await self.access(parameters))
         case .subscriptions: return ConsoleResponse(json: try await self.receivers(parameters))
         case .subscriptionList: return ConsoleResponse(json: try await self.subscriptionList(parameters))
+        case .protection: return ConsoleResponse(json: try await ClusterProtection(asking: self.questions))
         case .groups: return ConsoleResponse(json: try await GroupList(asking: self.questions))
         case .history: return ConsoleResponse(json: try await self.history(parameters))
         case .topics: return ConsoleResponse(json: try await self.topics(parameters))
@@ -75,6 +76,7 @@ struct ConsoleAPI: Sendable {
         pages.user = try parameters.pattern("user")
         pages.address = try parameters.pattern("address")
         pages.anyField = try parameters.pattern("any")
+        pages.failover = try parameters.choice("failover")
         pages.state = try parameters.choice("state")
         pages.limit = try parameters.number("limit", in: ClientPages.limits) ?? ClientPages.limitDefault
         pages.after = try parameters.value("after", "the 'next' value from the previous page") { PageCursor($0) }

@@ -4,7 +4,7 @@ import Support
 /// What can be asked below `/api/v1`. `OpenAPI` describes it in full, and a test compares the two.
 enum Route: String, CaseIterable, Sendable {
     case nodes, status, settings, members, check, drain, bridges, alerts
-    case clients, client, queue, access, subscriptions, groups
+    case clients, client, queue, access, subscriptions, groups, protection
     case subscriptionList = "subscription-list"
     case deadLetters = "dead-letters"
     case history
@@ -65,12 +65,12 @@ enum Route: String, CaseIterable, Sendable {
 
     func parameters(_ method: Method) -> Set<String> {
         switch self {
-        case .nodes, .check, .bridges, .groups, .session, .openAPI: []
+        case .nodes, .check, .bridges, .groups, .protection, .session, .openAPI: []
         case .deadLetters: method == .get ? ["bridge", "limit"] : ["bridge"]
         case .alerts: method == .get ? [] : ["kind", "node", "subject"]
         case .members: method == .get ? [] : ["name"]
         case .status, .settings, .drain: ["node"]
-        case .clients: ["search", "user", "address", "any", "state", "sort", "node", "limit", "after"]
+        case .clients: ["search", "user", "address", "any", "failover", "state", "sort", "node", "limit", "after"]
         case .client: method == .get ? ["id"] : ["id", "keep-out", "session"]
         case .queue: Set(["id", "topic", "older-than", "after"] + (method == .get ? ["limit"] : []))
         case .access: ["id", "publish", "subscribe"]

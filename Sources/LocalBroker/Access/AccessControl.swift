@@ -15,6 +15,7 @@ final class AccessControl: Sendable {
     }
 
     let configuration: AccessConfiguration
+    private let isSparkplugAware: Bool
     let listeners: ListenerAccess
     let directory: DirectoryAccess
     let tokens: TokenVerifier?
@@ -45,6 +46,7 @@ final class AccessControl: Sendable {
         var generator = SystemRandomNumberGenerator()
         let key = (0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let access = configuration.access
+        self.isSparkplugAware = configuration.isSparkplugAware
         var state = State()
         let listeners: ListenerAccess = ListenerAccess(configuration)
         for path in listeners.passwordPaths {
@@ -157,6 +159,12 @@ final class AccessControl: Sendable {
 
     /// The rules for one client; nil if nothing restricts it.
     func rules(clientID: String, userName: String?, grant: TopicGrant?, acl: AccessFile) -> TopicRules? {
+        var rules = self.compileRules(clientID: clientID, userName: userName, grant: grant, acl: acl)
+        rules?.isSparkplugAware = self.isSparkplugAware
+        return rules
+    }
+
+    private func compileRules(clientID: String, userName: String?, grant: TopicGrant?, acl: AccessFile) -> TopicRules? {
         if let grant, let ordered: [OrderedRule] = grant.ordered {
             let local: TopicRules? = self.rules(clientID: clientID, userName: userName, grant: nil, acl: acl)
             var rules: TopicRules = local ?? TopicRules(allowsOthers: grant.defersToService)

@@ -9,6 +9,7 @@ struct TopicInquiry: Sendable {
     var service: (any TopicService)?
     var clientID: String
     var userName: String?
+    var isSparkplugAware: Bool = false
 
     func cacheTime(authorizerSeconds: Int) -> TimeAmount {
         var seconds: Int = self.service?.cacheSeconds ?? authorizerSeconds
@@ -20,7 +21,10 @@ struct TopicInquiry: Sendable {
     func ask(_ questions: [TopicQuestion], into answers: AnswerBox) async -> Bool {
         var remaining: [TopicQuestion] = []
         for question in questions where !Task.isCancelled {
-            let request: AuthorizationRequest = question.request(clientID: self.clientID, userName: self.userName)
+            let request: AuthorizationRequest = self.original(question).request(
+                clientID: self.clientID,
+                userName: self.userName
+            )
             let isAllowed: Bool = await self.authorizer?.authorize(request) != .deny
             if isAllowed, self.service != nil {
                 remaining.append(question)
@@ -42,7 +46,7 @@ struct TopicInquiry: Sendable {
             var decided: [TopicQuestion: Bool] = [:]
             while true {
                 while running < Self.concurrency, let question: TopicQuestion = waiting.popFirst() {
-                    group.addTask { (question, await service.authorize(self.request(question))) }
+                    group.addTask { (question, await service.authorize(self.request(self.original(question)))) }
                     running += 1
                 }
                 guard let (question, decision) = await group.next() else { return decided }
@@ -55,6 +59,15 @@ struct TopicInquiry: Sendable {
                 decided[question] = decision == .allowed && decided[question] != false
             }
         }
+    }
+
+    /// A subscription to Sparkplug certificates needs the permission for their original topics.
+    private func original(_ question: TopicQuestion) -> TopicQuestion {
+        var question = question
+        if self.isSparkplugAware, let topic = Sparkplug.original(of: TopicRules.matchingPart(of: question.topic)) {
+            question.topic = topic
+        }
+        return question
     }
 
     private func request(_ question: TopicQuestion) -> TopicRequest {

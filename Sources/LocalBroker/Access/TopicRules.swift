@@ -41,6 +41,8 @@ struct TopicRules: Sendable, Equatable {
     var ordered: OrderedRules?
     /// Whether everything that no rule mentions is left to the topic service.
     var allowsOthers: Bool = false
+    /// Whether a Sparkplug certificate is readable like its original topic, unless it is denied itself.
+    var isSparkplugAware: Bool = false
 
     /// Whether a message may be published to a topic.
     func allowsPublish(to topic: UnsafeRawBufferPointer, qos: QoS = .atMostOnce, retain: Bool = false) -> Bool {
@@ -51,6 +53,10 @@ struct TopicRules: Sendable, Equatable {
     /// Whether the client may get a message to a topic.
     func allowsReading(_ topic: UnsafeRawBufferPointer) -> Bool {
         let decision: Bool? = self.ordered?.allowsReading(topic)
+        if self.isSparkplugAware, let original = Sparkplug.original(of: topic) {
+            // The rules compare the bytes in place.
+            return !self.denied.match(topic) && original.withUnsafeBytes(self.allowsReading)
+        }
         return (decision ?? (self.allowsOthers || self.subscribe.match(topic))) && !self.denied.match(topic)
     }
 
@@ -67,6 +73,13 @@ struct TopicRules: Sendable, Equatable {
     func coverage(of filter: [UInt8], qos: UInt8 = 0) -> Coverage {
         let part = Self.matchingPart(of: filter)
         return part.withUnsafeBytes { asked in
+            if self.isSparkplugAware, let original = Sparkplug.original(of: asked) {
+                let coverage = self.coverage(of: original, qos: qos)
+                if coverage == .whole, !self.denied.contains(where: { FilterRelation.overlaps($0, asked) }) {
+                    return .whole
+                }
+                return coverage == .nothing || part.count < filter.count ? .nothing : .part
+            }
             let decision: Bool? = self.ordered?.allowsSubscription(to: asked, qos: qos)
             if decision == false { return .nothing }
             let isAllowed: Bool = decision ?? self.allowsOthers

@@ -90,12 +90,13 @@ final class ClientAccess {
         self.mayHaveHooks = proof.info != nil
     }
 
-    var inquiry: TopicInquiry {
+    func inquiry(isSparkplugAware: Bool = false) -> TopicInquiry {
         TopicInquiry(
             authorizer: self.authorizer,
             service: self.service?.topics,
             clientID: self.clientID,
-            userName: self.userName
+            userName: self.userName,
+            isSparkplugAware: isSparkplugAware
         )
     }
 

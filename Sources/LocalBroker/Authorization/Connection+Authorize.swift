@@ -148,7 +148,7 @@ extension Connection {
     }
 
     func cacheTime(_ access: ClientAccess) -> TimeAmount {
-        access.inquiry.cacheTime(authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds)
+        access.inquiry().cacheTime(authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds)
     }
 
     /// Like `askAuthorizer`, but keeps no answers, so the client's packets need not wait for it.
@@ -159,7 +159,7 @@ extension Connection {
     ) {
         let answers = AnswerBox()
         let bound = NIOLoopBound((shard: self.shard, then: then), eventLoop: self.shard.eventLoop)
-        let inquiry: TopicInquiry = access.inquiry
+        let inquiry: TopicInquiry = access.inquiry(isSparkplugAware: self.delivery.isSparkplugAware)
         _ = self.shard.shared.access.questions.decide(
             for: self.remote.origin,
             on: self.shard.eventLoop,

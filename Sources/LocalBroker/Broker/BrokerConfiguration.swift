@@ -69,6 +69,10 @@ public struct BrokerConfiguration: Sendable {
     public var limitsMQTT3KeepAlive = false
     /// Whether retained messages are allowed. Defaults to `true`. Otherwise, publishing one disconnects the client.
     public var allowsRetained = true
+    /// Whether the broker retains each Sparkplug NBIRTH and DBIRTH under `$sparkplug/certificates`. The default is `false`.
+    ///
+    /// Clients then cannot publish below `$sparkplug`, and can read a certificate only if they may read its original topic.
+    public var isSparkplugAware: Bool = false
     /// The Response Information for MQTT 5 clients that request it. Defaults to `nil`, which sends none.
     ///
     /// `%c` is replaced by the client identifier. (MQTT 5, section 3.2.2.3.15)

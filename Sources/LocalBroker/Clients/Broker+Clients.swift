@@ -155,6 +155,8 @@ extension Shard {
         // This session is being fetched for one that is here already.
         if session.crossing?.side == .arriving { return nil }
         guard connection != nil || session.phase != .departing || self.goesOn(session) else { return nil }
+        let exposure = self.exposure(of: session)
+        if let cost = filter.search?.cost, cost != exposure.cost { return nil }
         var client: ClientStatus = ClientStatus(
             id: session.clientID.text,
             userName: session.state.userName?.text,
@@ -170,6 +172,8 @@ extension Shard {
         )
         client.subscriptionCount = session.state.subscriptions.count
         client.isPersistent = session.state.expirySeconds > 0
+        client.exposure = exposure
+        client.keepAlive = connection.map { Int($0.connect.keepAlive) }
         return client
     }
 

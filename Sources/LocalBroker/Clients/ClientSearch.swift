@@ -1,15 +1,17 @@
 package import NIOCore
 
-/// Selects clients by user name and address. A client must match every pattern that is given.
+/// Selects clients by user name, address and failover cost. A client must match every pattern that is given.
 package struct ClientSearch: Sendable {
     private let user: IdentifierPattern?
     private let address: IdentifierPattern?
     /// Matches the client identifier, the user name or the address.
     private let anyField: IdentifierPattern?
+    let cost: FailoverExposure.Cost?
 
     /// Returns nil if there is nothing to search for.
-    package init?(user: String?, address: String?, anyField: String?) {
-        guard user != nil || address != nil || anyField != nil else { return nil }
+    package init?(user: String?, address: String?, anyField: String?, cost: FailoverExposure.Cost? = nil) {
+        guard user != nil || address != nil || anyField != nil || cost != nil else { return nil }
+        self.cost = cost
         self.user = user.map { IdentifierPattern($0) }
         self.address = address.map { IdentifierPattern($0) }
         self.anyField = anyField.map { IdentifierPattern($0) }

@@ -43,6 +43,9 @@ public struct ClientStatus: Sendable, Equatable {
     package var subscriptionCount: Int?
     /// Whether the session outlives its connection. Nil unless a broker created this value.
     package var isPersistent: Bool?
+    package var exposure: FailoverExposure?
+    /// In seconds; nil while the client is offline.
+    package var keepAlive: Int?
 
     /// Creates a client status, for example in a test.
     public init(id: String, userName: String?, connected: Connected?, since: UInt64, queuedMessages: Int) {

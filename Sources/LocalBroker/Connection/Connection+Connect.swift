@@ -76,7 +76,12 @@ extension Connection {
     private func takeWill(of connect: Connect, _ clientID: String) throws(ProtocolError) -> Bool {
         guard let will = connect.will else { return true }
         let stored = try StoredWill(will)
-        guard !stored.withMessage(expiry: 0, { $0.isClosed(to: ClientID(text: clientID)) }) else {
+        guard
+            !stored.withMessage(
+                expiry: 0,
+                { $0.isClosed(to: ClientID(text: clientID), isSparkplugAware: self.delivery.isSparkplugAware) }
+            )
+        else {
             self.refuse(
                 .notAuthorized,
                 """

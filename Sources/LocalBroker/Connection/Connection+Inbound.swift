@@ -111,13 +111,13 @@ extension Connection {
         }
         if self.checksMessages { try self.applyListenerPolicy(to: &message) }
         let isCommand: Bool = message.isDynamicSecurityCommand && self.shard.shared.access.directory.hasUsers
-        if isCommand || message.isClosed(to: session.clientID) {
+        if isCommand || message.isClosed(to: session.clientID, isSparkplugAware: self.delivery.isSparkplugAware) {
             guard !self.waitsForHook() else { return false }
             self.countReceived(message)
             let text: String =
                 isCommand
                 ? "dynamic security commands are not supported; use '\(ProgramName.current) user' or the HTTP API"
-                : "$SYS topics are reserved for the broker"
+                : "\(message.isSystemTopic ? "$SYS" : "$sparkplug") topics are reserved for the broker"
             self.refuse(PublishedPacket(publish), .notAuthorized, text)
             return true
         }

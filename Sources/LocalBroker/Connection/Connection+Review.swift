@@ -219,7 +219,8 @@ extension Connection {
         guard let message = MessageRecord.read(record) else {
             preconditionFailure("a message that was written here cannot be read")
         }
-        return message.isClosed(to: clientID) || !self.shard.isWithinLimits(topic: message.topic) ? nil : message
+        return message.isClosed(to: clientID, isSparkplugAware: self.delivery.isSparkplugAware)
+            || !self.shard.isWithinLimits(topic: message.topic) ? nil : message
     }
 
     /// The broker has ended the connection since the messages came. Without hooks those of QoS 0 would have been published

@@ -61,23 +61,27 @@ extension Connection {
     }
 
     private func finish(_ change: SubscriptionChange, of session: Session, _ packet: SubscribePacket) {
-        guard !self.shard.applyAtOnce(change.operations, of: session) else {
+        let round = self.replay == nil ? nil : self.beginRound(for: change, of: session)
+        guard round != nil || !self.shard.applyAtOnce(change.operations, of: session) else {
             self.answer(packet, change)
             return self.shard.recycle(change)
         }
         let visibility: RouteVisibility? = self.beginPending(change, of: session)
         self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true, visibility: visibility) {
-            self.endPending(change, of: session)
-            self.answer(packet, change)
+            let acknowledge = { (replayed: Set<[UInt8]>) in
+                self.endPending(change, of: session)
+                self.answer(packet, change, replayed: replayed)
+            }
+            if let round { self.request(round, acknowledge: acknowledge) } else { acknowledge([]) }
         }
     }
 
-    private func answer(_ packet: SubscribePacket, _ change: SubscriptionChange) {
+    private func answer(_ packet: SubscribePacket, _ change: SubscriptionChange, replayed: Set<[UInt8]> = []) {
         self.answer {
             ShortPackets.writeSubAck(packetID: packet.id, reasons: change.reasons, version: self.version, into: &$0)
         }
         guard let session = self.session else { return }
-        self.shard.expectRetained(change, of: session)
+        self.shard.expectRetained(change, of: session, except: replayed)
         self.pumpIfNeeded(session)
     }
 

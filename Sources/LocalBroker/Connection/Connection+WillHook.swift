@@ -90,7 +90,10 @@ extension Connection {
         let isValid = TopicName.isValid(message.topic) && self.shard.isWithinLimits(topic: message.topic.utf8)
         // This throws if the hook has set a wrong property.
         guard isValid, let will = try? StoredWill(Will(message)),
-            !will.withMessage(expiry: 0, { $0.isClosed(to: ClientID(text: self.clientID)) })
+            !will.withMessage(
+                expiry: 0,
+                { $0.isClosed(to: ClientID(text: self.clientID), isSparkplugAware: self.delivery.isSparkplugAware) }
+            )
         else {
             self.noteHookFailure("wills", "it produced an invalid topic or property")
             self.refuse(.topicNameInvalid, "client refused: a hook produced an invalid will")

@@ -87,6 +87,8 @@ final class Connection: ChannelInboundHandler {
     var isAtVirtualAddress: Bool = false
     /// Nil unless live messages may have to wait for retained ones.
     var retainedGate: RetainedGate?
+    /// Nil without `--failover-replay`.
+    var replay: ReplayProgress?
     var willGate: WillGate?
 
     init(shard: Shard, listener: ListenerContext) {
@@ -307,6 +309,7 @@ final class Connection: ChannelInboundHandler {
             self.connect.receivedLimit =
                 session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
         }
+        self.beginReplay(for: session)
         OwedReleases(shard: self.shard, session: session).onConnected()
         self.sendOwedReleases()
         if !self.isEnding { self.pump() }
@@ -329,6 +332,7 @@ final class Connection: ChannelInboundHandler {
         self.ending = .ended(farewell.reason)
         self.logDisconnected()
         self.noteDisconnected()
+        self.endReplay(of: session)
         self.endSuspension()
         self.session = nil
         self.shard.shared.completedJobs.onClosing(self)
@@ -402,7 +406,8 @@ final class Connection: ChannelInboundHandler {
             self.shard.remove(self)
             return
         }
-        if self.session != nil {
+        if let session = self.session {
+            self.endReplay(of: session)
             self.logDisconnected()
             self.noteDisconnected()
         }

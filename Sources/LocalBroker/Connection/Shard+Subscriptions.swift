@@ -195,7 +195,7 @@ extension Shard {
 
     /// Begins to send retained messages for new subscriptions. All publishers see the routes by now, so messages
     /// retained from now on are delivered anyway.
-    func expectRetained(_ change: SubscriptionChange, of session: Session) {
+    func expectRetained(_ change: SubscriptionChange, of session: Session, except replayed: Set<[UInt8]> = []) {
         guard change.wantsStatus || change.isOwed || !self.shared.retained.isEmpty else { return }
         for index in change.retained {
             guard case .subscribe(let filter, let route) = change.operations[index] else { continue }
@@ -207,7 +207,8 @@ extension Shard {
                     filter: filter,
                     options: route.options,
                     subscriptionIdentifier: route.subscriptionIdentifier,
-                    isStored: change.isOwed && Self.isOwed(to: filter) && !change.unstoredReplays.contains(index)
+                    isStored: change.isOwed && Self.isOwed(to: filter) && !change.unstoredReplays.contains(index),
+                    skippedTopics: replayed
                 )
             )
         }

@@ -22,7 +22,10 @@ extension Delivery {
         var context: PublishContext = context
         self.describePublisher(source, publisher, in: &context)
         let scope: PublishContext.Scope = context.scope
-        if scope == .everyone { self.identify(&message) }
+        if scope == .everyone {
+            if self.isSparkplugAware, Sparkplug.isBirth(message.topic) { self.retainCertificate(of: message, &context) }
+            self.identify(&message)
+        }
         var outcome = Outcome()
         if message.retain, scope != .status {
             context.awaits.storage = self.shared.storage != nil
@@ -46,10 +49,25 @@ extension Delivery {
             {
                 return outcome
             }
+            if scope == .everyone {
+                self.recorder?.record(
+                    &message,
+                    from: publisher,
+                    connection: context.connection,
+                    at: self.shard.nowMilliseconds
+                )
+            }
             // Each peer keeps all retained messages, so it gets the message even without a subscription.
             if scope == .everyone, self.shared.peerCount.load(ordering: .relaxed) > 0 {
                 self.forwardToAllPeers(message, &context)
             }
+        } else if scope == .everyone {
+            self.recorder?.record(
+                &message,
+                from: publisher,
+                connection: context.connection,
+                at: self.shard.nowMilliseconds
+            )
         }
         self.shard.notePublished(message, by: publisher, scope)
         self.shard.enterTable()

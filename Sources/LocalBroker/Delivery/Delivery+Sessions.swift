@@ -52,6 +52,13 @@ extension Delivery {
             if message.id.isPresumed { MissedRetained(queue: queue).addPresumedWill(message) }
             return queue.deliver(message, subscribed: receiver.qos, retain: retain, &context)
         }
+        if session.followsReplay {
+            if message.id.stream == session.lastDelivered.stream, message.id.sequence > session.lastDelivered.sequence {
+                session.lastDelivered.sequence = message.id.sequence
+            } else if session.connection?.interceptForReplay(message, receiver, retain: retain, session) == true {
+                return
+            }
+        }
         if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain, &context) {
             return
         }
@@ -72,7 +79,7 @@ extension Delivery {
             if let feed = session.feed { self.feed(message, to: feed, &context) }
             return
         }
-        if message.id.isPresent, receiver.share == 0, !self.shard.admitDowngraded(message, for: session) { return }
+        if message.id.isReconciled, receiver.share == 0, !self.shard.admitDowngraded(message, for: session) { return }
         if isShared, !retain, receiver.subscriptionIdentifier == 0, message.expiry == 0,
             !connection.topics.changesOutgoing
         {

@@ -35,6 +35,9 @@ final class Delivery {
     @exclusivity(unchecked) var originBytes = ByteBuffer()
     /// The identity of the last message that was published on this shard.
     @exclusivity(unchecked) private var lastID: MessageID
+    /// Set once, before clients are accepted, so it needs no exclusivity check.
+    @exclusivity(unchecked) var recorder: ReplayRecorder?
+    let isSparkplugAware: Bool
 
     // Deferred work.
 
@@ -80,6 +83,7 @@ final class Delivery {
         self.pressure = shard.shared.pressure
         self.reader = shard.reader
         self.sessions = shard.sessions
+        self.isSparkplugAware = shard.configuration.isSparkplugAware
         self.lastID = MessageID(stream: shard.shared.firstStream + UInt64(shard.index), sequence: 0)
         self.outboxes = Array(repeating: Outbox(), count: shard.shared.shardCount)
         self.shareChooser = ShareChooser(strategy: shard.configuration.shareStrategy, start: shard.index)

@@ -19,6 +19,7 @@ enum Limit: Int, CaseIterable {
     case subscribeTime
     case queueRejected
     case messageRate
+    case failoverReplay
 
     /// The last level of its topic below `$SYS/broker/limits`.
     var topic: String {
@@ -39,6 +40,7 @@ enum Limit: Int, CaseIterable {
         case .subscribeTime: "subscribe-time"
         case .queueRejected: "queue-rejected"
         case .messageRate: "message-rate"
+        case .failoverReplay: "failover-replay"
         }
     }
 
@@ -70,6 +72,11 @@ enum Limit: Int, CaseIterable {
         case .queueRejected: "message rejected: a subscriber's queue is full (setting: --queue-full)"
         case .messageRate:
             "client rate limit reached; throttling the client (settings: --client-message-rate, --client-byte-rate)"
+        case .failoverReplay:
+            """
+            the replay after a failover is incomplete; the client has missed messages (settings: --failover-replay-time, \
+            --failover-replay-bytes)
+            """
         }
     }
 
@@ -103,6 +110,7 @@ enum Limit: Int, CaseIterable {
         case .subscribeTime: \.subscribeTimeouts
         case .queueRejected: \.rejectedQueueFull
         case .messageRate: \.rateLimitedReads
+        case .failoverReplay: \.incompleteReplays
         }
     }
 }

@@ -55,7 +55,10 @@ extension Connection {
         if self.listener.configuration.usesUserNameAsClientID {
             if self.connect.assignedClientID != nil { self.connect.assignedClientID = clientID }
             // A bridge may report its state under its own identifier only.
-            if self.will?.withMessage(expiry: 0, { $0.isClosed(to: ClientID(text: clientID)) }) == true {
+            if self.will?.withMessage(
+                expiry: 0,
+                { $0.isClosed(to: ClientID(text: clientID), isSparkplugAware: self.delivery.isSparkplugAware) }
+            ) == true {
                 self.will = nil
             }
         }

@@ -12,10 +12,18 @@ struct MessageID: Hashable, Sendable {
 
     var isPresent: Bool { self.stream != 0 }
 
+    /// Set in the sequence number of a message that has an identity only for a failover replay, as at QoS 0.
+    static var replayOnlyBit: UInt64 { 1 << 63 }
+
+    /// Whether a session's queue or history may have this identity.
+    @inline(__always)
+    var isReconciled: Bool { self.isPresent && (self.sequence < Self.replayOnlyBit || self.isWill) }
+
     /// Removes the identity from the end of a record's origin field, whose length shows whether it has one.
     @inline(__always)
     static func take(from origin: inout UnsafeRawBufferPointer) -> MessageID {
-        let rest: Int = RetainedPublisher.split(origin).rest.count - Self.size
+        let hasPublisher = origin.first == RetainedPublisher.mark
+        let rest: Int = (hasPublisher ? RetainedPublisher.split(origin).rest.count : origin.count) - Self.size
         guard
             rest == 0 || rest == MessageOrigin.size || rest == MessageOrigin.sizeWithEarlier
                 || rest == PublicationTime.size

@@ -27,6 +27,7 @@ package enum MessageRecord {
     private static var groupsFlag: UInt8 { RecordFlags.groups }
 
     /// The number of bytes that `append` will write.
+    @inline(__always)
     package static func size(of message: MessageView, keepsOrigin: Bool = false) -> Int {
         var size = 1 + 2 + message.topic.count + message.payload.count
         if message.stamp != 0 { size += 8 }
@@ -76,7 +77,8 @@ package enum MessageRecord {
         }
     }
 
-    private static func write(
+    /// `target` must have the record's `size`.
+    static func write(
         _ message: MessageView,
         qos: QoS,
         to target: UnsafeMutableRawBufferPointer,
@@ -103,7 +105,7 @@ package enum MessageRecord {
         }
         if message.groups.count > 0 { Self.copyWithLength(message.groups, to: target, at: &at) }
         if hasOrigin {
-            at += Self.writeInteger(originSize, to: UnsafeMutableRawBufferPointer(rebasing: target[at...]))
+            at = Self.writeInteger(originSize, to: target, at: at)
             if keepsOrigin || message.hasOnlyTime { Self.copy(message.origin, to: target, at: &at) }
             if message.id.isPresent {
                 target.storeBytes(of: message.id.stream.bigEndian, toByteOffset: at, as: UInt64.self)
@@ -127,7 +129,7 @@ package enum MessageRecord {
         to target: UnsafeMutableRawBufferPointer,
         at: inout Int
     ) {
-        at += Self.writeInteger(source.count, to: UnsafeMutableRawBufferPointer(rebasing: target[at...]))
+        at = Self.writeInteger(source.count, to: target, at: at)
         Self.copy(source, to: target, at: &at)
     }
 
@@ -304,9 +306,11 @@ package enum MessageRecord {
         value < 0x80 ? 1 : value < 0x4000 ? 2 : value < 0x20_0000 ? 3 : 4
     }
 
-    private static func writeInteger(_ value: Int, to target: UnsafeMutableRawBufferPointer) -> Int {
+    /// - Returns: the offset after it.
+    @inline(__always)
+    private static func writeInteger(_ value: Int, to target: UnsafeMutableRawBufferPointer, at start: Int = 0) -> Int {
         var rest = value
-        var at = 0
+        var at = start
         repeat {
             let byte = UInt8(truncatingIfNeeded: rest & 0x7f)
             rest >>= 7

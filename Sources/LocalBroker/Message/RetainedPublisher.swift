@@ -13,7 +13,7 @@ import NIOCore
 /// Longer names are cut, so rules for them do not apply. If the client's listener has its own ACL file, the client
 /// identifier is preceded by the listener's name and NUL, which no identifier contains.
 enum RetainedPublisher {
-    private static let mark: UInt8 = 0xFF
+    static let mark: UInt8 = 0xFF
 
     static func write(clientID: String, userName: String?, to buffer: inout ByteBuffer) {
         buffer.writeInteger(Self.mark)

@@ -17,6 +17,8 @@ struct RetainedDelivery: Sendable {
     var stamps: ClosedRange<UInt64>?
     /// It selects only imported values. This is not stored.
     var isOnlyImported: Bool = false
+    /// The topics whose values a failover replay has delivered. They are not stored.
+    var skippedTopics: Set<[UInt8]> = []
 }
 
 extension Connection {
@@ -119,7 +121,7 @@ extension Shard {
         defer { self.delivery.beginMessage() }
         let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
         session.replaySerial = self.shared.wills.serial
-        for entry in chunk.entries {
+        for entry in chunk.entries where replay.skippedTopics.isEmpty || !replay.skippedTopics.contains(entry.topic) {
             if let connection, connection.linkRoom <= roomMin { return RetainedCursor(key: entry.topic) }
             self.withMessage(of: entry, for: session) { message in
                 self.delivery.beginMessage()

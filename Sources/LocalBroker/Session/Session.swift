@@ -92,6 +92,10 @@ final class Session {
     /// False once it is known that no retained messages are waiting to be sent. Live messages check only this flag. It
     /// needs no exclusivity check, because every access is a single load or store.
     @exclusivity(unchecked) var mayBeReplaying: Bool = true
+    /// Whether the connection subscribes to topics of `--failover-replay`, and the last message of the current stream that
+    /// it was given. Every access is a single load or store.
+    @exclusivity(unchecked) var followsReplay: Bool = false
+    @exclusivity(unchecked) var lastDelivered: MessageID = .absent
     /// The client's connection; nil while it is away. Every access is a single load or store.
     @exclusivity(unchecked) var connection: Connection?
     /// The last publish that reached this session, and the index of its receiver: joins overlapping subscriptions.

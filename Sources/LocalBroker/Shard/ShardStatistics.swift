@@ -70,6 +70,7 @@ package struct ShardStatistics: Sendable, Equatable {
     package var rejectedQueueFull: UInt64 = 0
     /// How often a client was left unread because it sent more than is allowed.
     package var rateLimitedReads: UInt64 = 0
+    package var incompleteReplays: UInt64 = 0
     /// How often memory exceeded `memoryMark`. Filled in by the broker, as it concerns no shard.
     package var memoryAlarms: UInt64 = 0
 
@@ -117,6 +118,7 @@ package struct ShardStatistics: Sendable, Equatable {
         sum.subscribeTimeouts += part.subscribeTimeouts
         sum.rejectedQueueFull += part.rejectedQueueFull
         sum.rateLimitedReads += part.rateLimitedReads
+        sum.incompleteReplays += part.incompleteReplays
         sum.memoryAlarms += part.memoryAlarms
     }
 }

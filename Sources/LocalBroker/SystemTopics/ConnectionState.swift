@@ -32,8 +32,11 @@ enum ConnectionState {
 
 extension MessageView {
     /// Whether the topic belongs to the broker, so that this client may not write to it.
-    func isClosed(to clientID: ClientID) -> Bool {
-        self.isSystemTopic && !ConnectionState.isTopic(self.topic, of: clientID)
+    @inline(__always)
+    func isClosed(to clientID: @autoclosure () -> ClientID, isSparkplugAware: @autoclosure () -> Bool) -> Bool {
+        guard self.topic.first == UInt8(ascii: "$") else { return false }
+        return self.isSystemTopic && !ConnectionState.isTopic(self.topic, of: clientID())
+            || isSparkplugAware() && Sparkplug.isReserved(self.topic)
     }
 }
 

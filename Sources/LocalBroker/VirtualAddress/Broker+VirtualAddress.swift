@@ -66,12 +66,12 @@ extension Connection {
             Self.ipv4Bytes(self.context?.channel.localAddress) == state.bytes
         else { return }
         self.isAtVirtualAddress = true
-        state.onChange(self.virtualNumber, self.endpoint)
+        state.onChange(self.number, self.endpoint)
     }
 
     func announceEndAtVirtualAddress() {
         guard self.isAtVirtualAddress else { return }
-        self.shard.shared.virtualAddress.withLock { $0 }?.onChange(self.virtualNumber, nil)
+        self.shard.shared.virtualAddress.withLock { $0 }?.onChange(self.number, nil)
     }
 
     /// The client has connected to the virtual address, which this host no longer holds.
@@ -94,7 +94,7 @@ extension Connection {
     fileprivate var virtualClient: VirtualClient? {
         guard let session = self.session, let endpoint = self.endpoint else { return nil }
         var client = VirtualClient(
-            number: self.virtualNumber,
+            number: self.number,
             endpoint: endpoint,
             id: session.clientID.text,
             user: session.state.userName?.text
@@ -107,8 +107,8 @@ extension Connection {
         return client
     }
 
-    /// A node has at most 64 shards.
-    private var virtualNumber: UInt64 { self.id << 8 | UInt64(self.shard.index) }
+    /// Identifies the connection within its process. A node has at most 64 shards.
+    var number: UInt64 { self.id << 8 | UInt64(self.shard.index) }
 
     /// Also accepts the IPv4-mapped form, which a listener on all addresses reports.
     private static func ipv4Bytes(_ address: SocketAddress?) -> [UInt8]? {

@@ -27,6 +27,9 @@ extension NodeOptions {
         node.replicas = self.replicas.replicas
         node.withoutReplica = self.replicas.withoutReplica
         node.broker.failoverWillDelaySeconds = self.replicas.failoverWillDelay.seconds
+        node.failoverReplayFilters = self.replicas.failoverReplay
+        node.failoverReplaySeconds = self.replicas.failoverReplayTime
+        node.failoverReplayBytes = self.replicas.failoverReplayBytes
         node.zone = self.replicas.zone
         return node
     }

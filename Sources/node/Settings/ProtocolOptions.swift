@@ -27,6 +27,9 @@ struct ProtocolOptions: ParsableArguments {
     @Flag(inversion: .prefixedNo, help: "Allow clients to publish retained messages.")
     var retain = BrokerConfiguration.standard.allowsRetained
 
+    @Flag(inversion: .prefixedNo, help: "Retain the last Sparkplug NBIRTH and DBIRTH under $sparkplug/certificates.")
+    var sparkplugAware: Bool = false
+
     @Option(
         help: .number(
             "Maximum QoS 1 and 2 messages in flight from each client.",
@@ -83,6 +86,7 @@ struct ProtocolOptions: ParsableArguments {
         configuration.maximumKeepAlive = self.maxKeepAlive.map(UInt16.init(clamping:))
         configuration.limitsMQTT3KeepAlive = self.maxKeepAliveMqtt3
         configuration.allowsRetained = self.retain
+        configuration.isSparkplugAware = self.sparkplugAware
         configuration.receiveMaximum = UInt16(clamping: self.receiveMaximum)
         configuration.topicAliasMaximum = UInt16(clamping: self.topicAliasMaximum)
         configuration.outboundTopicAliasMaximum = UInt16(clamping: self.outboundTopicAliases)

@@ -2,6 +2,7 @@ import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
 import DunlinClientCommands
+import LocalBroker
 
 /// Copies of what a node stores for its clients, at other nodes.
 struct ReplicaOptions: ParsableArguments {
@@ -39,6 +40,40 @@ struct ReplicaOptions: ParsableArguments {
         )
     )
     var failoverWillDelay: WillDelay = .auto
+
+    @Option(
+        help: ArgumentHelp(
+            "Replay messages on these topics to subscribers that lose their connection in a failover. Repeatable.",
+            valueName: "filter"
+        ),
+        transform: Self.replayFilter
+    )
+    var failoverReplay: [String] = []
+
+    @Option(
+        help: ArgumentHelp(
+            "Time within which a subscriber must return to get a replay. (default: 120)",
+            valueName: "seconds"
+        ),
+        transform: Number.seconds(ClusterNodeConfiguration.replaySecondsRange)
+    )
+    var failoverReplayTime: Int = 120
+
+    @Option(
+        help: ArgumentHelp(
+            "Memory for the messages that this node can replay. (default: 16777216)",
+            valueName: "bytes"
+        ),
+        transform: Number.bytes(ClusterNodeConfiguration.replayBytesRange)
+    )
+    var failoverReplayBytes: Int = 16 << 20
+
+    private static func replayFilter(_ text: String) throws -> String {
+        guard FailoverReplay.isValid(filter: text) else {
+            throw ValidationError("expected a topic filter outside $SYS and $share, such as 'plant/#'")
+        }
+        return text
+    }
 
     /// Settings that have no effect.
     ///

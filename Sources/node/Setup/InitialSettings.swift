@@ -88,6 +88,15 @@ struct InitialSettings: EditableSettings {
             text += "\n# \(comment)\n"
             for (key, values) in settings { text += "\(key): \(SettingsText.yaml(values))\n" }
         }
-        return text
+        guard !self.sections.contains(where: { $0.settings.contains { $0.key == "failover-replay" } }) else {
+            return text
+        }
+        return text + """
+
+            # After a failover, give subscribers with clean sessions or QoS 0 the messages that they missed on these topics.
+            # Leave out commands that must not arrive late.
+            #failover-replay: ["plant/#"]
+
+            """
     }
 }

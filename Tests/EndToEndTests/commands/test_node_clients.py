@@ -16,7 +16,7 @@ from support.wire import Raw, connect
 
 FIELDS = [
     "id", "user", "address", "listener", "version", "state", "connected_since", "disconnected_since", "queued_messages",
-    "subscriptions", "persistent",
+    "subscriptions", "persistent", "keep_alive_seconds", "failover",
 ]  # fmt: skip
 
 
@@ -83,7 +83,8 @@ def test_clients_as_a_table(cluster):
         done = command("clients", folder=node.control)
         assert (done.returncode, done.stderr) == (0, "")
         heading, *rows = [re.split(r"  +", line) for line in done.stdout.splitlines()]
-        assert heading == ["id", "user", "address", "listener", "version", "state", "since", "queued"]
+        assert heading[:8] == ["id", "user", "address", "listener", "version", "state", "since", "queued"]
+        assert heading[8:] == ["keep alive", "failover"]
         # What a client calls itself does not steer the terminal.
         assert rows[0][0] == "here\\u{202e}" and rows[0][3:6] == ["mqtt", "3.1.1", "connected"]
         assert rows[1][:6] == ["kept", "-", "-", "-", "-", "disconnected"]

@@ -106,7 +106,7 @@ def test_the_quick_start_recovers_a_queued_message(shell):
     text = (ROOT / "docs/guides/quick-start.md").read_text()
     output = shell.run("".join(blocks(text)))
     assert sorted(re.findall(r"^(n\d) .* alive ", output, re.MULTILINE)) == ["n1", "n2"], output
-    assert re.search(r"^logger .* disconnected .* 1$", output, re.MULTILINE), output
+    assert re.search(r"^logger .* disconnected .* 1 +- +protected$", output, re.MULTILINE), output
     assert_documented_output(text, output)
 
 

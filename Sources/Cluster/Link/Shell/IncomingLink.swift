@@ -202,6 +202,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             }
         case .publishOnce(let batch):
             self.publish(batch, from: peer, position: nil) {}
+            // If this node fails, the time of its last acknowledgement shows where its clients' replay begins.
+            if self.hub.lastContacts != nil, self.lastHeard - self.lastAnswered > .milliseconds(20) {
+                self.unacknowledged += 1
+            }
         case .control(let body):
             try self.onControl(body, from: peer)
         case .position(let next):

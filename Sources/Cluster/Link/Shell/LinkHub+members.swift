@@ -139,6 +139,9 @@ extension LinkHub {
     /// - Returns: the sender, with all that the peer has not acknowledged.
     private func end(_ peer: LinkPeer) -> LinkSender {
         self.peers[peer.name] = nil
+        if let time = peer.outgoing.lastAcknowledged {
+            self.lastContacts?[NodeID(name: peer.name, epoch: peer.epoch)] = time
+        }
         peer.deferredVerdict.take()?.cancel()
         self.endRelaying(with: peer.name)
         peer.incoming?.close(.superseded)

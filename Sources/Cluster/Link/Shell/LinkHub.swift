@@ -18,6 +18,8 @@ package final class LinkHub {
     /// The hub retains these delegates, so they must not retain the hub. They are set before it listens.
     var admission: (any LinkAdmission)?
     var lifecycle: (any PeerLifecycle)?
+    /// When removed peers last confirmed anything; nil unless a failover replay needs that.
+    var lastContacts: [NodeID: NIODeadline]?
     private(set) lazy var retainedFetcher: RetainedFetcher = RetainedFetcher(self)
     var routePolicy: (any PeerRoutePolicy)?
     var requestHandler: (any LinkRequestHandler)?

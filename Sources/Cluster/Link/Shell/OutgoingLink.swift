@@ -69,6 +69,8 @@ package final class OutgoingLink: LinkOpener {
     private var handler: OutgoingLinkHandler?
     private(set) var feed: LinkFeed?
     private(set) var lastHeard: NIODeadline
+    /// When the peer last confirmed messages or a heartbeat.
+    private(set) var lastAcknowledged: NIODeadline?
     var isDrainScheduled = false
     /// The last change of this node's table that the peer says it has.
     private(set) var tableAcknowledged: UInt64 = 0
@@ -226,6 +228,7 @@ package final class OutgoingLink: LinkOpener {
         case (.up, .acknowledgement(let sequence, let tableSequence)):
             try self.sender.onAcknowledged(sequence)
             self.tableAcknowledged = tableSequence
+            self.lastAcknowledged = self.lastHeard
             self.hub.subscriptionBarrier.review()
             self.reportProgress()
             if self.isStopping { self.stopIfDone() }

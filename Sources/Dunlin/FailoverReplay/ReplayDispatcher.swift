@@ -1,0 +1,143 @@
+import Cluster
+import DunlinControl
+import LocalBroker
+import NIOCore
+
+/// Finds the tickets of returning clients, and gathers the messages of all nodes for them. One task owns it.
+struct ReplayDispatcher: Sendable {
+    private typealias Process = ReplaySubscriber.Process
+    private typealias Uses = [ReplayTickets.Key: ReplayTickets.Use]
+
+    /// A node that takes longer over a lookup counts as failed for the clients that have left it.
+    private static let lookupTimeout: TimeAmount = .seconds(1)
+    /// How long SUBACK waits for a peer's messages.
+    private static let fetchTimeout: TimeAmount = .seconds(5)
+
+    private let replay: FailoverReplay
+    private let cluster: ClusterService
+    private let node: StatusCollector
+    /// For the further subscriptions of each connection.
+    private var granted: [ReplayTickets.Key: (ticket: ReplayTicket, time: UInt64)] = [:]
+    private var mirrors: [Process: ReplayMirror] = [:]
+    private var nextSweep: UInt64 = 0
+
+    init(_ replay: FailoverReplay, cluster: ClusterService, node: StatusCollector) {
+        (self.replay, self.cluster, self.node) = (replay, cluster, node)
+    }
+
+    private var now: UInt64 { self.node.broker.nowMilliseconds }
+
+    mutating func serve(_ requests: [FailoverReplay.Request]) async {
+        let uses = await self.takeTickets(for: requests.map(\.subscriber).filter { self.granted[$0.key] == nil })
+        let grants = requests.map { self.granted[$0.subscriber.key] }
+        let tickets = grants.compactMap(\.self).filter(self.isInTime).map(\.ticket)
+        let isComplete = await self.updateMirrors(for: tickets, uses: uses)
+        let own = tickets.isEmpty ? ReplayBuffer() : await self.replay.messages(of: self.node.broker)
+        for (request, grant) in zip(requests, grants) {
+            let result = grant.map { grant in
+                guard self.isInTime(grant) else {
+                    return FailoverReplay.Grant(grant.ticket, sources: [], isComplete: false)
+                }
+                let sources =
+                    self.mirrors.values.compactMap { $0.source(for: grant.ticket) } + [
+                        .init(own, shift: 0, since: grant.ticket.since)
+                    ]
+                return FailoverReplay.Grant(grant.ticket, sources: sources, isComplete: isComplete)
+            }
+            request.reply(result)
+        }
+    }
+
+    /// Frees what no client needs any longer.
+    mutating func sweep() async {
+        let now = self.now
+        guard now >= self.nextSweep else { return }
+        self.nextSweep = now.shifted(by: FailoverReplay.subscribeMilliseconds)
+        self.granted = self.granted.filter { now.lead(over: $0.value.time) < 2 * FailoverReplay.subscribeMilliseconds }
+        if self.granted.isEmpty { self.mirrors = [:] }
+        let contacts = await self.cluster.contacts()
+        self.replay.withTickets { tickets in
+            tickets.removeOpen { contacts.times[$0] == nil && !contacts.peers.contains($0) }
+            tickets.expire(now: now)
+        }
+    }
+
+    private func isInTime(_ grant: (ticket: ReplayTicket, time: UInt64)) -> Bool {
+        grant.time.lead(over: grant.ticket.time) <= self.replay.milliseconds
+    }
+
+    private mutating func takeTickets(for clients: [ReplaySubscriber]) async -> Uses {
+        guard !clients.isEmpty else { return [:] }
+        let contacts = await self.cluster.contacts()
+        let responded = await withTaskGroup(of: Process?.self) { [self] group in
+            for peer in contacts.responsive { group.addTask { await self.lookUp(clients, at: peer) ? peer : nil } }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
+        let (failures, now) = (contacts.times.filter { !responded.contains($0.key) }, self.now)
+        let earliest = now.shifted(by: -self.replay.milliseconds)
+        var uses: Uses = [:]
+        for client in clients where self.granted[client.key] == nil {
+            guard
+                let taken = self.replay.withTickets({
+                    $0.take(for: client, failures: failures, earliest: earliest, now: now)
+                })
+            else { continue }
+            self.granted[client.key] = (taken.ticket, now)
+            uses.merge(taken.uses) { $1 }
+        }
+        return uses
+    }
+
+    /// A client can be quicker than its node's update, and a restarted node has had none.
+    ///
+    /// - Returns: whether the peer has responded. One without the setting does not, but has reported no subscribers either.
+    private func lookUp(_ clients: [ReplaySubscriber], at peer: Process) async -> Bool {
+        let asked = self.now
+        guard
+            let answer = try? await self.node.ask(
+                ReplayLookup(clients: clients),
+                ofPeer: peer.name,
+                within: Self.lookupTimeout
+            )
+        else { return false }
+        self.replay.withTickets {
+            for subscriber in answer.subscribers { $0.add(subscriber, shift: asked.lead(over: answer.now)) }
+        }
+        return true
+    }
+
+    /// - Returns: whether all running nodes have sent their messages.
+    private mutating func updateMirrors(for tickets: [ReplayTicket], uses: Uses) async -> Bool {
+        guard let since = tickets.map(\.since).min() else { return true }
+        let peers = await self.cluster.contacts().peers.subtracting(tickets.compactMap(\.failed))
+        let results = await withTaskGroup(of: (Process, ReplayMirror, Bool).self) { [self] group in
+            for peer in peers {
+                group.addTask {
+                    var mirror =
+                        self.mirrors[peer].flatMap { $0.since <= since ? $0 : nil } ?? ReplayMirror(since: since)
+                    let isComplete = await self.update(&mirror, from: peer, uses: uses)
+                    return (peer, mirror, isComplete)
+                }
+            }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
+        for (peer, mirror, _) in results { self.mirrors[peer] = mirror }
+        let remaining = await self.cluster.contacts().responsive
+        return results.allSatisfy { peer, _, isComplete in isComplete || !remaining.contains(peer) }
+    }
+
+    private func update(_ mirror: inout ReplayMirror, from peer: Process, uses: Uses) async -> Bool {
+        let deadline = NIODeadline.now() + Self.fetchTimeout
+        var end: Int?
+        while mirror.position < end ?? .max {
+            let request = mirror.request(now: self.now, uses: end == nil ? uses : [:])
+            // The client's node logs an incomplete replay.
+            guard .now() < deadline,
+                let answer = try? await self.node.ask(request, ofPeer: peer.name, within: deadline - .now())
+            else { return false }
+            mirror.apply(answer, bytesMax: self.replay.bytesMax, now: self.now)
+            end = end ?? answer.end
+        }
+        return true
+    }
+}

@@ -1,0 +1,53 @@
+import LocalBroker
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// A copy of a peer's recent messages, which all returning clients share. A value without I/O or clock.
+struct ReplayMirror: Sendable {
+    /// Allows for the time that a request is in transit.
+    private static let slackMilliseconds: Int64 = 3_000
+
+    /// It has the messages from this time on, by this node's clock.
+    let since: UInt64
+    private(set) var position: Int = 0
+    private var buffer: ReplayBuffer = ReplayBuffer()
+    private var partialEntry: [UInt8] = []
+    /// The quickest response gives the best estimate.
+    private var shift: Int64 = .max
+    private var contacts: ReplayTickets.Failures = [:]
+
+    init(since: UInt64) {
+        self.since = since
+    }
+
+    func request(now: UInt64, uses: [ReplayTickets.Key: ReplayTickets.Use]) -> ReplayFetch {
+        let age = UInt32(clamping: now.lead(over: self.since.shifted(by: -Self.slackMilliseconds)))
+        return ReplayFetch(position: self.position, ageMilliseconds: age, uses: uses)
+    }
+
+    mutating func apply(_ answer: ReplayFetch.Answer, bytesMax: Int, now: UInt64) {
+        self.shift = min(self.shift, now.lead(over: answer.now))
+        self.contacts = answer.contacts
+        if answer.position != self.position {
+            self.partialEntry = []
+            self.buffer.evictedThrough = max(self.buffer.evictedThrough, answer.evictedThrough)
+        }
+        self.position = answer.position &+ answer.bytes.count
+        self.partialEntry += answer.bytes
+        self.buffer.append(entriesOf: &self.partialEntry)
+        self.buffer.trim(bytesMax: bytesMax)
+    }
+
+    /// Nil if the peer has never responded.
+    func source(for ticket: ReplayTicket) -> FailoverReplay.Source? {
+        guard self.shift != .max else { return nil }
+        let contact = ticket.failed.flatMap { self.contacts[$0] }.map {
+            ReplayTicket.start(afterContactAt: $0.shifted(by: self.shift))
+        }
+        return FailoverReplay.Source(self.buffer, shift: self.shift, since: max(ticket.since, contact ?? 0))
+    }
+}

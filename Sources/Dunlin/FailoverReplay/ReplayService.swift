@@ -1,0 +1,192 @@
+import Cluster
+import DunlinControl
+import LocalBroker
+import NIOCore
+import Support
+import Synchronization
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Runs `--failover-replay` between nodes: it reports this node's subscribers, and answers the peers' requests.
+final class ReplayService: Sendable {
+    private struct State {
+        var replay: FailoverReplay?
+        var feed: SubscriberFeed = SubscriberFeed()
+        var requests: [FailoverReplay.Request] = []
+        var tasks: [Task<Void, Never>] = []
+    }
+
+    /// How long changes collect before they are sent, and how long a failed update delays the next.
+    private static let batchTime: Duration = .milliseconds(10)
+    private static let retryTime: Duration = .milliseconds(250)
+    private static let sweepInterval: Duration = .seconds(60)
+    private static let candidatesMax: Int = 64
+
+    private let broker: Broker
+    private let cluster: ClusterService
+    private let state: Mutex<State> = Mutex(State())
+    private let changes: Signal = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+    private let requests: Signal = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+
+    private typealias Signal = (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation)
+
+    init(broker: Broker, cluster: ClusterService) {
+        (self.broker, self.cluster) = (broker, cluster)
+    }
+
+    /// Call it before clients are accepted.
+    func start(_ configuration: ClusterNodeConfiguration, on node: StatusCollector) async {
+        guard let process = await self.cluster.beginRecordingContacts() else { return }
+        let replay = FailoverReplay(
+            filters: configuration.failoverReplayFilters,
+            seconds: configuration.failoverReplaySeconds,
+            bytesMax: configuration.failoverReplayBytes,
+            process: process,
+            now: self.broker.nowMilliseconds
+        ) { [weak self] in self?.onEvent($0) }
+        self.state.withLock { $0.replay = replay }
+        await replay.attach(to: self.broker)
+        self.cluster.observeNewLinks { [weak self] in self?.restartFeed(for: $0, replay) }
+        for peer in await self.cluster.contacts().peers { self.restartFeed(for: peer.name, replay) }
+        self.state.withLock {
+            $0.tasks = [
+                Task { for await _ in self.changes.stream { await self.sendUpdates(from: node, replay) } },
+                Task { await self.serve(ReplayDispatcher(replay, cluster: self.cluster, node: node)) },
+                // A cancellation ends the loop.
+                Task {
+                    while (try? await Task.sleep(for: Self.sweepInterval)) != nil { self.requests.continuation.yield() }
+                },
+            ]
+        }
+    }
+
+    /// Sends the tickets of the last clients. Nothing uses the node's event loops afterwards.
+    func stop() async {
+        let tasks = self.state.withLock { exchange(&$0.tasks, with: []) }
+        self.changes.continuation.finish()
+        for task in tasks.dropFirst() { task.cancel() }
+        for task in tasks { await task.value }
+    }
+
+    func addRequests(to answers: inout ControlAnswers) {
+        answers.add(ReplayUpdate.self) { update in
+            let shift = self.broker.nowMilliseconds.lead(over: update.now)
+            try self.running().withTickets { tickets in
+                if update.isFirst { tickets.removeOpen { $0 == update.process } }
+                for subscriber in update.changed { tickets.add(subscriber, shift: shift) }
+                for key in update.closed { tickets.remove(key) }
+            }
+            return [:]
+        }
+        answers.add(ReplayLookup.self) { lookup in
+            let (replay, contacts, now) = (
+                try self.running(), await self.cluster.contacts(), self.broker.nowMilliseconds
+            )
+            let failures = contacts.times.filter { !contacts.responsive.contains($0.key) }
+            let found = lookup.clients.map { client in
+                replay.withTickets {
+                    $0.candidates(for: client, failures: failures, earliest: now.shifted(by: -replay.milliseconds))
+                }
+            }
+            let latest = Set(found.compactMap(\.last))
+            let subscribers = (Array(latest) + Set(found.joined()).subtracting(latest)).prefix(Self.candidatesMax)
+            return ReplayLookup.Answer(now: now, subscribers: Array(subscribers))
+        }
+        answers.add(ReplayFetch.self) { await self.answer($0) }
+    }
+
+    private func answer(_ fetch: ReplayFetch) async -> ReplayFetch.Answer {
+        // A node that is still starting has accepted no messages.
+        let replay = self.state.withLock(\.replay)
+        let buffer = await replay?.messages(of: self.broker) ?? ReplayBuffer()
+        let (contacts, now) = (await self.cluster.contacts(), self.broker.nowMilliseconds)
+        replay?.withTickets { $0.note(fetch.uses, now: now) }
+        let part = buffer.read(
+            from: fetch.position,
+            since: now.shifted(by: -Int64(fetch.ageMilliseconds)),
+            bytesMax: ReplayFetch.bytesMax
+        )
+        return ReplayFetch.Answer(
+            now: now,
+            position: part.position,
+            bytes: Data(part.bytes),
+            end: buffer.end,
+            evictedThrough: buffer.evictedThrough,
+            contacts: contacts.times
+        )
+    }
+
+    private func running() throws -> FailoverReplay {
+        guard let replay = self.state.withLock(\.replay) else { throw ControlFailure("the node is starting") }
+        return replay
+    }
+
+    private func onEvent(_ event: FailoverReplay.Event) {
+        switch event {
+        case .changed(let subscriber): self.changeFeed { $0.onChange(subscriber.key, to: subscriber) }
+        case .closed(let key): self.changeFeed { $0.onChange(key, to: nil) }
+        case .request(let request):
+            self.state.withLock { $0.requests.append(request) }
+            self.requests.continuation.yield()
+        }
+    }
+
+    private func serve(_ dispatcher: consuming ReplayDispatcher) async {
+        for await _ in self.requests.stream {
+            let requests = self.state.withLock { exchange(&$0.requests, with: []) }
+            for start in stride(from: 0, to: requests.count, by: Self.candidatesMax) where !Task.isCancelled {
+                await dispatcher.serve(Array(requests[start...].prefix(Self.candidatesMax)))
+            }
+            await dispatcher.sweep()
+        }
+    }
+
+    private func changeFeed(_ change: (inout SubscriberFeed) -> Void) {
+        self.state.withLock { change(&$0.feed) }
+        self.changes.continuation.yield()
+    }
+
+    private func restartFeed(for peer: String, _ replay: FailoverReplay) {
+        guard !peer.isPromotedReplicaName else { return }
+        self.changeFeed { $0.restart(for: peer, tickets: replay.withTickets { $0.unused(of: replay.process) }) }
+    }
+
+    private func sendUpdates(from node: StatusCollector, _ replay: FailoverReplay) async {
+        // This task is never cancelled.
+        try? await Task.sleep(for: Self.batchTime)
+        while true {
+            let updates = self.state.withLock {
+                $0.feed.takeUpdates(from: replay.process, now: self.broker.nowMilliseconds)
+            }
+            guard !updates.isEmpty else { return }
+            await withDiscardingTaskGroup { group in
+                for (peer, update) in updates {
+                    group.addTask { await self.send(update, to: peer, from: node, replay) }
+                }
+            }
+        }
+    }
+
+    private func send(
+        _ update: ReplayUpdate,
+        to peer: String,
+        from node: StatusCollector,
+        _ replay: FailoverReplay
+    ) async {
+        do {
+            _ = try await node.ask(update, ofPeer: peer, within: .seconds(1))
+        } catch {
+            // This comes first, so that a link that opens meanwhile restarts the feed.
+            self.state.withLock { $0.feed.suspend(for: peer) }
+            guard !ReplayUpdate.isUnsupported(error: "\(error)"), self.state.withLock({ !$0.tasks.isEmpty }),
+                await self.cluster.contacts().peers.contains(where: { $0.name == peer })
+            else { return }
+            try? await Task.sleep(for: Self.retryTime)
+            self.restartFeed(for: peer, replay)
+        }
+    }
+}

@@ -1,0 +1,120 @@
+import Protocol
+import Synchronization
+
+/// The state of `--failover-replay` that a node's shards share. `docs/internals/failover-replay.md` has the design.
+package final class FailoverReplay: Sendable {
+    /// The messages of one node for one replay.
+    package struct Source: Sendable {
+        var buffer: ReplayBuffer
+        /// Converts that node's times to this one's.
+        var shift: Int64
+        /// On this node's clock.
+        var since: UInt64
+
+        package init(_ buffer: ReplayBuffer, shift: Int64, since: UInt64) {
+            (self.buffer, self.shift, self.since) = (buffer, shift, since)
+        }
+    }
+
+    package struct Grant: Sendable {
+        var ticket: ReplayTicket
+        var sources: [Source]
+        /// False if the client has returned too late, or a node's messages could not be fetched.
+        var isComplete: Bool
+
+        package init(_ ticket: ReplayTicket, sources: [Source], isComplete: Bool) {
+            (self.ticket, self.sources, self.isComplete) = (ticket, sources, isComplete)
+        }
+    }
+
+    package struct Request: Sendable {
+        package var subscriber: ReplaySubscriber
+        /// Must be called once, in the order of the requests. The sources must be read after the request was made.
+        package var reply: @Sendable (Grant?) -> Void
+    }
+
+    package enum Event: Sendable {
+        /// A connection has subscribed, or has been interrupted.
+        case changed(ReplaySubscriber)
+        case closed(ReplaySubscriber.Key)
+        case request(Request)
+    }
+
+    /// For how long after connecting a client's new subscriptions get a replay.
+    package static let subscribeMilliseconds: Int64 = 30_000
+
+    let filters: TopicRules.Filters
+    package let process: ReplaySubscriber.Process
+    package let milliseconds: Int64
+    package let bytesMax: Int
+    /// Runs on the client's event loop, and must return at once.
+    let onEvent: @Sendable (Event) -> Void
+    private let startedAt: UInt64
+    private let buffer: Mutex<ReplayBuffer> = Mutex(ReplayBuffer())
+    private let tickets: Mutex<ReplayTickets> = Mutex(ReplayTickets())
+
+    package init(
+        filters: [String],
+        seconds: Int,
+        bytesMax: Int,
+        process: ReplaySubscriber.Process,
+        now: UInt64,
+        onEvent: @escaping @Sendable (Event) -> Void
+    ) {
+        self.filters = filters.reduce(into: TopicRules.Filters()) { $0.append(Array($1.utf8)) }
+        (self.milliseconds, self.bytesMax) = (Int64(seconds) * 1_000, bytesMax)
+        (self.process, self.startedAt, self.onEvent) = (process, now, onEvent)
+    }
+
+    package static func isValid(filter: String) -> Bool {
+        TopicRules.isPlainFilter(Array(filter.utf8)) && !SystemTopics.isPrefix(of: Array(filter.utf8))
+    }
+
+    package func withTickets<Result: Sendable>(_ body: (inout ReplayTickets) -> Result) -> Result {
+        self.tickets.withLock { body(&$0) }
+    }
+
+    /// Starts recording. Call it before clients are accepted.
+    package func attach(to broker: Broker) async {
+        for index in broker.shards.indices {
+            _ = await broker.ask(index) { shard in
+                // The shards' own streams come first.
+                let stream = shard.shared.firstStream + UInt64(shard.shared.shardCount + index)
+                shard.delivery.recorder = ReplayRecorder(self, stream: stream)
+            }
+        }
+    }
+
+    /// Includes every message that the broker has accepted before the call.
+    package func messages(of broker: Broker) async -> ReplayBuffer {
+        for index in broker.shards.indices { _ = await broker.ask(index) { $0.delivery.recorder?.flush() } }
+        return self.buffer.withLock { $0 }
+    }
+
+    func append(page: [UInt8], at time: UInt64) {
+        self.buffer.withLock { buffer in
+            buffer.append(page: page, lastTime: time)
+            buffer.trim(
+                bytesMax: self.bytesMax,
+                before: time.shifted(by: -self.milliseconds - 2 * Self.subscribeMilliseconds)
+            )
+        }
+    }
+
+    /// After a start, only the peers know the interrupted connections.
+    func mayHaveTicket(for client: ReplaySubscriber, now: UInt64) -> Bool {
+        now < self.startedAt.shifted(by: self.milliseconds) || self.withTickets { $0.hasCandidates(for: client) }
+    }
+
+    /// Whether some topics of a subscription are replayed. The filters are compared in place.
+    func overlaps(_ filter: [UInt8]) -> Bool {
+        !RouteTrie.isShared(filter)
+            && filter.withUnsafeBytes { own in self.filters.contains { FilterRelation.overlaps($0, own) } }
+    }
+
+    /// Whether all of them are.
+    func covers(_ filter: [UInt8]) -> Bool {
+        !RouteTrie.isShared(filter)
+            && filter.withUnsafeBytes { own in self.filters.contains { FilterRelation.covers($0, own) } }
+    }
+}

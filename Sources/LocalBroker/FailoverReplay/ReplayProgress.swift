@@ -1,0 +1,97 @@
+import NIOCore
+import Protocol
+
+/// What a connection has received of the replayed topics: it joins a replay to the live messages, and gives the position
+/// for the next one.
+///
+/// Owned by the shard's event loop.
+final class ReplayProgress {
+    /// How long a live copy of a replayed message may be in transit, and a message when its connection ends.
+    private static let copyMilliseconds: Int64 = 30_000
+    private static let transitMilliseconds: Int64 = 2_000
+    /// Each restart of a node begins new streams.
+    private static let streamsMax: Int = 256
+
+    /// Bounds the work for a client that subscribes again and again.
+    static let roundsMax: Int = 1_024
+
+    let replay: FailoverReplay
+    var subscriber: ReplaySubscriber
+    let subscribesUntil: UInt64
+    /// In order. A topic belongs to the first round that matches it.
+    private(set) var rounds: [ReplayRound] = []
+    /// Live messages pass unchecked after this time.
+    private var checksUntil: UInt64 = 0
+    var hasTicket: Bool = false
+    var hasCountedOverflow: Bool = false
+    private var subscribedAt: UInt64?
+    private var delivered: [UInt64: (sequence: UInt64, time: UInt64)] = [:]
+
+    init(_ subscriber: ReplaySubscriber, replay: FailoverReplay, now: UInt64) {
+        (self.subscriber, self.replay) = (subscriber, replay)
+        self.subscribesUntil = now.shifted(by: FailoverReplay.subscribeMilliseconds)
+    }
+
+    var hasSubscribed: Bool { self.subscribedAt != nil }
+    var isPending: Bool { self.rounds.contains { $0.held != nil } }
+
+    func onSubscribed(now: UInt64) {
+        self.subscribedAt = self.subscribedAt ?? now
+    }
+
+    func add(_ round: ReplayRound) {
+        self.rounds.append(round)
+        if round.held != nil { self.checksUntil = .max }
+    }
+
+    func onRoundEnded(now: UInt64) {
+        if !self.isPending { self.checksUntil = self.hasTicket ? now.shifted(by: Self.copyMilliseconds) : 0 }
+    }
+
+    func checksMessages(now: UInt64) -> Bool { now < self.checksUntil }
+
+    func round(for topic: UnsafeRawBufferPointer) -> ReplayRound? {
+        guard self.replay.filters.match(topic) else { return nil }
+        return self.rounds.first { $0.subscriptions.contains { $0.matches(topic) } }
+    }
+
+    func onDelivered(_ id: MessageID, now: UInt64) {
+        guard id.isPresent else { return }
+        self.delivered[id.stream] = (max(self.delivered[id.stream]?.sequence ?? 0, id.sequence), now)
+        guard self.delivered.count > Self.streamsMax else { return }
+        // Each will has a stream of its own.
+        let recent = self.delivered.sorted { $0.value.time > $1.value.time }.prefix(Self.streamsMax / 2)
+        self.delivered = Dictionary(uniqueKeysWithValues: recent.map { ($0.key, $0.value) })
+    }
+
+    /// - Parameters:
+    ///   - unsent: the messages that end with the connection.
+    ///   - isOrderly: what was written to the socket reaches the client.
+    func ticket(unsent: [OutboundLog], isOrderly: Bool, now: UInt64) -> ReplayTicket {
+        let since = now.shifted(by: -Self.transitMilliseconds)
+        var ticket = ReplayTicket(time: now, since: max(since, self.subscribedAt ?? 0))
+        guard isOrderly else { return ticket }
+        var delivered = self.delivered.filter { $0.value.time >= since }.mapValues(\.sequence)
+        var rewound: Set<UInt64> = []
+        for log in unsent {
+            log.forEachWaiting { _, record in
+                guard let id = MessageRecord.read(record)?.id, id.isPresent, rewound.insert(id.stream).inserted else {
+                    return
+                }
+                delivered[id.stream] = id.sequence &- 1
+            }
+        }
+        if !rewound.isEmpty {
+            // A backlog can be older than the time in transit.
+            delivered.merge(self.delivered.mapValues(\.sequence)) { own, _ in own }
+            ticket.since = max(now.shifted(by: -self.replay.milliseconds), self.subscribedAt ?? 0)
+        }
+        ticket.delivered = Dictionary(
+            uniqueKeysWithValues: delivered.prefix(Self.streamsMax).map { ($0.key, $0.value) }
+        )
+        return ticket
+    }
+}
+
+@available(*, unavailable)
+extension ReplayProgress: Sendable {}

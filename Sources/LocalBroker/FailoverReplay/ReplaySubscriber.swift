@@ -1,0 +1,51 @@
+import DunlinClusterTypes
+
+/// A connection with a subscription to replayed topics, as all nodes know it. Times are on the holder's broker clock.
+package struct ReplaySubscriber: Codable, Hashable, Sendable {
+    package struct Process: Codable, Hashable, Sendable {
+        package var name: String
+        package var epoch: UInt64
+
+        package init(name: String, epoch: UInt64) {
+            (self.name, self.epoch) = (name, epoch)
+        }
+    }
+
+    package struct Key: Codable, Hashable, Sendable {
+        package var process: Process
+        var connection: UInt64
+    }
+
+    /// How many of its filters identify a client whose ID changes.
+    static let filtersMax: Int = 16
+
+    package var key: Key
+    /// Hashes of the user name with the client ID, and with the IP address and each filter. A persistent session has only
+    /// the first.
+    var identity: UInt64
+    var aliases: [UInt64] = []
+    /// Set once the connection has ended through a stop or a move of the virtual address.
+    var ticket: ReplayTicket?
+
+    package var isOpen: Bool { self.ticket == nil }
+
+    static func hash(_ parts: String...) -> UInt64 {
+        // The hash reads the bytes in place.
+        Array(parts.joined(separator: "\0").utf8).withUnsafeBytes { StableHash.hash($0) }
+    }
+}
+
+/// Where a client's replay begins.
+package struct ReplayTicket: Codable, Hashable, Sendable {
+    /// When the connection ended.
+    package var time: UInt64
+    /// No earlier message is replayed. It precedes `time` by as long as a message may have been in transit.
+    package var since: UInt64
+    /// By stream, the last message that the client was sent.
+    var delivered: [UInt64: UInt64] = [:]
+    /// The process that failed; nil if it reported the end of the connection.
+    package var failed: ReplaySubscriber.Process?
+
+    /// The start of a replay for the clients of a node that last confirmed messages at this time.
+    package static func start(afterContactAt time: UInt64) -> UInt64 { time.shifted(by: -100) }
+}

@@ -1,0 +1,45 @@
+import Testing
+
+@testable import LocalBroker
+
+@Suite("The buffer of a failover replay")
+struct ReplayBufferTests {
+    /// Ten entries of 23 bytes, at the times 1 to 10.
+    private func filled() -> ReplayBuffer {
+        (1...10).reduce(into: ReplayBuffer()) { (buffer, time: UInt8) in
+            buffer.append(page: [3, 0, 0, 0, time] + [UInt8](repeating: 0, count: 18), lastTime: UInt64(time))
+        }
+    }
+
+    private func times(_ buffer: ReplayBuffer) -> [UInt64] {
+        var times: [UInt64] = []
+        buffer.forEachEntry(since: 0) { times.append($0.time) }
+        return times
+    }
+
+    @Test("a peer can copy it in parts of any size", arguments: [1, 22, 23, 50, 1_000])
+    func copy(size: Int) {
+        let source = self.filled()
+        var (copy, pending, position) = (ReplayBuffer(), [UInt8](), 0)
+        while position < source.end {
+            let part = source.read(from: position, since: 4, bytesMax: size)
+            position = part.position + part.bytes.count
+            pending += part.bytes
+            copy.append(entriesOf: &pending)
+        }
+        #expect(self.times(copy) == Array(4...10))
+    }
+
+    @Test("the oldest messages are evicted, and the gap is recorded")
+    func eviction() {
+        var buffer = self.filled()
+        buffer.trim(bytesMax: 70)
+        #expect(self.times(buffer) == [8, 9, 10] && buffer.evictedThrough == 7)
+    }
+
+    @Test("a position outside the buffer is clamped")
+    func positions() {
+        #expect(self.filled().read(from: .max, since: 0, bytesMax: 500).bytes.isEmpty)
+        #expect(self.filled().read(from: .min, since: 0, bytesMax: 500).bytes.count == 230)
+    }
+}

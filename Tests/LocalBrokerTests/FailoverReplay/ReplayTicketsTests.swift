@@ -1,0 +1,47 @@
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Tickets for a failover replay")
+struct ReplayTicketsTests {
+    private let failed = ReplaySubscriber.Process(name: "a", epoch: 1)
+    private var tickets = ReplayTickets()
+
+    private func subscriber(_ identity: UInt64, aliases: [UInt64] = []) -> ReplaySubscriber {
+        ReplaySubscriber(key: .init(process: self.failed, connection: identity), identity: identity, aliases: aliases)
+    }
+
+    private mutating func take(_ identity: UInt64, aliases: [UInt64] = [], earliest: UInt64 = 0) -> UInt64? {
+        let client = self.subscriber(identity, aliases: aliases)
+        return self.tickets.take(for: client, failures: [self.failed: 5_000], earliest: earliest, now: 9_000)?.ticket
+            .since
+    }
+
+    @Test("a subscriber has a ticket only after its node has failed, and only once")
+    mutating func once() {
+        self.tickets.add(self.subscriber(1))
+        #expect(self.tickets.candidates(for: self.subscriber(1), failures: [:], earliest: 0).isEmpty)
+        let starts = [self.take(2), self.take(1), self.take(1)]
+        #expect(starts == [nil, 4_900, nil])
+    }
+
+    @Test("clients with new IDs get one replay for each interrupted connection, and take none from its owner")
+    mutating func aliases() {
+        for identity: UInt64 in [1, 2] { self.tickets.add(self.subscriber(identity, aliases: [70])) }
+        let late = self.take(3, aliases: [70], earliest: 6_000)
+        #expect(late == nil)
+        let starts = [3, 4, 5, 1].map { self.take($0, aliases: [70]) }
+        #expect(starts == [4_900, 4_900, nil, 4_900])
+    }
+
+    @Test("a peer's ticket is converted to this node's clock, and expires")
+    mutating func clocks() {
+        var stopped = self.subscriber(1)
+        stopped.ticket = ReplayTicket(time: 100_000, since: 98_000)
+        self.tickets.add(stopped, shift: -95_000)
+        let start = self.take(1)
+        #expect(start == 3_000)
+        self.tickets.expire(now: 5_001 + UInt64(ReplayTickets.lifetimeMilliseconds))
+        #expect(!self.tickets.hasCandidates(for: stopped))
+    }
+}
