@@ -81,8 +81,10 @@ package enum ProcessMemory {
         let topPad: CInt = -2  // M_TOP_PAD
         let arenaMax: CInt = -8  // M_ARENA_MAX
         _ = set(mmapThreshold, CInt(Self.largeBlockBytes / 2))
-        _ = set(topPad, CInt(4 * Self.largeBlockBytes))
-        if shards ?? BrokerConfiguration.defaultShards == 1 { _ = set(arenaMax, 1) }
+        let hasOneHeap = shards ?? BrokerConfiguration.defaultShards == 1
+        // Each further heap, of which there can be eight per core, keeps this much free memory even after `trim`.
+        _ = set(topPad, CInt(hasOneHeap ? 4 * Self.largeBlockBytes : Self.largeBlockBytes / 2))
+        if hasOneHeap { _ = set(arenaMax, 1) }
         #endif
     }
 
