@@ -9,7 +9,7 @@ import Protocol
 /// | `$bridge/missed/STAMP` | The remote may lack values with this timestamp or a later one. |
 /// | `$bridge/missed/deleted/TOPIC` | It may lack this deletion, which the retained store forgets after a while. |
 /// | `$bridge/missed/imported` | Imported values wait until those of the remote, which may be newer, have been read. |
-/// | `$bridge/missed/will/TOPIC` | The remote was sent a will that may be false. The topic's value follows a merge. |
+/// | `$bridge/missed/will/TOPIC` | The remote was sent a will that may be false. The topic's value follows a merge or repair. |
 struct MissedRetained {
     struct Change {
         let stamp: UInt64
@@ -99,16 +99,26 @@ struct MissedRetained {
 
     /// The session has been merged with its copy from the other side, which may have sent these topics' values earlier.
     func correctPresumedWills() {
+        let markers = self.queue.session.state.subscriptions.keys.map(\.bytes).filter {
+            $0.starts(with: Self.willPrefix)
+        }
+        self.correctPresumedWills(on: markers.map { Array($0.dropFirst(Self.willPrefix.count)) })
+    }
+
+    /// A marker stays while the store still has the will, because a repair may replace that while the bridge is disconnected.
+    func correctPresumedWills(on topics: [[UInt8]]) {
         let (shard, session) = (self.queue.shard, self.queue.session)
+        let marked = topics.filter { session.state.subscriptions[FilterKey(Self.willPrefix + $0)] != nil }
+        guard !marked.isEmpty else { return }
         let change = shard.takeChange()
-        for marker in session.state.subscriptions.keys.map(\.bytes) where marker.starts(with: Self.willPrefix) {
-            shard.unsubscribe(session, from: marker, change)
-            let topic = Array(marker.dropFirst(Self.willPrefix.count))
-            // The pointer does not leave the closure. If a repair replaces the will later, `RetainedCatchUp` sends that.
-            guard let entry = topic.withUnsafeBytes({ shard.shared.retained.entry(topic: $0) }), !entry.isWill else {
-                continue
+        for topic in marked {
+            // The pointer does not leave the closure.
+            let entry = topic.withUnsafeBytes { shard.shared.retained.entry(topic: $0) }
+            guard entry?.isWill != true else { continue }
+            shard.unsubscribe(session, from: Self.willPrefix + topic, change)
+            if let entry {
+                self.add(Change(stamp: entry.stamp.rawValue, deletedTopic: entry.isTombstone ? topic : nil))
             }
-            self.add(Change(stamp: entry.stamp.rawValue, deletedTopic: entry.isTombstone ? topic : nil))
         }
         shard.shared.routes.apply(change.operations)
     }

@@ -102,12 +102,17 @@ final class RetainedCatchUp {
     private func recordRepair(of name: [UInt8], _ stamp: UInt64, kept: UInt64?) {
         self.shard.beginTick()
         var clients: [ClientID] = []
+        var bridges: [BridgeQueue] = []
         // The pointer does not leave the closure.
         name.withUnsafeBytes { name in
             self.forEachSubscriber(to: name) { _, session in
                 if Self.isConnected(session) { clients.append(session.clientID) }
+                if session.phase == .present, let queue = BridgeQueue(session, shard: self.shard) {
+                    bridges.append(queue)
+                }
             }
         }
+        for queue in bridges { MissedRetained(queue: queue).correctPresumedWills(on: [name]) }
         if self.deliveryCount >= Self.deliveriesMax, self.topics[name] == nil {
             // There is no room to wait for a backlog. The pointer does not leave the closure.
             let topic = Topic(winner: stamp, isRepaired: true)
