@@ -23,6 +23,9 @@ struct QueueMerge {
     private var history: NumberRuns
     /// The newer copy's deliveries in memory when the merge began, with their packet identifiers.
     private let queued: [MessageID: UInt16]
+    /// When those without identities were first queued, as before a single node became a pair. An equal time, content and
+    /// packet identifier mean the same message, even if neither copy is provisional.
+    private let queueTimes: [MessageID: UInt64]
     /// The packet identifiers that the other copy has carried over from an earlier merge.
     private let carried: PacketIDSet
     /// The packet identifiers that the newer copy's queue uses; nil if its ranges do not separate it from the other copy.
@@ -40,10 +43,13 @@ struct QueueMerge {
     init(of other: SessionState, into own: SessionState, extent: Extent, isBridge: Bool = false) {
         var queued: [MessageID: UInt16] = [:]
         var taken = PacketIDSet()
+        var times: [MessageID: UInt64] = [:]
         own.log.forEachUnfinished { entry, record in
             _ = taken.insert(entry.packetID)
             guard let message = MessageRecord.read(record) else { return }
-            queued[MessageID(of: message, entry, shares: own.shares)] = entry.packetID
+            let id = MessageID(of: message, entry, shares: own.shares)
+            queued[id] = entry.packetID
+            if !message.id.isPresent, entry.packetID != 0 { times[id] = PublicationTime.of(message) }
         }
         self.extent = extent
         self.provisional = other.provisional
@@ -52,6 +58,7 @@ struct QueueMerge {
         self.ledger = other.ledger ?? SessionLedger()
         self.history = other.history?.all ?? NumberRuns()
         self.queued = queued
+        self.queueTimes = times
         self.carried = other.carriedIdentifiers
         let usesAll: Bool = isBridge || own.ledger?.releasesFirst == true || other.ledger?.releasesFirst == true
         self.taken = usesAll || own.expirySeconds == 0 || !own.subscribesExactlyOnce ? nil : taken
@@ -74,7 +81,8 @@ struct QueueMerge {
             let isDelivered: Bool =
                 hasIdentity ? own.hasDelivered(id, hasIdentity: true) : self.unidentified.contains(id)
             let isQueued: Bool = self.queued[id] != nil || tail.contains(id) || self.added.contains(id)
-            let isKnown: Bool = (hasIdentity || self.provisional != nil) && (isDelivered || isQueued)
+            let hasSameTime = self.queueTimes[id].map { $0 == PublicationTime.of(message) } == true
+            let isKnown: Bool = (hasIdentity || hasSameTime || self.provisional != nil) && (isDelivered || isQueued)
             let isFinished: Bool = isDelivered && own.ledger?.completed.contains(entry.packetID) == true
             var needsRelease: Bool = !isFinished && self.mayBeHeld(entry, id: id, isKnown: isKnown)
             defer { if needsRelease { _ = own.owedReleases.insert(entry.packetID) } }
