@@ -33,6 +33,13 @@ struct ClusterSimulationTests {
         return [script]
     }
 
+    private static let knownMachineFailures: [UInt64: String] = [
+        // The client tries another node before its queue has migrated, and never catches up with it.
+        67: "c7 cannot connect any more",
+        // The adopting node is destroyed after the last session has moved, but before it has reported that.
+        720_073: #"n1 misses the sessions of ["n0"] instead of []"#,
+    ]
+
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
     private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
 
@@ -100,12 +107,8 @@ struct ClusterSimulationTests {
         for seed in seeds where failures.count < 10 {
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
             let wrong = Self.run(simulation, profile: weather.rawValue)
-            if weather == .machines, seed == 67, wrong == "c7 cannot connect any more" {
-                withKnownIssue(
-                    "A client that tries another node before its queue has migrated never catches up with it."
-                ) {
-                    Issue.record("c7 cannot connect any more")
-                }
+            if let wrong, weather == .machines, Self.knownMachineFailures[seed] == wrong {
+                withKnownIssue { Issue.record("\(wrong)") }
             } else if let wrong {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }

@@ -108,6 +108,6 @@ class Answers:
 
 def json_answers(sources: Path) -> Surface:
     """The fields of all commands of the program in a folder `Sources`."""
-    folders = ("AdminCommands", "Auth/Directory", "Cluster/Outbox", "Control", "node")
+    folders = ("AdminCommands", "Auth/Directory", "Cluster/Outbox", "Control", "LocalBroker/Clients", "node")
     files = [path for folder in folders for path in sorted((sources / folder).rglob("*.swift"))]
     return Answers([path.read_text() for path in files]).surface()

@@ -28,7 +28,7 @@ struct ClientsTests {
         let items = [try Self.connected("a", "10.0.0.7"), away].map { ClientsQuestion.Item($0) }
         let object = try JSONSerialization.jsonObject(with: JSONEncoder().encode(items))
         let fields = try #require(object as? [[String: Any]])
-        #expect(fields.allSatisfy { $0.count == 9 })
+        #expect(fields.allSatisfy { $0.count == 10 })
         #expect(fields[0]["user"] as? String == "anna")
         #expect(fields[0]["address"] as? String == "10.0.0.7:4711")
         #expect(fields[0]["version"] as? String == "3.1")
@@ -36,7 +36,7 @@ struct ClientsTests {
         #expect(fields[0]["disconnected_since"] is NSNull)
         #expect(fields[1]["state"] as? String == "disconnected")
         #expect(fields[1]["disconnected_since"] as? String == "2025-11-27T18:00:00Z")
-        for field in ["user", "address", "listener", "version", "connected_since"] {
+        for field in ["user", "address", "listener", "version", "connected_since", "keep_alive_seconds"] {
             #expect(fields[1][field] is NSNull, "\(field)")
         }
         #expect(try JSONDecoder().decode([ClientsQuestion.Item].self, from: JSONEncoder().encode(items)) == items)
@@ -71,7 +71,7 @@ struct ClientsTests {
         let lines = answer.table.split(separator: "\n")
         #expect(lines.count == 3)
         #expect(lines[1].hasPrefix(#"a\u{1b}[2J  "#))
-        #expect(lines[1].hasSuffix("anna  10.0.0.7:4711  wss       3.1      connected  2025-11-27T18:00:00Z  2"))
+        #expect(lines[1].contains("anna  10.0.0.7:4711  wss       3.1      connected  2025-11-27T18:00:00Z  2  "))
         #expect(lines[2].count < 250)
     }
 }

@@ -283,7 +283,7 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     paths |= {"console-token-file", "tls-cert", "tls-key", "tls-ca", "link-tls-cert", "link-tls-key", "link-tls-ca"}
     for key, (value, _source) in settings(run("config")).items():
         if key not in texts:
-            wrong = "" if key in paths else ";" if key in lists else ", ?"
+            wrong = "" if key in paths else ";" if key in lists else "#/a" if key == "failover-replay" else ", ?"
             if value in ("true", "false"):
                 done = run(environment={f"DUNLIN_{key.replace('-', '_').upper()}": ", ?"})
             else:
