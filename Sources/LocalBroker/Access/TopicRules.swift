@@ -55,7 +55,7 @@ struct TopicRules: Sendable, Equatable {
         let decision: Bool? = self.ordered?.allowsReading(topic)
         if self.isSparkplugAware, let original = Sparkplug.original(of: topic) {
             // The rules compare the bytes in place.
-            return !self.denied.match(topic) && original.withUnsafeBytes(self.allowsReading)
+            return decision != false && !self.denied.match(topic) && original.withUnsafeBytes(self.allowsReading)
         }
         return (decision ?? (self.allowsOthers || self.subscribe.match(topic))) && !self.denied.match(topic)
     }
@@ -73,15 +73,17 @@ struct TopicRules: Sendable, Equatable {
     func coverage(of filter: [UInt8], qos: UInt8 = 0) -> Coverage {
         let part = Self.matchingPart(of: filter)
         return part.withUnsafeBytes { asked in
+            let decision: Bool? = self.ordered?.allowsSubscription(to: asked, qos: qos)
+            if decision == false { return .nothing }
             if self.isSparkplugAware, let original = Sparkplug.original(of: asked) {
                 let coverage = self.coverage(of: original, qos: qos)
-                if coverage == .whole, !self.denied.contains(where: { FilterRelation.overlaps($0, asked) }) {
+                if coverage == .whole, self.ordered?.hides(partOf: asked, qos: qos) != true,
+                    !self.denied.contains(where: { FilterRelation.overlaps($0, asked) })
+                {
                     return .whole
                 }
                 return coverage == .nothing || part.count < filter.count ? .nothing : .part
             }
-            let decision: Bool? = self.ordered?.allowsSubscription(to: asked, qos: qos)
-            if decision == false { return .nothing }
             let isAllowed: Bool = decision ?? self.allowsOthers
             if isAllowed || self.subscribe.contains(where: { FilterRelation.covers($0, asked) }),
                 self.ordered?.hides(partOf: asked, qos: qos) != true,
