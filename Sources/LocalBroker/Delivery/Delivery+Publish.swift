@@ -50,24 +50,14 @@ extension Delivery {
                 return outcome
             }
             if scope == .everyone {
-                self.recorder?.record(
-                    &message,
-                    from: publisher,
-                    connection: context.connection,
-                    at: self.shard.nowMilliseconds
-                )
+                self.recorder?.record(&message, from: publisher, at: self.shard.nowMilliseconds)
             }
             // Each peer keeps all retained messages, so it gets the message even without a subscription.
             if scope == .everyone, self.shared.peerCount.load(ordering: .relaxed) > 0 {
                 self.forwardToAllPeers(message, &context)
             }
         } else if scope == .everyone {
-            self.recorder?.record(
-                &message,
-                from: publisher,
-                connection: context.connection,
-                at: self.shard.nowMilliseconds
-            )
+            self.recorder?.record(&message, from: publisher, at: self.shard.nowMilliseconds)
         }
         self.shard.notePublished(message, by: publisher, scope)
         self.shard.enterTable()

@@ -41,7 +41,7 @@ extension Connection {
         self.announce(subscriptions, progress, of: session)
         progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
         session.followsReplay = true
-        guard now < progress.subscribesUntil, progress.rounds.count < ReplayProgress.roundsMax else { return nil }
+        guard progress.acceptsRounds(now: now) else { return nil }
         // A session that queues QoS 0 messages has them already.
         let isPending =
             !(isResumed && self.shard.limits.queuesAtMostOnce)

@@ -12,14 +12,18 @@ final class ReplayProgress {
     /// Each restart of a node begins new streams.
     private static let streamsMax: Int = 256
 
-    /// Bounds the work for a client that subscribes again and again.
-    static let roundsMax: Int = 1_024
+    /// These bound the work and the memory for a client that subscribes again and again.
+    private static let roundsMax: Int = 1_024
+    private static let filterBytesMax: Int = 1 << 20
+    /// The estimated memory for a subscription, without its filter.
+    private static let subscriptionBytes: Int = 64
 
     let replay: FailoverReplay
     var subscriber: ReplaySubscriber
-    let subscribesUntil: UInt64
+    private let subscribesUntil: UInt64
     /// In order. A topic belongs to the first round that matches it.
-    private(set) var rounds: [ReplayRound] = []
+    private var rounds: [ReplayRound] = []
+    private var filterBytes: Int = 0
     /// Live messages pass unchecked after this time.
     private var checksUntil: UInt64 = 0
     var hasTicket: Bool = false
@@ -39,7 +43,12 @@ final class ReplayProgress {
         self.subscribedAt = self.subscribedAt ?? now
     }
 
+    func acceptsRounds(now: UInt64) -> Bool {
+        now < self.subscribesUntil && self.rounds.count < Self.roundsMax && self.filterBytes < Self.filterBytesMax
+    }
+
     func add(_ round: ReplayRound) {
+        self.filterBytes += round.subscriptions.reduce(0) { $0 + $1.filter.count + Self.subscriptionBytes }
         self.rounds.append(round)
         if round.held != nil { self.checksUntil = .max }
     }

@@ -1,3 +1,4 @@
+import DunlinClusterTypes
 import Protocol
 import Synchronization
 
@@ -14,7 +15,6 @@ final class ReplayRecorder {
     @exclusivity(unchecked) private var count: Int = 0
     @exclusivity(unchecked) private var lastTime: UInt64 = 0
     @exclusivity(unchecked) private var lastID: MessageID
-    @exclusivity(unchecked) private var lastPublisher: (connection: UInt64, hash: UInt64) = (0, 0)
 
     init(_ replay: FailoverReplay, stream: UInt64) {
         (self.replay, self.filters) = (replay, replay.filters)
@@ -22,18 +22,15 @@ final class ReplayRecorder {
     }
 
     /// Also gives a matching message an identity, by which a subscriber's node recognizes its live copy.
-    func record(_ message: inout MessageView, from publisher: Session?, connection: UInt64, at time: UInt64) {
+    func record(_ message: inout MessageView, from publisher: Session?, at time: UInt64) {
         guard self.filters.match(message.topic) else { return }
         if !message.id.isPresent {
             self.lastID.sequence &+= 1
             message.id = self.lastID
         }
-        if connection != self.lastPublisher.connection || connection == 0 {
-            self.lastPublisher = (connection, publisher.map { ReplaySubscriber.hash($0.clientID.text) } ?? 0)
-        }
         let size = ReplayBuffer.headerBytes &+ MessageRecord.size(of: message)
         if size > self.page.count &- self.count { self.beginPage(for: size) }
-        let (start, publisher) = (self.count, self.lastPublisher.hash)
+        let (start, publisher) = (self.count, publisher.map { StableHash.hash($0.clientID.text) } ?? 0)
         (self.count, self.lastTime) = (start &+ size, time)
         self.page.withUnsafeMutableBufferPointer { page in
             guard let entry = page.baseAddress.map({ UnsafeMutableRawPointer($0) + start }) else { return }

@@ -30,8 +30,7 @@ package struct ReplaySubscriber: Codable, Hashable, Sendable {
     package var isOpen: Bool { self.ticket == nil }
 
     static func hash(_ parts: String...) -> UInt64 {
-        // The hash reads the bytes in place.
-        Array(parts.joined(separator: "\0").utf8).withUnsafeBytes { StableHash.hash($0) }
+        StableHash.hash(parts.joined(separator: "\0"))
     }
 }
 

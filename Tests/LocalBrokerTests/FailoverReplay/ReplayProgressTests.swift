@@ -1,0 +1,28 @@
+import Protocol
+import Testing
+
+@testable import LocalBroker
+
+@Suite("A connection's failover replay")
+struct ReplayProgressTests {
+    @Test("repeated subscriptions to long filters keep about a mebibyte")
+    func repeatedSubscriptions() {
+        let process = ReplaySubscriber.Process(name: "a", epoch: 1)
+        let replay = FailoverReplay(filters: ["#"], seconds: 1, bytesMax: 1 << 16, process: process, now: 0) { _ in }
+        let subscriber = ReplaySubscriber(key: .init(process: process, connection: 1), identity: 1)
+        let progress = ReplayProgress(subscriber, replay: replay, now: 0)
+        let filter = [UInt8](repeating: 0x61, count: 65_535)
+        var rounds = 0
+        while progress.acceptsRounds(now: 0) {
+            progress.add(
+                ReplayRound(
+                    [.init(filter: filter, options: .init(qos: 0), identifier: 0)],
+                    isResumed: false,
+                    isPending: false
+                )
+            )
+            rounds += 1
+        }
+        #expect(rounds == 16)
+    }
+}
