@@ -2,6 +2,7 @@ package import DunlinClusterCore
 package import Gossip
 package import LocalBroker
 package import NIOCore
+import Support
 import Synchronization
 
 /// Makes a local broker part of a cluster: opens a link to each member of the ring, and connects links, broker and
@@ -374,7 +375,7 @@ extension ClusterService.Links {
             return self.hub.memberGone(name: member.name, epoch: epoch)
         }
         if member.tags[ReplicaConfiguration.countTag] != nil { self.failover.broker?.enableReconciliation() }
-        self.failover.members.addresses[member.name] = RegisterKeeper.address(member.address, member.port)
+        self.failover.members.addresses[member.name] = HostPortText.of(member.address, member.port)
         self.hub.memberAlive(name: member.name, epoch: epoch, address: address)
     }
 }

@@ -1,6 +1,7 @@
 import Cluster
 import DunlinControl
 import Gossip
+import Support
 
 /// Where the members of a cluster serve clients.
 enum ClientServers {

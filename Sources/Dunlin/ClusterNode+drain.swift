@@ -30,7 +30,7 @@ extension ClusterNode {
         self.logger.notice(
             "shutdown announced; /readyz returns 503, but clients are accepted for another \(seconds) s\(hint)"
         )
-        // Not for a condition: balancers must have the time to ask. It throws if nobody waits any longer.
+        // Load balancers need this fixed time to poll readiness. Cancellation, the only error, skips the rest of it.
         try? await Task.sleep(for: .seconds(seconds))
     }
 

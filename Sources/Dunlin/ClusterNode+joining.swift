@@ -53,7 +53,7 @@ extension ClusterNode {
             let limit =
                 isLoneSeed == nil ? NodeLifecycle.syncTimeout : self.configuration.gossipProfile.seedDiscoveryTime
             guard .now() - start < limit else { return true }
-            // Cancellation ends the loop.
+            // Gossip has no event for a seed that turns out to be this node, so it is polled. Cancellation ends the loop.
             try? await Task.sleep(for: .milliseconds(10))
         }
         return false

@@ -3,6 +3,7 @@ package import DunlinControl
 import Gossip
 import LocalBroker
 import NIOCore
+import Support
 import Synchronization
 
 #if canImport(Glibc)

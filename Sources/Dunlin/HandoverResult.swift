@@ -36,6 +36,7 @@ final class HandoverResult: Sendable {
 
     func waitUntilReported() async {
         while !Task.isCancelled, .now() < self.state.withLock(\.awaitedUntil) {
+            // The control socket must stay open for the next request of the command, which polls and may have been killed.
             // Cancellation ends the loop.
             try? await Task.sleep(for: .milliseconds(10))
         }

@@ -6,6 +6,7 @@ import DunlinConsole
 import DunlinControl
 import Gossip
 import Logging
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials

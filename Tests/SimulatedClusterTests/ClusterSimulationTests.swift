@@ -108,7 +108,8 @@ struct ClusterSimulationTests {
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
             let wrong = Self.run(simulation, profile: weather.rawValue)
             if let wrong, weather == .machines, Self.knownMachineFailures[seed] == wrong {
-                withKnownIssue { Issue.record("\(wrong)") }
+                // These two faults are not fixed. Any other seed or failure text still fails the test.
+                withKnownIssue("see knownMachineFailures") { Issue.record("\(wrong)") }
             } else if let wrong {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }

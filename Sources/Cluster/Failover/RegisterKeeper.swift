@@ -48,7 +48,7 @@ final class RegisterKeeper {
         if records.register == nil {
             for member in known {
                 let node = NodeID(name: member.name, epoch: records.members[member.name]?.epoch ?? 0)
-                stored.presume(node, address: Self.address(member.host, member.port), hasLeft: member.hasLeft)
+                stored.presume(node, address: HostPortText.of(member.host, member.port), hasLeft: member.hasLeft)
             }
             for (name, record) in records.members where !record.hasLeft {
                 stored.presume(NodeID(name: name, epoch: record.epoch))
@@ -57,10 +57,6 @@ final class RegisterKeeper {
         self.register.merge(stored, ownName: self.hub.configuration.name)
         self.sent = self.register
         if self.register.isEmpty { self.replacement = ReplacementChoice(now: self.hub.loop.now) }
-    }
-
-    static func address(_ host: String, _ port: Int) -> String {
-        host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 
     func onServing() {

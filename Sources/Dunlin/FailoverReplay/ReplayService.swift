@@ -56,8 +56,8 @@ final class ReplayService: Sendable {
             $0.tasks = [
                 Task { for await _ in self.changes.stream { await self.sendUpdates(from: node, replay) } },
                 Task { await self.serve(ReplayDispatcher(replay, cluster: self.cluster, node: node)) },
-                // A cancellation ends the loop.
                 Task {
+                    // Tickets and mirrors must expire even if no client connects. Cancellation ends the loop.
                     while (try? await Task.sleep(for: Self.sweepInterval)) != nil { self.requests.continuation.yield() }
                 },
             ]
@@ -156,7 +156,7 @@ final class ReplayService: Sendable {
     }
 
     private func sendUpdates(from node: StatusCollector, _ replay: FailoverReplay) async {
-        // This task is never cancelled.
+        // The pause turns a burst of subscriptions into one update. It cannot fail, as this task is never cancelled.
         try? await Task.sleep(for: Self.batchTime)
         while true {
             let updates = self.state.withLock {
@@ -185,6 +185,7 @@ final class ReplayService: Sendable {
             guard !ReplayUpdate.isUnsupported(error: "\(error)"), self.state.withLock({ !$0.tasks.isEmpty }),
                 await self.cluster.contacts().peers.contains(where: { $0.name == peer })
             else { return }
+            // A starting peer refuses at once and does not announce when it is ready. This task is never cancelled.
             try? await Task.sleep(for: Self.retryTime)
             self.restartFeed(for: peer, replay)
         }

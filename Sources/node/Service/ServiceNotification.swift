@@ -27,6 +27,7 @@ enum ServiceNotification {
     /// Keeps the service manager from killing a node whose shutdown makes progress. Runs until the task is cancelled.
     static func extendTimeout(while isProgressing: () async -> Bool) async {
         guard let path = ProcessInfo.processInfo.environment["NOTIFY_SOCKET"], !path.isEmpty else { return }
+        // Each extension expires, so it is renewed periodically.
         // Sleeping fails only on cancellation, and a socket that does not work was reported at startup.
         while (try? await Task.sleep(for: .seconds(1))) != nil {
             if await isProgressing() { _ = Self.send("EXTEND_TIMEOUT_USEC=30000000", to: path) }

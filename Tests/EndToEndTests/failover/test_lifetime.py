@@ -280,7 +280,7 @@ class Lifetime:
 
         def excess_use():
             now = [max(pair) for pair in zip(*map(use, self.site.boxes), strict=True)]
-            # At the first check, a part of the backlog may still be in the logs. Rows and pages add 4 % to its payloads.
+            # At first, a part of the backlog may still be in the logs. Rows and pages add 4 % to its payloads.
             self._baseline = self._baseline or [*now[:2], max(now[2], int(DISK_BYTES / 5 * 1.04)), *now[3:]]
             rows = zip(MARGINS.items(), now, self._baseline, strict=True)
             return {name: (first, used) for (name, margin), used, first in rows if used > first + margin}
