@@ -33,13 +33,6 @@ struct ClusterSimulationTests {
         return [script]
     }
 
-    private static let knownMachineFailures: [UInt64: String] = [
-        // The client tries another node before its queue has migrated, and never catches up with it.
-        67: "c7 cannot connect any more",
-        // The adopting node is destroyed after the last session has moved, but before it has reported that.
-        720_073: #"n1 misses the sessions of ["n0"] instead of []"#,
-    ]
-
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
     private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
 
@@ -106,11 +99,7 @@ struct ClusterSimulationTests {
         let seeds = weather == .pair ? Self.seeds(count: TestEnvironment.scaled(3, full: 350)) : Self.seeds
         for seed in seeds where failures.count < 10 {
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
-            let wrong = Self.run(simulation, profile: weather.rawValue)
-            if let wrong, weather == .machines, Self.knownMachineFailures[seed] == wrong {
-                // These two faults are not fixed. Any other seed or failure text still fails the test.
-                withKnownIssue("see knownMachineFailures") { Issue.record("\(wrong)") }
-            } else if let wrong {
+            if let wrong = Self.run(simulation, profile: weather.rawValue) {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }
             tally.add(simulation)

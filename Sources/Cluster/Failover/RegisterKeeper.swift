@@ -76,6 +76,12 @@ final class RegisterKeeper {
         self.replacement?.onPresent(node.name)
     }
 
+    func onAdopted(_ replica: NodeID) {
+        guard self.hub.peers[replica.name]?.epoch != replica.epoch else { return }
+        self.register.onAdopted(replica)
+        if self.register != self.sent { self.failover.records.update() }
+    }
+
     /// Refutes what other nodes have recorded about members that respond here.
     func onHeartbeat() {
         for peer in self.members where peer.outgoing.isLively && peer.incoming != nil {

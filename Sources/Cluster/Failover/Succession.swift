@@ -276,6 +276,10 @@ final class Succession {
         self.decide()
         self.announceReplicas()
         for opened in self.opened.values { opened.standIn?.follow(self.view) }
+        // An empty replica can stay promoted for long, to forward an unreachable node's backlog. This host may fail meanwhile.
+        for (owner, opened) in self.opened where opened.giving != nil && !opened.isClosing {
+            if opened.standIn?.sessionCount == 0 { self.failover.members.onAdopted(owner) }
+        }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
         // It is repaired and promoted again.
         for (owner, opened) in self.opened where opened.standIn != nil && opened.copy?.needsRepair == true {

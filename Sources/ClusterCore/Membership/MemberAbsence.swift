@@ -4,7 +4,7 @@ package struct MemberAbsence: Hashable, Sendable {
     package enum Sessions: Sendable {
         /// Other nodes have them, or it had none.
         case recovered
-        /// A failover is running, or has used a replica that may have lacked some.
+        /// A failover is running, was interrupted after they had moved, or has used a replica that may have lacked some.
         case unconfirmed
         case missing
     }
@@ -36,7 +36,9 @@ extension MemberRegister {
             absence.address = self.entries[name]?.address ?? ""
             absence.hasLeft = self.entries[name]?.hasLeft == true
             if let process = awaited.first(where: { $0.name == name }) {
-                absence.sessions = promoted.contains(name) || failovers.isRecovered(process) ? .unconfirmed : .missing
+                let isAdopted = self.entries[name].map { $0.isAdopted && $0.epoch == process.epoch } ?? false
+                absence.sessions =
+                    isAdopted || promoted.contains(name) || failovers.isRecovered(process) ? .unconfirmed : .missing
             } else {
                 absence.replacedBy = self.entries[name]?.replacedBy
             }

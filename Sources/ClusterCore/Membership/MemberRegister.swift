@@ -12,6 +12,8 @@ package struct MemberRegister: Codable, Hashable, Sendable {
         package var address: String
         package var hasLeft: Bool = false
         package var isForgotten: Bool = false
+        /// Its promoted replica has handed over all sessions, although that failover may not have ended.
+        package var isAdopted: Bool = false
         package var replacedBy: String?
 
         fileprivate func merged(with other: Entry) -> Entry {
@@ -21,6 +23,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
             merged.address = max(self.address, other.address)
             merged.hasLeft = self.hasLeft || other.hasLeft
             merged.isForgotten = self.isForgotten || other.isForgotten
+            merged.isAdopted = self.isAdopted || other.isAdopted
             merged.replacedBy = [self.replacedBy, other.replacedBy].compactMap(\.self).min()
             return merged
         }
@@ -75,6 +78,12 @@ package struct MemberRegister: Codable, Hashable, Sendable {
 
     package mutating func onLeft(_ name: String) {
         self.entries[name]?.hasLeft = true
+    }
+
+    /// - Parameter replica: the name and boot epoch under which the sessions' replica was promoted.
+    package mutating func onAdopted(_ replica: NodeID) {
+        if self.entries[replica.name]?.epoch == replica.epoch { self.entries[replica.name]?.isAdopted = true }
+        self.settleDirectories { replica.namesReplica(of: $0) }
     }
 
     package mutating func onReplaced(_ name: String, by replacement: String) {

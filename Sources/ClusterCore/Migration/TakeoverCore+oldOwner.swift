@@ -7,7 +7,9 @@ extension TakeoverCore {
         // Also for a claim that was held, as the session may have arrived from that peer in the meantime.
         self.moves.forget(claim.clientID, from: self.peers.presumedID(of: peer))
         if let own = self.claims.connection(of: claim.clientID) {
-            if (own.message.epoch, self.name) > (claim.epoch, peer) {
+            if (own.message.epoch, self.name) > (claim.epoch, peer)
+                || own.paging.source != nil && own.arrivals.isEmpty && claim.isRetry(of: own.message)
+            {
                 return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
             }
             // Hold it until the claim here is over. That takes a bounded time, as no claim waits for one that comes
@@ -30,7 +32,9 @@ extension TakeoverCore {
             let key: ClaimKey = departure.key
             // The same order holds while the session is on its way to a third node, which may wait for the node that
             // claims now.
-            if (departure.claim.epoch, key.newOwner) > (claim.epoch, peer) {
+            if (departure.claim.epoch, key.newOwner) > (claim.epoch, peer)
+                || departure.paging != nil && peer != key.newOwner && claim.isRetry(of: departure.claim)
+            {
                 return [.send(.answer(claim: claim.number, .refused, epoch: departure.claim.epoch), to: peer)]
             }
             self.departures[key]?.held.append((peer, claim))

@@ -35,6 +35,22 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
+    @Test("sessions that have all moved are not missing, even if their failover never ends")
+    func interruptedFailover() {
+        let member = NodeID(name: "a", epoch: 5)
+        var (adopter, other) = (Self.register("a"), Self.register("a"))
+        func sessions() -> [MemberAbsence.Sessions] {
+            other.merge(adopter, ownName: "me")
+            return other.absences(awaited: [member], failovers: FailoverCore()) { _ in false }.map(\.sessions)
+        }
+        adopter.onAdopted(NodeID(name: "a", epoch: 4))
+        #expect(sessions() == [.missing])
+        adopter.onAdopted(member)
+        #expect(sessions() == [.unconfirmed])
+        adopter.onPresent(member, address: "a:1")
+        #expect(sessions() == [.missing], "it has returned since")
+    }
+
     @Test("a node replaces one that fails after it has joined only in a working cluster of three or more")
     func laterFailure() {
         func choice(

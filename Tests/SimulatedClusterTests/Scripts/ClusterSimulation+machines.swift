@@ -105,6 +105,11 @@ extension ClusterSimulation {
                     // An empty promoted replica stays open while an unreachable node may still send it messages.
                     guard let failover = node.process?.failover else { return false }
                     return failover.core.pendingPromotions == Set(failover.core.openCopies.keys)
+                        && failover.core.openCopies.keys.allSatisfy { owner in
+                            failover.members.register.entries[owner.name].map {
+                                $0.epoch != owner.epoch || $0.isAdopted
+                            } != false
+                        }
                         && failover.succession?.opened.values.allSatisfy {
                             $0.isServing && $0.standIn?.sessionCount == 0
                         } != false

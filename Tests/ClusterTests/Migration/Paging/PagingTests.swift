@@ -63,8 +63,9 @@ private struct PagingNode {
         }
     }
 
-    mutating func receiveClaim(epoch: UInt64, discards: Bool = false, from peer: String) {
-        let claim = TakeoverMessage.Claim(number: 1, epoch: epoch, discards: discards, clientID: "s", userName: nil)
+    mutating func receiveClaim(epoch: UInt64, discards: Bool = false, isTransfer: Bool = false, from peer: String) {
+        var claim = TakeoverMessage.Claim(number: 1, epoch: epoch, discards: discards, clientID: "s", userName: nil)
+        claim.isTransfer = isTransfer
         self.receive(.claim(claim), from: peer)
     }
 
@@ -78,9 +79,9 @@ private struct PagingNode {
 struct PagingTests {
     private let key = ClaimKey(newOwner: "a", number: 1)
 
-    private func source() -> PagingNode {
+    private func source(isTransfer: Bool = false) -> PagingNode {
         var node = PagingNode()
-        node.receiveClaim(epoch: 8, from: "a")
+        node.receiveClaim(epoch: 8, isTransfer: isTransfer, from: "a")
         node.run { $0.onFencedForPaging(self.key, epoch: 5, now: $1) }
         return node
     }
@@ -203,9 +204,20 @@ struct PagingTests {
         node.expect(.paging(.open(1, source: "a", head: ByteBuffer())), times: isPagedNewer ? 1 : 0)
     }
 
-    @Test("the source and a held claim wait for as long as the transfer is alive")
+    @Test("a client that leaves its transfer for a third node is refused at once, and the transfer continues")
+    func impatientClient() {
+        var (source, destination) = (self.source(), PagingNode())
+        destination.play(0...3)
+        source.receiveClaim(epoch: 10, from: "b")
+        destination.receiveClaim(epoch: 10, from: "b")
+        source.expect(.send(.answer(claim: 1, .refused, epoch: 8), to: "b"))
+        destination.expect(.send(.answer(claim: 1, .refused, epoch: 9), to: "b"))
+        #expect(source.core.movingCount == 1 && destination.core.movingCount == 1)
+    }
+
+    @Test("the source and a held claim wait for as long as a transfer without a client is alive")
     func heldClaim() {
-        var source = self.source()
+        var source = self.source(isTransfer: true)
         var third = PagingNode()
         source.receiveClaim(epoch: 9, from: "b")
         third.connect()
