@@ -4,6 +4,7 @@ import LocalBroker
 import Logging
 import NIOCore
 import NIOPosix
+import Support
 
 /// A node whose data directory fails.
 extension ClusterNode {
@@ -47,10 +48,24 @@ extension ClusterNode {
     /// Carries out `DiskFaultPolicy` until the node has to stop or the task is cancelled.
     func watchDisk() async {
         guard self.configuration.dataPath != nil else { return }
-        var policy = DiskFaultPolicy()
+        let faults = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         // A blocked storage thread cannot report anything, so its health is polled.
-        while (try? await Task.sleep(for: DiskFaultPolicy.interval)) != nil {
-            let health: StorageHealth = self.broker.storageStatus?.health ?? .working
+        let timer = AlignedTimer(on: self.broker.linkLoop, every: .seconds(1)) {
+            if self.storageHealth != .working { faults.continuation.yield() }
+        }
+        defer { timer.cancel() }
+        for await _ in faults.stream {
+            guard await self.followDiskFault() else { return }
+        }
+    }
+
+    private var storageHealth: StorageHealth { self.broker.storageStatus?.health ?? .working }
+
+    /// - Returns: whether storage works again; false if the node has to stop or the task is cancelled.
+    private func followDiskFault() async -> Bool {
+        var policy = DiskFaultPolicy()
+        repeat {
+            let health = self.storageHealth
             let hasReplica: Bool = health == .working ? false : await self.cluster?.hasInSyncReplica() ?? false
             switch policy.onCheck(health, hasInSyncReplica: hasReplica) {
             case .none: break
@@ -65,10 +80,17 @@ extension ClusterNode {
                 self.logger.notice("storage is working again")
                 await self.cluster?.setRefusesReplicas(false)
                 await self.healthService.requestSurvey()
-            case .stepAside(let reason): return self.fate.fail(.storageFailing(reason))
-            case .repair(let reason): return self.fate.fail(.storageCorrupt(reason))
+            case .stepAside(let reason):
+                self.fate.fail(.storageFailing(reason))
+                return false
+            case .repair(let reason):
+                self.fate.fail(.storageCorrupt(reason))
+                return false
             }
-        }
+            if health == .working { return true }
+            // Only cancellation ends the pause early.
+        } while (try? await Task.sleep(for: DiskFaultPolicy.interval)) != nil
+        return false
     }
 
     /// Makes the next start set the data aside. Returns the error with which the node stops.

@@ -27,7 +27,7 @@ package struct DiskFaultPolicy: Sendable {
 
     package init() {}
 
-    /// Call it once per `interval`.
+    /// Call it once per `interval`, from the start of a fault until it has been told that storage works again.
     package mutating func onCheck(_ health: StorageHealth, hasInSyncReplica: Bool) -> Action {
         switch health {
         case .working: return self.refusingChecks.take() == nil ? .none : .acceptReplicas

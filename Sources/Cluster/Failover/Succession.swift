@@ -2,6 +2,7 @@ import DequeModule
 import DunlinClusterCore
 import LocalBroker
 import NIOCore
+import Support
 
 /// Opens copies of dead nodes as `SuccessionCore` decides, and tells other nodes where the stand-ins are.
 ///
@@ -44,7 +45,7 @@ final class Succession {
     var opened: [NodeID: Opened] = [:]
     /// Stand-ins that were here. A node that was taken for dead when they ended has not heard of it.
     var ended = Deque<(node: NodeID, isDone: Bool)>()
-    private var timer: RepeatedTask?
+    private var timer: AlignedTimer?
     var isStopping = false
     /// What an earlier process has left and this one opens before it serves clients.
     private var awaited: (owners: Set<NodeID>, promise: EventLoopPromise<Void>)?
@@ -74,9 +75,7 @@ final class Succession {
         self.core = SuccessionCore(settings: settings)
         self.order = SuccessionOrder(own: hub.configuration.name)
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
-        self.timer = hub.loop.scheduleRepeatedTask(initialDelay: Self.timerDistance, delay: Self.timerDistance) { _ in
-            bound.value.onTime()
-        }
+        self.timer = hub.timer(every: Self.timerDistance) { bound.value.onTime() }
     }
 
     /// By owner.

@@ -13,7 +13,8 @@ final class ConsoleLogins: Sendable {
     private struct State {
         /// Nil unless the node has authenticated links.
         var node: ClusterNode?
-        var maintenance: Task<Void, Never>?
+        var maintenance: AlignedTimer?
+        var secondsRunning: Int = 0
         /// The exchange that has not begun yet, which further callers can join.
         var waiting: Task<Set<String>, Never>?
         var latest: Task<Set<String>, Never>?
@@ -40,13 +41,9 @@ final class ConsoleLogins: Sendable {
         }
         self.state.withLock { state in
             state.node = node.hasAuthenticatedLinks ? node : nil
-            state.maintenance?.cancel()
-            state.maintenance = Task { [weak self] in
-                for second in 1... {
-                    // No event reports that a login has expired or was revoked. Only cancellation throws.
-                    guard (try? await Task.sleep(for: .seconds(1))) != nil, let self else { return }
-                    self.maintain(isExchangeDue: second.isMultiple(of: Self.exchangeSeconds))
-                }
+            // No event reports that a login has expired or was revoked.
+            state.maintenance = AlignedTimer(on: node.broker.linkLoop, every: .seconds(1)) { [weak self] in
+                self?.maintain()
             }
         }
         node.setConsoleAnswers { [weak self] (answers: inout ControlAnswers) in
@@ -128,7 +125,11 @@ final class ConsoleLogins: Sendable {
         return await node.otherMemberNames().subtracting(confirmed).sorted()
     }
 
-    private func maintain(isExchangeDue: Bool) {
+    private func maintain() {
+        let isExchangeDue = self.state.withLock { state in
+            state.secondsRunning += 1
+            return state.secondsRunning.isMultiple(of: Self.exchangeSeconds)
+        }
         let hasLogins: Bool = self.access.withLock { access in
             access.endRevokedLogins()
             access.sessions.trim(now: .now())

@@ -151,10 +151,9 @@ public final class Broker: Sendable {
             identity: storage?.identity ?? BrokerIdentity(configuration, nowMilliseconds: start.wallMilliseconds)
         )
         if !directoryKeys.isEmpty { await broker.directoryDidChange(directoryKeys) }
-        broker.periodicWork.add(every: Self.reloadInterval, mayHang: true) {
-            // This fails only if the thread pool is shut down, and then the process is ending.
-            _ = try? await NIOThreadPool.singleton.runIfActive { shared.reloader.check(always: false) }
-        }
+        broker.periodicWork.add(
+            .blocking(on: broker.linkLoop, every: Self.reloadInterval) { _ = shared.reloader.check(always: false) }
+        )
         return broker
     }
 
@@ -314,7 +313,7 @@ public final class Broker: Sendable {
 
     // MARK: Files
 
-    private static let reloadInterval = Duration.seconds(5)
+    private static let reloadInterval: TimeAmount = .seconds(5)
 
     /// Reloads all configured files, whether or not they have changed, without closing connections.
     ///

@@ -1,3 +1,4 @@
+import Support
 import Synchronization
 
 /// What a broker does again and again until it stops.
@@ -6,6 +7,12 @@ import Synchronization
 /// call loops that are gone.
 final class PeriodicWork: Sendable {
     private let tasks = Mutex<[(task: Task<Void, Never>, mayHang: Bool)]>([])
+    private let timers: Mutex<[AlignedTimer]> = Mutex([])
+
+    /// Keeps the timer running until `stop`, which does not wait for its work.
+    func add(_ timer: AlignedTimer) {
+        self.timers.withLock { $0.append(timer) }
+    }
 
     /// Calls `body` after each interval. The next interval begins when it has returned.
     ///
@@ -20,6 +27,7 @@ final class PeriodicWork: Sendable {
 
     /// Ends it all. Returns when nothing is under way any more but what may hang.
     func stop() async {
+        for timer in self.timers.withLock({ exchange(&$0, with: []) }) { timer.cancel() }
         let tasks = self.tasks.withLock { tasks in
             defer { tasks = [] }
             return tasks

@@ -266,7 +266,7 @@ struct CopyingTests {
         let other = try #require(nodes.dropFirst().first { $0.name != first })
         let cluster = full.node.cluster
         try await cluster.loop.submit {
-            cluster.state.value.failover.keeper?.room = ReplicaRoom { .memoryShort }
+            cluster.state.value.failover.keeper?.room = ReplicaRoom(always: .memoryShort)
         }.get()
         try await self.load(nodes[0].node, seed: 5)
         #expect(try await eventually { await nodes[0].backups() == [other.name] })

@@ -62,7 +62,8 @@ package final class LinkHub {
     var failureCounts = LinkFailures()
     /// Counters of links that are closed for good, so that totals never fall.
     var past = LinkStatistics()
-    private var heartbeat: RepeatedTask?
+    private var heartbeat: AlignedTimer?
+    private let createdAt: NIODeadline
     private var lastStream: UInt64 = 0
     private(set) lazy var subscriptionBarrier = SubscriptionBarrier(self)
     /// Fulfilled when this node has caught up with its first peers.
@@ -85,6 +86,7 @@ package final class LinkHub {
         generator: any RandomNumberGenerator = SystemRandomNumberGenerator()
     ) {
         self.loop = loop
+        self.createdAt = loop.now
         self.turns = turns ?? LoopTurns(loop: loop)
         self.transport = transport ?? SocketTransport(loop: loop, logger: logger)
         self.generator = generator
@@ -98,15 +100,17 @@ package final class LinkHub {
         self.logger = logger
     }
 
+    /// Starts a timer that shares its wake-ups with the heartbeat.
+    func timer(every interval: TimeAmount, _ body: @escaping @Sendable () -> Void) -> AlignedTimer {
+        AlignedTimer(on: self.loop, every: interval, since: self.createdAt, body)
+    }
+
     // MARK: Starting and stopping
 
     /// Accepts links from now on. Port 0 takes a free one.
     package func listen(host address: String, port: Int) -> EventLoopFuture<SocketAddress> {
         let bound = NIOLoopBound(self, eventLoop: self.loop)
-        self.heartbeat = self.loop.scheduleRepeatedTask(
-            initialDelay: self.configuration.heartbeatInterval,
-            delay: self.configuration.heartbeatInterval
-        ) { _ in bound.value.onHeartbeat() }
+        self.heartbeat = self.timer(every: self.configuration.heartbeatInterval) { bound.value.onHeartbeat() }
         return self.transport.listen(host: address, port: port) { try bound.value.onAccepted($0) }
             .flatMapThrowing { channel in
                 bound.value.server = channel

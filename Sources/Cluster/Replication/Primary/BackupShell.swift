@@ -4,6 +4,7 @@ import Gossip
 import LocalBroker
 import Logging
 import NIOCore
+import Support
 
 /// Carries out what `BackupSet` decides: sends other nodes what this node's storage has written, and tells the storage
 /// when they have it.
@@ -39,7 +40,7 @@ final class BackupShell {
     private var waiting = Deque<Waiting>()
     private let owner: BackupChoice.Member
     private var lastBatch: UInt64 = 0
-    private var timer: RepeatedTask?
+    private var timer: AlignedTimer?
     private var isStopping = false
     private var isOver = false
     /// The backup that was won or lost last, for the log.
@@ -81,9 +82,7 @@ final class BackupShell {
         )
         self.backups = BackupSet(owner: self.owner, count: configuration.count, stored: 0)
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
-        self.timer = hub.loop.scheduleRepeatedTask(initialDelay: Self.timerDistance, delay: Self.timerDistance) { _ in
-            bound.value.onTime()
-        }
+        self.timer = hub.timer(every: Self.timerDistance) { bound.value.onTime() }
     }
 
     var violatedInvariant: String? { self.backups.violatedInvariant }

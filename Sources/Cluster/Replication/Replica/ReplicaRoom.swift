@@ -1,51 +1,34 @@
 import DunlinClusterCore
 import LocalBroker
-import NIOPosix
+import NIOCore
+import Support
 import Synchronization
 
 /// Watches whether there is room for copies. A copy must never cost its keeper its own storage, so copies go while there
 /// is still some room left.
 final class ReplicaRoom: Sendable {
-    private static let interval = Duration.seconds(1)
-
     private let found: Mutex<CopyRefusal?>
-    private let task = Mutex<Task<Void, Never>?>(nil)
-
-    /// Looks at once, and then every second.
-    ///
-    /// - Parameter find: says why no copy can be taken now; nil if one can. It may block.
-    init(_ find: @escaping @Sendable () -> CopyRefusal?) {
-        self.found = Mutex(find())
-        let task = Task { [weak self] in
-            do {
-                while true {
-                    // The system sends no notification when free space changes, so it is polled.
-                    try await Task.sleep(for: Self.interval)
-                    let refusal = try await NIOThreadPool.singleton.runIfActive(find)
-                    self?.found.withLock { $0 = refusal }
-                }
-            } catch {
-                // Nobody needs it any more, or the process is ending.
-            }
-        }
-        self.task.withLock { $0 = task }
-    }
+    private let timer: Mutex<AlignedTimer?> = Mutex(nil)
 
     /// Looks never again.
     init(always refusal: CopyRefusal?) {
         self.found = Mutex(refusal)
     }
 
+    /// Checks at once, and then every second, because the system sends no notification when free space changes.
+    ///
     /// - Parameter directory: where copies are kept; nil for memory.
-    convenience init(in directory: String?, of broker: Broker) {
-        self.init { [weak broker] in
+    init(in directory: String?, of broker: Broker) {
+        let find: @Sendable () -> CopyRefusal? = { [weak broker] in
             guard let directory else { return broker?.isMemoryShort == true ? .memoryShort : nil }
             return ReplicaRoom.isDiskShort(directory) ? .diskShort : nil
         }
-    }
-
-    deinit {
-        self.task.withLock { $0 }?.cancel()
+        self.found = Mutex(find())
+        let timer = AlignedTimer.blocking(on: broker.linkLoop, every: .seconds(1)) { [weak self] in
+            let refusal = find()
+            self?.found.withLock { $0 = refusal }
+        }
+        self.timer.withLock { $0 = timer }
     }
 
     /// Why no copy can be taken now; nil if one can.

@@ -42,8 +42,7 @@ struct LinkShellTests {
                 proxy.cut()
                 cuts += 1
                 // The next cut must hit an open connection, so wait until something has come through this one.
-                let reached = UInt64(Double(first) * 0.9)
-                #expect(try await b.wait { seen, _ in UInt64(seen.messages) >= reached })
+                #expect(try await b.wait { seen, _ in UInt64(seen.messages) >= first + perTick })
             }
         }
         #expect(try await b.wait { seen, _ in seen.messages >= Int(total) })
