@@ -31,7 +31,10 @@ extension Delivery {
         if message.isSentAgain, receiver.share == 0 {
             // Deliveries at QoS 0 are in no history, so a redirected message could arrive twice.
             if receiver.qos == .atMostOnce, message.isRedirected { return }
-            if self.hasHad(message, session) { return }
+            if self.hasHad(message, session) {
+                session.heldRedirections?.add(message, receiver)
+                return
+            }
         }
         // All shards share the retained store, so a later connection's value can overtake a will that is between shards.
         if message.id.isWill, session.replaySerial != 0, self.shard.wills.drops(message.id, asOf: session.replaySerial)

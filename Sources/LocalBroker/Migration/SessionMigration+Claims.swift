@@ -203,6 +203,7 @@ extension SessionMigration {
 
     /// Completes the claim for another node's older session, whether or not one arrived.
     private func onUnited(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
+        let redirections = session.heldRedirections.take()
         guard session.phase == .present, self.shard.sessions.contains(session) else {
             // The session here has ended meanwhile, and the other node's ends with it.
             let from: SubscriberID = session.subscriberID
@@ -244,6 +245,7 @@ extension SessionMigration {
             }
             session.connection?.pump()
         }
+        redirections?.deliver(to: session, on: self.shard)
         if session.connection == nil, !session.state.shares.isEmpty { self.shard.jobs.review(session) }
         self.shard.whenStored(session, reply.onTaken)
         self.shard.goOn(withHeldHandOversOf: session)

@@ -66,6 +66,7 @@ extension SessionMigration {
         guard let session = arrived.first?.session else {
             return self.answer(claim, reply, group: nil)
         }
+        if reply.states.isEmpty, claim.connection == nil, !claim.isNew { self.holdRedirections(at: claim.target) }
         session.phase = .departing
         let from: SubscriberID = session.subscriberID
         if arrived.first?.isWhole == false { session.lacksEarlier(self.shard.shared) }
@@ -102,6 +103,16 @@ extension SessionMigration {
                 self.finish(claim, rest, reply)
             }
         }
+    }
+
+    /// Takes effect before any message that the arrived session no longer receives.
+    private func holdRedirections(at target: SubscriberID) {
+        let hold: @Sendable (Shard) -> Void = { shard in
+            guard let session = shard.sessions[slot: target.slot], session.isUniting else { return }
+            session.heldRedirections = HeldRedirections()
+        }
+        guard Int(target.shard) != self.shard.index else { return hold(self.shard) }
+        self.shard.shared.mailboxes[Int(target.shard)].post(.command(hold))
     }
 
     private func answer(_ claim: SessionClaim, _ reply: ClaimReply, group: StorageGroup?) {

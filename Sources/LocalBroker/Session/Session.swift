@@ -154,6 +154,8 @@ final class Session {
     var sourceSyncedAt: NIODeadline = .distantPast
     /// The client is connected here, and its other session is being fetched from another node.
     var isUniting = false
+    /// Set from the arrival of that other session until the two are merged.
+    var heldRedirections: HeldRedirections?
     var origin: SessionOrigin = .created
     /// A copy from another node was merged into it, so that copy had not ended.
     var hasMergedCopy: Bool = false

@@ -3,6 +3,7 @@
 import os
 import pathlib
 import subprocess
+import threading
 
 from support.dunlin import ROOT
 
@@ -13,8 +14,8 @@ def library(name: str) -> pathlib.Path:
     built = ROOT / f".build/{name}.so"
     if not built.exists() or built.stat().st_mtime < source.stat().st_mtime:
         built.parent.mkdir(exist_ok=True)
-        # Tests in other processes may want it at the same time, and are not to load half of it.
-        part = f"{built}.{os.getpid()}"
+        # Tests in other processes and threads may want it at the same time, and are not to load half of it.
+        part = f"{built}.{threading.get_native_id()}"
         flags = ["-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC"]
         subprocess.run(["cc", *flags, "-o", part, source, "-ldl", "-lpthread"], check=True)
         os.replace(part, built)

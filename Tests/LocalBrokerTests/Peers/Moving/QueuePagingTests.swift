@@ -1,3 +1,4 @@
+import DunlinClusterTypes
 import NIOCore
 import Protocol
 import TestSupport
@@ -96,6 +97,45 @@ struct QueuePagingTests {
                 for disk in disks { try await eventually("no delivery is left") { try await self.count(disk) == 0 } }
             }
         }
+    }
+
+    @Test("a message that is redirected between the arrival of a copy and its merge reaches the session once")
+    func redirectionDuringMerge() async throws {
+        try await TestBroker.run { source async throws in
+            try await TestBroker.run { target async throws in
+                for node in [source, target] { node.broker.enableReconciliation() }
+                let earlier = try await source.connect("s", keeps: true)
+                try await earlier.subscribe("t")
+                try await earlier.disconnect()
+                let client = try await target.connect("s", keeps: true)
+                try await client.subscribe("t")
+                let claim = try await self.claim(at: target)
+                let departure = try #require(try await self.crossing.fence("s", at: source))
+                let arriving = try await self.crossing.receive(["t": 1], "s", at: target)
+                let image = try await departure.capture()
+                let isWhole: Bool = try await self.call(target) { broker, result in
+                    let isDecoded = arriving.value.add(image) && arriving.value.complete()
+                    broker.finish(claim, arrived: [arriving.value], refusal: nil) { result.succeed(isDecoded) }
+                    for _ in 0..<2 { Self.redirect("t", at: broker) }
+                }
+                #expect(isWhole)
+                try await departure.run { $0.leave(keepsRoutes: false) }
+                try await client.expectMessage("t", "t")
+                try await client.expectNothing()
+            }
+        }
+    }
+
+    /// Redirects a message from an outbox, with its topic as the payload.
+    private static func redirect(_ topic: String, at broker: Broker) {
+        var records = ByteBuffer()
+        Array(topic.utf8).withUnsafeBytes { bytes in
+            let none = UnsafeRawBufferPointer(start: nil, count: 0)
+            var message = MessageView(topic: bytes, properties: none, payload: bytes, qos: .atLeastOnce, retain: false)
+            message.id = MessageID(stream: 7, sequence: 1)
+            MessageRecord.appendWithLength(message, qos: .atLeastOnce, to: &records)
+        }
+        OutboxRouter(of: broker).redirect(records, Redirection(formerNode: Redirection.unknownNode), through: [])
     }
 
     private func move(
