@@ -70,7 +70,8 @@ struct NodeCondition: Sendable {
                 "Node \(self.name) cannot join its cluster because its key or link certificate does not match.",
                 "Compare --cluster-key-file, --cluster-secret and --link-tls-ca with those of the other nodes."
             )
-        } else if !self.unreachedSeeds.isEmpty {
+        } else if !self.unreachedSeeds.isEmpty, self.absent.all.isEmpty {
+            // Gossip forgets a member after a week, but the member records show that there is a cluster.
             report(
                 .seedUnreachable,
                 .warning,

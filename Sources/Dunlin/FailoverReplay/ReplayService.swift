@@ -177,12 +177,14 @@ final class ReplayService: Sendable {
         from node: StatusCollector,
         _ replay: FailoverReplay
     ) async {
+        // An update that was in flight when the node began to stop is repeated, because the last tickets wait behind it.
+        let mayRepeat = self.state.withLock { !$0.tasks.isEmpty }
         do {
             _ = try await node.ask(update, ofPeer: peer, within: .seconds(1))
         } catch {
             // This comes first, so that a link that opens meanwhile restarts the feed.
             self.state.withLock { $0.feed.suspend(for: peer) }
-            guard !ReplayUpdate.isUnsupported(error: "\(error)"), self.state.withLock({ !$0.tasks.isEmpty }),
+            guard !ReplayUpdate.isUnsupported(error: "\(error)"), mayRepeat,
                 await self.cluster.contacts().peers.contains(where: { $0.name == peer })
             else { return }
             // A starting peer refuses at once and does not announce when it is ready. This task is never cancelled.

@@ -160,6 +160,18 @@ def test_nothing_that_was_deleted_returns_with_a_node_after_a_month(site, failur
     expect_numbers(b, "historian", NUMBERS)
 
 
+def test_a_node_that_reboots_after_its_partners_long_absence_still_knows_its_cluster(site):
+    a, b = site.start()
+    site.power_off(b)
+    wait_for_adoption(a)
+    site.skip(10 * DAY)
+    site.power_off(a)
+    failures = a.log().count("cannot join through seed")
+    site.boot(a)
+    until(lambda: a.log().count("cannot join through seed") > failures, "the node has tried to reach its partner")
+    assert "member_dead" in alert_kinds(a) and "seed_unreachable" not in alert_kinds(a)
+
+
 def test_an_ended_session_does_not_return_if_the_replica_lacked_its_last_writes(site, tmp_path):
     a, b = site.start()
     leave_session(a, "tool", "command")
