@@ -79,6 +79,9 @@ extension TakeoverCore {
             {
                 self.departures[key]?.setAwaitsStandIn(true)
                 self.departures[key]?.deadline = now + self.settings.standInTimeout
+                if let clientID = self.departures[key]?.claim.clientID {
+                    actions += self.reportProgress(of: clientID, now: now)
+                }
             } else if key.newOwner == peer {
                 // If it is alive after all, it waits for the rest of the session.
                 self.noteUnanswered(key.number, of: peer, now: now)

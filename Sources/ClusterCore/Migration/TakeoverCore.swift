@@ -235,7 +235,7 @@ package struct TakeoverCore: Sendable {
             self.directory.note(claim.clientID, at: peer, epoch: claim.epoch)
             self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
             let actions: [Action] = [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
-            return actions + self.reportProgressIfPaging(claim.clientID, now: now)
+            return actions + self.reportProgressIfDelayed(claim.clientID, now: now)
         case .noSessions(let numbers):
             return self.onNoSessions(numbers, from: peer, now: now)
         case .paging(let number, let content):

@@ -40,7 +40,7 @@ struct ReplayAssembly {
     mutating func add(_ grant: FailoverReplay.Grant) {
         self.isComplete = grant.isComplete && self.shard.limits.memoryLevel == 0
         guard self.shard.limits.memoryLevel == 0 else { return }
-        let own = StableHash.hash(self.session.clientID.text)
+        let own = self.session.publisherHash
         for source in grant.sources {
             let since = source.since.shifted(by: 0 &- source.shift)
             if source.buffer.evictedThrough >= since { self.isComplete = false }

@@ -1,4 +1,3 @@
-import DunlinClusterTypes
 import Protocol
 import Synchronization
 
@@ -30,7 +29,7 @@ final class ReplayRecorder {
         }
         let size = ReplayBuffer.headerBytes &+ MessageRecord.size(of: message)
         if size > self.page.count &- self.count { self.beginPage(for: size) }
-        let (start, publisher) = (self.count, publisher.map { StableHash.hash($0.clientID.text) } ?? 0)
+        let (start, publisher) = (self.count, publisher?.publisherHash ?? 0)
         (self.count, self.lastTime) = (start &+ size, time)
         self.page.withUnsafeMutableBufferPointer { page in
             guard let entry = page.baseAddress.map({ UnsafeMutableRawPointer($0) + start }) else { return }

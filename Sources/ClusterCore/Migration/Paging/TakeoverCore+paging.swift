@@ -53,10 +53,11 @@ extension TakeoverCore {
 
     // MARK: Waiting claims
 
-    /// A claim that has just arrived would stop waiting before the next periodic report.
-    mutating func reportProgressIfPaging(_ clientID: String, now: NIODeadline) -> [Action] {
+    /// Renews a claim that has just arrived, if it must wait for pages or for the replica of a failed destination. Its
+    /// node may not know that the session is here, and would stop waiting too early.
+    mutating func reportProgressIfDelayed(_ clientID: String, now: NIODeadline) -> [Action] {
         let own: PagedClaim? = self.ownClaim(of: clientID)?.paging
-        let isLeaving: Bool = self.departures.departure(of: clientID)?.paging != nil
+        let isLeaving = self.departures.departure(of: clientID).map { $0.paging != nil || $0.awaitsStandIn } ?? false
         guard isLeaving || own?.isActive == true || own?.wasHeld == true else { return [] }
         return self.reportProgress(of: clientID, now: now)
     }

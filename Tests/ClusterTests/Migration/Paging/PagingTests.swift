@@ -234,6 +234,21 @@ struct PagingTests {
         source.expect(.takeBack(self.key))
     }
 
+    @Test("a claim is renewed while the source waits for a failed destination's replica", arguments: [true, false])
+    func claimBehindFailedDestination(arrivesFirst: Bool) {
+        var node = PagingNode()
+        node.receiveClaim(epoch: 8, from: "a")
+        node.run { $0.onFenced(self.key, .held(epoch: 5, subscriptions: ByteBuffer()), now: $1) }
+        node.receive(.cut(claim: 1, oldOwner: "n", tableSequence: 0))
+        node.run { $0.onQuiesced(self.key, oldOwner: "n", now: $1) }
+        for peer in ["a", "b"] { node.receive(.marker(self.key, oldOwner: "n"), from: peer) }
+        node.run { $0.onCaptured(self.key, ByteBuffer(), now: $1) }
+        if arrivesFirst { node.receiveClaim(epoch: 9, from: "b") }
+        node.run { $0.onPeerGone("a", hasCopies: true, now: $1) }
+        if !arrivesFirst { node.receiveClaim(epoch: 9, from: "b") }
+        node.expect(.send(.paging(claim: 1, .progress), to: "b"))
+    }
+
     @Test("the source keeps the session if paging is cancelled", arguments: 0...4)
     func cancellation(cause: Int) {
         var node = self.source()
