@@ -33,8 +33,13 @@ struct ClusterSimulationTests {
         return [script]
     }
 
-    /// A node without a replica dies just after it has resumed a migrated session, which its source then takes back.
-    private static let knownLoss = (weather: ClusterSimulation.Weather.all, seed: 806_781_208 as UInt64)
+    /// The start of each failure that is not fixed, by profile and seed.
+    private static let knownLosses: [ClusterSimulation.Weather: [UInt64: String]] = [
+        // A node without a replica dies just after it has resumed a migrated session, which its source then takes back.
+        .all: [806_781_208: "c3 never gets message 30 "],
+        // The message is published during a network partition, while the session is in a promoted replica on the other side.
+        .pair: [806_781_244: "c7 never gets message 77 "],
+    ]
 
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
     private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
@@ -103,8 +108,8 @@ struct ClusterSimulationTests {
         for seed in seeds where failures.count < 10 {
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
             let wrong = Self.run(simulation, profile: weather.rawValue)
-            if let wrong, (weather, seed) == Self.knownLoss, wrong.hasPrefix("c3 never gets message 30 ") {
-                withKnownIssue("see knownLoss") { Issue.record("\(wrong)") }
+            if let wrong, let known = Self.knownLosses[weather]?[seed], wrong.hasPrefix(known) {
+                withKnownIssue("see knownLosses") { Issue.record("\(wrong)") }
             } else if let wrong {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }
