@@ -88,7 +88,7 @@ extension ClusterNode {
                 return false
             }
             if health == .working { return true }
-            // Only cancellation ends the pause early.
+            // The policy counts checks at this interval, and no event reports a recovery. Only cancellation throws.
         } while (try? await Task.sleep(for: DiskFaultPolicy.interval)) != nil
         return false
     }

@@ -123,8 +123,9 @@ struct ClusterSimulationTests {
         #expect(weather != .machines || tally.runs < 10 || 4 * tally.missingMembers.checked >= tally.runs)
         #expect(tally.counted <= tally.ceiling(for: weather))
         var excesses = tally.excesses(for: weather)
+        // This excess is not fixed. Any other count that is over the ceiling still fails the test.
         if weather == .sites, seeds == [1, 2, 3],
-            let index = excesses.firstIndex(where: { $0.hasPrefix("newSession:") })
+            let index = excesses.firstIndex(where: { $0.hasPrefix("newSession: 145 ") })
         {
             let excess = excesses.remove(at: index)
             withKnownIssue("in seed 3, a partition's backlog reaches later clean sessions") {
