@@ -33,14 +33,6 @@ struct ClusterSimulationTests {
         return [script]
     }
 
-    /// The start of each failure that is not fixed, by profile and seed.
-    private static let knownLosses: [ClusterSimulation.Weather: [UInt64: String]] = [
-        // A node without a replica dies just after it has resumed a migrated session, which its source then takes back.
-        .all: [806_781_208: "c3 never gets message 30 "],
-        // The message is published during a network partition, while the session is in a promoted replica on the other side.
-        .pair: [806_781_244: "c7 never gets message 77 "],
-    ]
-
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
     private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
 
@@ -107,10 +99,7 @@ struct ClusterSimulationTests {
         let seeds = weather == .pair ? Self.seeds(count: TestEnvironment.scaled(3, full: 350)) : Self.seeds
         for seed in seeds where failures.count < 10 {
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
-            let wrong = Self.run(simulation, profile: weather.rawValue)
-            if let wrong, let known = Self.knownLosses[weather]?[seed], wrong.hasPrefix(known) {
-                withKnownIssue("see knownLosses") { Issue.record("\(wrong)") }
-            } else if let wrong {
+            if let wrong = Self.run(simulation, profile: weather.rawValue) {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }
             tally.add(simulation)
@@ -122,17 +111,7 @@ struct ClusterSimulationTests {
         #expect(weather != .pair || tally.runs < 3 || 2 * tally.wills.checked >= tally.runs)
         #expect(weather != .machines || tally.runs < 10 || 4 * tally.missingMembers.checked >= tally.runs)
         #expect(tally.counted <= tally.ceiling(for: weather))
-        var excesses = tally.excesses(for: weather)
-        // This excess is not fixed. Any other count that is over the ceiling still fails the test.
-        if weather == .sites, seeds == [1, 2, 3],
-            let index = excesses.firstIndex(where: { $0.hasPrefix("newSession: 145 ") })
-        {
-            let excess = excesses.remove(at: index)
-            withKnownIssue("in seed 3, a partition's backlog reaches later clean sessions") {
-                Issue.record("\(excess)")
-            }
-        }
-        #expect(excesses == [])
+        #expect(tally.excesses(for: weather) == [])
     }
 
     @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")

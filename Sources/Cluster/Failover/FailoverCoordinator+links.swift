@@ -108,6 +108,7 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func peerGone(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool) {
         let process: NodeID = NodeID(name: peer.name, epoch: peer.epoch)
+        self.outbox?.onGone(process)
         self.endStandIns(at: peer.name, hasLeft: isDead)
         self.meetStandIn(of: process)
         self.records.onGone(peer.name, hasLeft: hasLeft)

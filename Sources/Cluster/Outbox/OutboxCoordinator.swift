@@ -154,6 +154,15 @@ final class OutboxCoordinator {
         self.scheduleReview(in: .zero)
     }
 
+    /// Call it after `onUnlinked` for a member that has failed or left, while its promoted replicas are still peers.
+    func onGone(_ member: NodeID) {
+        guard self.isDurable, self.failover.standsInFor == nil else { return }
+        self.members.interrupted.onLost(member.name, failover: self.failover, routes: self.routes)
+        if self.members.interrupted.hosts.contains(member.name) {
+            self.members.roster.learn(MemberRoster.Entry(member, .active))
+        }
+    }
+
     /// The links are done with an outlet.
     ///
     /// - Returns: whether it must go on collecting messages.
@@ -295,6 +304,8 @@ final class OutboxCoordinator {
         let gaps: Set<SegmentProgress.Gap> = self.members.gaps
         self.reviewLanes(isComplete: gaps.isEmpty)
         self.reviewFormerSessions(gaps: gaps)
+        let missing: [NodeID] = self.members.missing
+        self.members.interrupted.review(self.hub, missing: missing) { self.parkedOutlet(of: $0) != nil }
         self.assignSegments()
         for lane in self.lanes where lane.isActive {
             lane.gaps = gaps

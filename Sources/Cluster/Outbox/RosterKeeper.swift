@@ -18,6 +18,7 @@ final class RosterKeeper {
     private var hub: LinkHub { self.failover.hub }
     private let storage: OutboxStorage
     var roster = MemberRoster()
+    var interrupted = InterruptedAdoptions()
     private var stored = MemberRoster()
     private var recoveredAt: [NodeID: NIODeadline] = [:]
     private var lastReport: OutboxReport?
@@ -75,7 +76,10 @@ final class RosterKeeper {
             guard entry.node.name != self.hub.configuration.name, !self.failover.core.isSuperseded(entry.node) else {
                 continue
             }
-            if entry.state == .released, self.failover.absentAtReunion.contains(entry.node.name) { continue }
+            let mayHaveSessions: Bool =
+                self.failover.absentAtReunion.contains(entry.node.name)
+                || self.interrupted.hosts.contains(entry.node.name)
+            if entry.state == .released, mayHaveSessions { continue }
             self.roster.learn(entry)
         }
         let released: [String] = self.absent.filter { $0.state == .released }.map(\.node.name)
@@ -105,10 +109,11 @@ final class RosterKeeper {
                 self.failover.core.isRecovered(entry.node)
             else { continue }
             let since: NIODeadline = earlier[entry.node] ?? now
-            if successor.isOld, self.hasRoom(afterWaiting: now - since) {
+            let mayLackSessions: Bool = successor.isOld || self.interrupted.hosts.contains(entry.node.name)
+            if mayLackSessions, self.hasRoom(afterWaiting: now - since) {
                 self.recoveredAt[entry.node] = since
             } else {
-                if successor.isOld { self.failover.broker?.noteBudgetExceeded(by: "outbox") }
+                if mayLackSessions { self.failover.broker?.noteBudgetExceeded(by: "outbox") }
                 let process = NodeID(name: entry.node.name, epoch: max(successor.epoch, entry.node.epoch))
                 self.roster.learn(MemberRoster.Entry(process, .released))
             }

@@ -61,9 +61,10 @@ final class SessionReconciler {
         if isEmpty || IdentifierRange(containing: start) != last { session.state.log.lastPacketID = start }
     }
 
-    /// A migration was rolled back. The destination may have served the client anyway.
+    /// A migration was rolled back. The destination may have served the client anyway, even in a cluster without storage.
     func onTakenBack(_ session: Session) {
-        guard self.isEnabled, session.state.log.staysInRange else { return }
+        if !session.isBridge, session.state.subscribesExactlyOnce { session.state.log.staysInRange = true }
+        guard session.state.log.staysInRange else { return }
         let range = IdentifierRange(containing: session.state.log.lastPacketID)
         session.state.log.lastPacketID = self.offsets.start(of: .takenBack, after: range)
     }

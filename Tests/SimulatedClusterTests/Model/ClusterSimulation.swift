@@ -132,7 +132,7 @@ final class ClusterSimulation: @unchecked Sendable {
             self.replicas = script?.replicas ?? 1
             self.ledger.isScripted = true
             self.ledger.areNodesSound = false
-            let hasDisk = script?.needsDisks == true || seed % 2 == 0
+            let hasDisk = script?.needsDisks == true || seed % 2 == 0 && script != .rollbackWithoutStorage
             let count: Int = script == .healthyPair ? 2 : script == .reconnectStorm ? 6 : 3
             self.nodes = (0..<count).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
             return

@@ -148,6 +148,46 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
+    /// The sessions are only in the promoted replica, so adopting its host's own replica does not recover them.
+    func loseHostDuringAdoption(_ roles: Roles) {
+        let (host, isKilled) = (roles.backup, self.seed % 4 == 0)
+        self.stopGracefully(roles.third)
+        let subscriber = self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"])
+        self.ledger.owedByAllNodes.insert(subscriber.index)
+        if self.seed % 3 != 0 { self.join(host, subscribing: ["t/1"]) }
+        for client in self.clients { self.keepOffline(client) }
+        self.waitForReplicas()
+        self.end(roles.owner, isTold: true)
+        var succession: Succession? { host.process?.failover.succession }
+        self.wait("the promotion begins", stepMilliseconds: 0.005) { succession?.opened.isEmpty == false }
+        guard let primary = succession?.opened.keys.first else { return }
+        // A task that does nothing takes the place of a slow adoption.
+        succession?.opened[primary]?.giving = Task {}
+        self.wait("the replica is promoted") { host.process?.failover.standIns.isEmpty == false }
+        self.startAndWait(roles.owner)
+        self.wait("the host has a replica") { self.backup(of: host) === roles.owner }
+        self.runWhileSound(milliseconds: 1_000)
+        if [host, roles.owner].contains(where: { $0.process?.session(of: subscriber.clientID) != nil }) {
+            return self.breaks("the session is not only in the promoted replica")
+        }
+        if isKilled { self.switchOff(host, gracefully: false) } else { self.isolate(roles.owner) }
+        let publisher = self.join(roles.owner, isKept: false)
+        // The links' backlogs for a promoted replica and for a member last 10 and 30 minutes.
+        for minutes: UInt64 in [0, 15, 25] {
+            self.time.skip(nanoseconds: minutes * 60 * FaultHistory.second)
+            self.runWhileSound(milliseconds: 8_000)
+            for topic in ["t/0", "s/0"] { self.sendAndWait(2, on: topic, by: publisher) }
+        }
+        self.healPartition()
+        if !isKilled {
+            self.runFor(0...2_000)
+            succession?.opened[primary]?.giving = nil
+            self.time.onAllLoops { succession?.adopt(primary) }
+        }
+        for node in isKilled ? [host, roles.third] : [roles.third] { self.switchOn(node) }
+        self.waitForRecovery()
+    }
+
     @discardableResult
     private func subscribeAndIsolate(_ roles: Roles) -> VirtualClient {
         self.ledger.reportsAllAnomalies = true

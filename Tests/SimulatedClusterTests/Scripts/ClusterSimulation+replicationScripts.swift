@@ -42,6 +42,25 @@ extension ClusterSimulation {
         self.failOver(subscriber, roles)
     }
 
+    /// The client still holds the packet identifier that the source would use next.
+    func rollBackAfterDelivery(_ roles: Roles) {
+        let subscriber = self.join(roles.third, subscribing: ["t/0"])
+        let near = self.join(roles.owner, isKept: false)
+        let far = self.join(roles.third, isKept: false)
+        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.wait("the session arrives", stepMilliseconds: 0.005) {
+            roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
+        }
+        self.network.cut(roles.owner.site, roles.third.site)
+        self.send(1, by: near)
+        self.wait("the message arrives", stepMilliseconds: 0.005) { !subscriber.unreleased.isEmpty }
+        self.end(roles.owner, isTold: true)
+        self.runWhileSound(milliseconds: 5_000)
+        self.move(subscriber, to: roles.third)
+        self.send(3, by: far)
+        self.network.healAll()
+    }
+
     /// The publisher's node holds messages for a dead node, and learns late that its replica was promoted.
     func promoteOutOfSight(_ roles: Roles, _ script: Script) {
         self.membership.ignoresPartitions = script != .deathInPartition

@@ -217,6 +217,10 @@ extension ClusterSimulation {
         case migrationToReleasedMember
         /// A node restarts without its sessions, whose promoted replica the publisher's node cannot reach.
         case restartBesideUnseenPromotion
+        /// Without storage, the destination of a migration sends a QoS 2 message and dies before the source hears from it.
+        case rollbackWithoutStorage
+        /// A restarted node loses its partner for 40 minutes, before that has adopted the sessions that it discarded.
+        case outageDuringAdoption
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -229,6 +233,7 @@ extension ClusterSimulation {
         var replicas: Int {
             switch self {
             case .willsAfterUnreplicatedRestart, .powerLossAfterConnAck, .arrivalBetweenRestarts, .jobsForEmptyNode: 0
+            case .rollbackWithoutStorage: 0
             case .rivalPromotions: 2
             default: 1
             }
@@ -245,7 +250,7 @@ extension ClusterSimulation {
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
-                .cleanStartBeforeAdoption:
+                .cleanStartBeforeAdoption, .outageDuringAdoption:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -295,7 +300,7 @@ extension ClusterSimulation {
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
-                .cleanStartBeforeAdoption:
+                .cleanStartBeforeAdoption, .outageDuringAdoption:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all
@@ -303,7 +308,7 @@ extension ClusterSimulation {
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
                 .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
                 .all
-            case .replacedWorkers, .deathDuringJobTransfer, .jobsForEmptyNode: .crashes
+            case .replacedWorkers, .deathDuringJobTransfer, .jobsForEmptyNode, .rollbackWithoutStorage: .crashes
             case .presumedWills, .retainedConflict: .partitions
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
             case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm, .willBehindReplay: .links

@@ -90,6 +90,8 @@ extension ClusterSimulation {
         case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
         case .deathBeforeDelivery: self.dieBeforeDelivery(roles)
         case .deathBeforeRelease: self.dieBeforeRelease(roles)
+        case .rollbackWithoutStorage: self.rollBackAfterDelivery(roles)
+        case .outageDuringAdoption: self.loseHostDuringAdoption(roles)
         case .unreplicatedMigration: self.dieAfterMigration(roles, cutFrom: backup)
         case .unconfirmedMigration: self.dieAfterMigration(roles, cutFrom: third)
         case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteOutOfSight(roles, script)

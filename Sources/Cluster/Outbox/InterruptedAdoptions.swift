@@ -1,0 +1,39 @@
+import DunlinClusterCore
+import NIOCore
+
+/// Keeps collecting messages for a promoted replica whose host was lost during the adoption, after its primary has restarted.
+/// The primary has discarded those sessions and the host's own replica lacks them, so no other lane has their filters.
+///
+/// Owned by the link loop.
+struct InterruptedAdoptions {
+    /// The hosts whose replicas may lack sessions. An entry ends when the host returns or is released.
+    private(set) var hosts: Set<String> = []
+    /// The promoted replicas whose backlogs do not expire, and their hosts.
+    private var retained: [String: String] = [:]
+
+    /// Call it after the host's links have ended, and before those of its promoted replicas do.
+    ///
+    /// - Parameter routes: the stored filters, which replace a subscription table that has not arrived.
+    mutating func onLost(_ host: String, failover: FailoverCoordinator, routes: StoredRoutes) {
+        let hub: LinkHub = failover.hub
+        for (owner, known) in failover.standIns where known.host == host && !known.isOver {
+            let epoch: UInt64? = hub.peers[owner.name]?.epoch ?? hub.gone[owner.name]?.epoch
+            let hasRestarted: Bool = owner.name == hub.configuration.name || epoch ?? owner.epoch != owner.epoch
+            guard hasRestarted, let peer: LinkPeer = hub.peers[known.notice.node.name] else { continue }
+            if !peer.table.isWhole { peer.oldRoutes = routes.all }
+            guard !peer.keptRoutes.isEmpty else { continue }
+            self.hosts.insert(host)
+            self.retained[peer.name] = host
+        }
+    }
+
+    /// Lets a backlog expire once its host is back or released, or has a parked lane, which uses all stored filters.
+    mutating func review(_ hub: LinkHub, missing: [NodeID], isParked: (String) -> Bool) {
+        self.hosts.formIntersection(missing.lazy.map(\.name))
+        for (name, host) in self.retained {
+            let isNeeded: Bool = self.hosts.contains(host) && !isParked(host)
+            hub.gone[name]?.until = isNeeded ? .distantFuture : hub.loop.now + hub.configuration.goneGrace
+            if !isNeeded { self.retained[name] = nil }
+        }
+    }
+}
