@@ -34,6 +34,9 @@ package struct ReplicaSender: Sendable {
         package var idleMax = TimeAmount.seconds(1)
         /// The time between two pages that are compared.
         package var comparisonDistance = TimeAmount.seconds(1)
+        /// The time between the last page of one pass and the first of the next. Each page wakes several threads on both
+        /// nodes, and a small database has only a few.
+        package var comparisonPause: TimeAmount = .seconds(30)
 
         package init() {}
     }
@@ -87,7 +90,7 @@ package struct ReplicaSender: Sendable {
     private var pace: FillPace = FillPace()
     /// What is compared next.
     private var compared: CopyCursor
-    private var lastCompared: NIODeadline
+    private var nextComparison: NIODeadline
     private var isReading = false
     /// What was written since the last page, in bytes.
     private var writtenBytes = 0
@@ -107,7 +110,7 @@ package struct ReplicaSender: Sendable {
         self.limits = limits
         self.cursor = CopyCursor(limitMax: limits.pageCountMax)
         self.compared = CopyCursor(CopyComparison.tables, limitMax: limits.pageCountMax)
-        self.lastCompared = now
+        self.nextComparison = now + limits.comparisonDistance
         self.copied = CopyPosition(generation: generation, batch: 0, page: 0)
         self.last = CopyPosition(generation: generation, batch: stored, page: 0)
         self.waitingSince = now
@@ -135,7 +138,7 @@ package struct ReplicaSender: Sendable {
     /// A page was read, behind all batches that were handed over before.
     package mutating func onRead(_ page: CopyPage, now: NIODeadline) -> [Instruction] {
         guard self.isReading, !self.hasGivenUp else { return [] }
-        if self.phase == .inStep { return self.compare(page) }
+        if self.phase == .inStep { return self.compare(page, now) }
         self.cursor.onRead(page, written: self.writtenBytes, target: self.pace.pageBytes)
         self.writtenBytes = 0
         // The first page is sent even if it is empty: it begins the copy. So is the last one, which ends it.
@@ -152,12 +155,13 @@ package struct ReplicaSender: Sendable {
         return self.send(copy, now)
     }
 
-    private mutating func compare(_ page: CopyPage) -> [Instruction] {
+    private mutating func compare(_ page: CopyPage, _ now: NIODeadline) -> [Instruction] {
         self.isReading = false
         guard self.isConnected, let read = self.compared.next else { return [] }
         self.compared.onRead(page)
         if self.compared.next == nil {
             self.compared = CopyCursor(CopyComparison.tables, limitMax: self.limits.pageCountMax)
+            self.nextComparison = now + self.limits.comparisonPause
         }
         let keys = (read.after.map { [$0] } ?? []) + page.keys
         let copy = BatchCopy(
@@ -241,7 +245,7 @@ package struct ReplicaSender: Sendable {
             if first.copy.page != nil { self.pace.onConfirmed(bytes: first.bytes, after: now - first.since) }
             if first.copy.page?.isLast == true {
                 self.phase = .inStep
-                self.lastCompared = now
+                self.nextComparison = now + self.limits.comparisonDistance
             }
         }
         self.copied = max(self.copied, position)
@@ -284,9 +288,9 @@ package struct ReplicaSender: Sendable {
 
     private mutating func compareNext(_ now: NIODeadline) -> [Instruction] {
         guard self.phase == .inStep, self.isConnected, !self.isReading,
-            now - self.lastCompared >= self.limits.comparisonDistance, let next = self.compared.next
+            now >= self.nextComparison, let next = self.compared.next
         else { return [] }
-        self.lastCompared = now
+        self.nextComparison = now + self.limits.comparisonDistance
         self.isReading = true
         return [.read(next)]
     }

@@ -63,6 +63,7 @@ struct ReplicaSimulation {
         limits.frameBytes = 400
         limits.pageCountMax = 20
         limits.comparisonDistance = .milliseconds(20)
+        limits.comparisonPause = .milliseconds(20)
         self.owner = BackupSet(owner: .init(name: "a"), count: 1, stored: self.batch, limits: limits)
         for _ in 0..<100 { self.store.apply([self.random.change()]) }
         self.history[self.batch] = self.store.copied

@@ -63,7 +63,8 @@ package final class LinkHub {
     /// Counters of links that are closed for good, so that totals never fall.
     var past = LinkStatistics()
     private var heartbeat: AlignedTimer?
-    private let createdAt: NIODeadline
+    /// Lies on the 200 ms grid of the broker's own timers, so that they share their wake-ups with those of the links.
+    private let timerOrigin: NIODeadline
     private var lastStream: UInt64 = 0
     private(set) lazy var subscriptionBarrier = SubscriptionBarrier(self)
     /// Fulfilled when this node has caught up with its first peers.
@@ -86,7 +87,7 @@ package final class LinkHub {
         generator: any RandomNumberGenerator = SystemRandomNumberGenerator()
     ) {
         self.loop = loop
-        self.createdAt = loop.now
+        self.timerOrigin = .uptimeNanoseconds(loop.now.uptimeNanoseconds / 200_000_000 * 200_000_000)
         self.turns = turns ?? LoopTurns(loop: loop)
         self.transport = transport ?? SocketTransport(loop: loop, logger: logger)
         self.generator = generator
@@ -102,7 +103,7 @@ package final class LinkHub {
 
     /// Starts a timer that shares its wake-ups with the heartbeat.
     func timer(every interval: TimeAmount, _ body: @escaping @Sendable () -> Void) -> AlignedTimer {
-        AlignedTimer(on: self.loop, every: interval, since: self.createdAt, body)
+        AlignedTimer(on: self.loop, every: interval, since: self.timerOrigin, body)
     }
 
     // MARK: Starting and stopping
