@@ -146,7 +146,8 @@ class Backlog:
 
 @contextlib.contextmanager
 def remote_broker(options: argparse.Namespace, data: bool) -> Iterator[Node]:
-    flags = [*NODE_FLAGS, "--receive-maximum", str(options.window)]
+    # The environment may have a write delay for the gateways.
+    flags = [*NODE_FLAGS, "--receive-maximum", str(options.window), "--write-delay", "0"]
     with cluster(options, count=1, data=data, flags=flags) as (nodes, _):
         yield nodes[0]
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the figures that the manual publishes, and rewrites their tables in the manual and the README.
 
-Run it as root on an idle Linux machine, with a release build. It takes about 12 minutes on two cores, and needs
+Run it as root on an idle Linux machine, with a release build. It takes about 15 minutes on two cores, and needs
 iproute2, OpenSSL with its headers, a C compiler, and optimized builds of nats-server and of mosquitto with TLS.
 
     Benchmarks/publish.py --nats PATH --mosquitto PATH                    all parts

@@ -1,18 +1,23 @@
 """The parts of `publish.py`. Each runs existing benchmarks and returns their raw results with the workload's sizes."""
 
 import argparse
+import contextlib
 import json
+import os
 import subprocess
 import sys
-from collections.abc import Callable
+import tempfile
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any, TypeVar
+from unittest import mock
 
 import bridge
 import compare
 import devices
 import failover
+import idle
 import operations
 import production
 import queues
@@ -45,6 +50,23 @@ class Setup:
 
     def arguments(self, words: str) -> list[str]:
         return [*words.split(), "--node", self.node, "--directory", self.directory]
+
+
+@contextlib.contextmanager
+def site_settings(setup: Setup) -> Iterator[None]:
+    """Gives all nodes the write delay and the encrypted links of `node init`."""
+    with tempfile.NamedTemporaryFile() as key:
+        subprocess.run([setup.node, "key", "generate"], stdout=key, check=True)
+        with mock.patch.dict(os.environ, DUNLIN_WRITE_DELAY="250", DUNLIN_CLUSTER_KEY_FILE=key.name):
+            yield
+
+
+def on_a_site(part: Callable[[Setup], Raw]) -> Callable[[Setup], Raw]:
+    def run(setup: Setup) -> Raw:
+        with site_settings(setup):
+            return part(setup)
+
+    return run
 
 
 def production_options(setup: Setup, words: str) -> argparse.Namespace:
@@ -118,6 +140,10 @@ def mosquitto(setup: Setup) -> Raw:
     return raw
 
 
+def idle_pair(setup: Setup) -> Raw:
+    return idle.measure(setup.options(mosquitto=setup.mosquitto, settle=setup.size(15, 0), seconds=setup.size(75, 1)))
+
+
 def restart(setup: Setup) -> Raw:
     count = setup.size(50_000, 1000)
     sizes = {"sessions": count, "retained": count, "messages": 10 * count}
@@ -174,11 +200,12 @@ def importing(setup: Setup) -> Raw:
 PARTS: dict[str, Callable[[Setup], Raw]] = {
     "cluster": cluster,
     "writes": writes,
-    "devices": ordinary_devices,
+    "devices": on_a_site(ordinary_devices),
     "mosquitto": mosquitto,
+    "idle": on_a_site(idle_pair),
     "restart": restart,
-    "failover": failures,
-    "deep-queue": deep_queue,
-    "bridge": uplink,
-    "import": importing,
+    "failover": on_a_site(failures),
+    "deep-queue": on_a_site(deep_queue),
+    "bridge": on_a_site(uplink),
+    "import": on_a_site(importing),
 }

@@ -114,6 +114,18 @@ def mosquitto(parts: Parts) -> str:
     return table(["CPU time for one", "Dunlin (µs)", "mosquitto (µs)", "ratio"], rows)
 
 
+def idle(parts: Parts) -> str:
+    titles = {
+        "wakeups_per_second": "Wake-ups per second",
+        "cpu_ms_per_second": "CPU time per second (ms)",
+        "resident_mib": "Resident memory (MiB)",
+        "private_mib": "Of that, private memory (MiB)",
+    }
+    brokers = ["Dunlin", "mosquitto"]
+    rows = ([title, *(number(parts["idle"][name][field]) for name in brokers)] for field, title in titles.items())
+    return table(["without clients", *brokers], rows)
+
+
 def kibibytes_each(parts: Parts, step: str, previous: str) -> float:
     """The growth of resident memory in one step of the restart benchmark, per item that the step adds."""
     steps = parts["restart"]["steps"]
@@ -229,6 +241,7 @@ def render(parts: Parts, origin: dict[str, str]) -> dict[str, str]:
         "devices": devices(parts),
         "logins": logins(parts),
         "mosquitto": mosquitto(parts),
+        "idle": idle(parts),
         "memory": memory(parts),
         "failover": failover(parts),
         "restart": restart(parts),

@@ -60,6 +60,10 @@ RAW = {
         }
         for cell in [*published_tables.MOSQUITTO_ROWS, "tls-memory"]
     },
+    "idle": {
+        name: {"wakeups_per_second": 25, "cpu_ms_per_second": 2, "resident_mib": 5 * size, "private_mib": size}
+        for name, size in {"Dunlin": 7, "mosquitto": 1}.items()
+    },
     "restart": {
         "sessions": 1024,
         "retained": 2048,
@@ -103,6 +107,7 @@ def test_durations_have_a_suitable_unit():
         ("writes", "| 5 ms | under 0.1 | under 0.1 |"),
         ("writes", "| 50 ms | 8.6 | 17.3 |"),
         ("mosquitto", "| New TCP connection | 75 | 50 | 1.50 |"),
+        ("idle", "| Of that, private memory (MiB) | 7.0 | 1.0 |"),
         ("memory", "| Offline session with one subscription | 1.0 KiB |  |"),
         ("memory", "| Retained message of 100 bytes | 0.50 KiB |  |"),
         ("failover", "| 20 ms (at most 30 ms in 3 runs) |"),
