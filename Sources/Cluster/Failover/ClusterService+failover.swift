@@ -13,7 +13,7 @@ extension ClusterService {
             await self.wait(atMost: timeout) { $0.hub.isStartAbandoned || $0.failover.routesToAllSessions }
         }
         await self.wait(atMost: timeout) { links in
-            links.failover.outbox?.routeExchange.request(includingPeers: true)
+            links.failover.outbox?.routeExchange.request(forAllIn: links.failover.members.register)
             return links.hub.isStartAbandoned || links.failover.outbox?.routeExchange.isWaiting != true
         }
         await self.run {

@@ -300,7 +300,7 @@ final class OutboxCoordinator {
             "this node has no data directory, and no more memory for share groups whose members are unreachable"
         )
         self.members.update()
-        self.routeExchange.request(includingPeers: false)
+        self.routeExchange.request()
         let gaps: Set<SegmentProgress.Gap> = self.members.gaps
         self.reviewLanes(isComplete: gaps.isEmpty)
         self.reviewFormerSessions(gaps: gaps)

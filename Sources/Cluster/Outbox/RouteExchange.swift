@@ -39,18 +39,19 @@ final class RouteExchange {
     func onAvailable(_ peer: LinkPeer) {
         guard let number = peer.incoming?.number, self.requests[peer.name]?.incoming != number else { return }
         self.requests[peer.name] = Request(incoming: number)
-        self.request(includingPeers: false)
+        self.request()
     }
 
-    /// - Parameter includingPeers: also for members that gossip lists as alive, because they may have just failed.
-    func request(includingPeers: Bool) {
+    /// - Parameter register: given at startup, when any member may have just failed. Gossip may still list such a member
+    ///   as alive, or omit it because it is suspected.
+    func request(forAllIn register: MemberRegister? = nil) {
         let hub = self.hub
         let members = hub.peers.values.filter { !$0.name.isPromotedReplicaName }
         for peer in members { self.noteTable(of: peer) }
         self.tables = self.tables.filter { hub.peers[$0.key] != nil || self.outbox.members.roster[$0.key] != nil }
         self.requests = self.requests.filter { hub.peers[$0]?.incoming?.number == $1.incoming }
-        let peers = includingPeers ? members.map { NodeID(name: $0.name, epoch: $0.epoch) } : []
-        let unknown = Set((self.outbox.members.missing + peers).filter { !self.hasHadTable(of: $0) })
+        let others = register.map { members.map { NodeID(name: $0.name, epoch: $0.epoch) } + self.unseen(in: $0) } ?? []
+        let unknown = Set((self.outbox.members.missing + others).filter { !self.hasHadTable(of: $0) })
         guard self.outbox.isDurable, !unknown.isEmpty else { return }
         for (name, last) in self.requests.sorted(by: { $0.key < $1.key }) {
             guard let link = hub.peers[name]?.outgoing, link.phase == .up,
@@ -63,6 +64,16 @@ final class RouteExchange {
                 isPending: true
             )
             link.send(.membership(.routesRequest))
+        }
+    }
+
+    /// The members of which this node knows only their entries in the register.
+    private func unseen(in register: MemberRegister) -> [NodeID] {
+        register.entries.compactMap { name, entry in
+            let isKnown =
+                name == self.hub.configuration.name || self.hub.peers[name] != nil
+                || self.outbox.members.roster[name] != nil
+            return isKnown || entry.hasLeft || entry.isForgotten ? nil : NodeID(name: name, epoch: entry.epoch)
         }
     }
 

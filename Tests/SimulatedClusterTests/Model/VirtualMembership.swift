@@ -140,7 +140,9 @@ final class VirtualMembership {
 
     /// On the observer's loop.
     private func find(_ observer: VirtualNode, _ target: VirtualNode) {
-        guard let process = observer.process, self.delayedNews != [observer.index, target.index] else { return }
+        guard let process = observer.process, !self.delayedNews.isSuperset(of: [observer.index, target.index]) else {
+            return
+        }
         let known = self.views[observer.index]?[target.index]
         if self.isSeen(target, by: observer), let epoch = target.process?.epoch {
             guard known != epoch, let address = try? target.linkAddress else { return }

@@ -188,6 +188,21 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
+    func joinBeforeDetection(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        self.ledger.owedByAllNodes.insert(subscriber.index)
+        self.hasSilentLinks = true
+        self.membership.delayedNews = Set(self.nodes.map(\.index))
+        self.switchOff(roles.owner, gracefully: false)
+        self.joinNewNode()
+        self.sendAndWait(3, by: self.join(self.nodes[3], isKept: false))
+        self.membership.delayedNews = []
+        self.membership.lookAtAll()
+        self.runFor(0...8_000)
+        self.switchOn(roles.owner)
+        self.waitForRecovery()
+    }
+
     @discardableResult
     private func subscribeAndIsolate(_ roles: Roles) -> VirtualClient {
         self.ledger.reportsAllAnomalies = true

@@ -221,6 +221,8 @@ extension ClusterSimulation {
         case rollbackWithoutStorage
         /// A restarted node loses its partner for 40 minutes, before that has adopted the sessions that it discarded.
         case outageDuringAdoption
+        /// A node joins and takes messages after a member has failed, but before any node has declared it dead.
+        case joinBeforeDetection
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -250,7 +252,7 @@ extension ClusterSimulation {
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
-                .cleanStartBeforeAdoption, .outageDuringAdoption:
+                .cleanStartBeforeAdoption, .outageDuringAdoption, .joinBeforeDetection:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -300,7 +302,7 @@ extension ClusterSimulation {
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
                 .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
-                .cleanStartBeforeAdoption, .outageDuringAdoption:
+                .cleanStartBeforeAdoption, .outageDuringAdoption, .joinBeforeDetection:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all

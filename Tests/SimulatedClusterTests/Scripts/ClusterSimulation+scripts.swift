@@ -92,6 +92,7 @@ extension ClusterSimulation {
         case .deathBeforeRelease: self.dieBeforeRelease(roles)
         case .rollbackWithoutStorage: self.rollBackAfterDelivery(roles)
         case .outageDuringAdoption: self.loseHostDuringAdoption(roles)
+        case .joinBeforeDetection: self.joinBeforeDetection(roles)
         case .unreplicatedMigration: self.dieAfterMigration(roles, cutFrom: backup)
         case .unconfirmedMigration: self.dieAfterMigration(roles, cutFrom: third)
         case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteOutOfSight(roles, script)
