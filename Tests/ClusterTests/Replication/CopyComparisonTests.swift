@@ -51,13 +51,14 @@ struct CopyComparisonTests {
         instructions.compactMap { if case .read(let read) = $0 { read } else { nil } }
     }
 
-    @Test("an owner reads a page a second and sends its keys, and goes through all tables again and again")
+    @Test("an owner reads a page a second and sends its keys, and pauses after each pass through the tables")
     func pace() throws {
         var sender = try Self.sender()
         #expect(Self.read(sender.onTime(Self.at(999))) == [])
         let tables: [StorageTable] = [.sessions, .subscriptions, .messages, .deliveries, .receipts, .wills, .sessions]
-        for (second, table) in zip(1..., tables) {
+        for (second, table) in zip([1, 2, 3, 4, 5, 6, 36], tables) {
             let now = Self.at(Int64(second) * 1_000)
+            #expect(Self.read(sender.onTime(now - .milliseconds(1))) == [])
             #expect(Self.read(sender.onTime(now)) == [StorageRead(table: table, after: nil, limit: 100)])
             #expect(Self.read(sender.onTime(now + .seconds(1))) == [])
             let comparison = BatchCopy.Comparison(table: table, isFirst: true, isLast: true)

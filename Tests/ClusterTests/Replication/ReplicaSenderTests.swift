@@ -45,22 +45,6 @@ struct ReplicaSenderTests {
         return sender
     }
 
-    @Test("comparisons pause after each pass through the tables")
-    func comparisonPause() throws {
-        var limits = ReplicaSender.Limits()
-        limits.idleMax = .hours(1)
-        var sender = try Self.inStep(limits)
-        var seconds: [Int] = []
-        for second in 1...45 {
-            let now = Self.start + .seconds(Int64(second))
-            guard case .read = sender.onTime(now).first else { continue }
-            seconds.append(second)
-            _ = sender.onRead(CopyPage([]), now: now)
-        }
-        let count = CopyComparison.tables.count
-        #expect(seconds == Array(1...count) + Array(count + 30..<2 * count + 30))
-    }
-
     @Test("a copy is filled page by page, each when the one before is confirmed, with batches between them")
     func filling() throws {
         var sender = Self.sender()
