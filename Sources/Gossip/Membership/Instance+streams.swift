@@ -184,7 +184,11 @@ extension Instance {
         let factor = max(1, Double(self.ringSize) / 32)
         let interval = self.profile.reconnectInterval.scaled(factor * .random(in: 0.75...1.25, using: &self.generator))
         self.nextReconnect = self.now + interval
-        guard self.deadCount > 0 else { return }
+        guard self.deadCount > 0 else {
+            // Checking again with the next probes needs no wake-up of its own.
+            self.nextReconnect = min(self.nextReconnect, self.nextProbe)
+            return
+        }
         let inUse = Set(self.peers.values.filter(\.isActive).map(\.address))
         func isTried(_ peer: Peer) -> Bool { peer.state == .dead && !inUse.contains(peer.address) }
         // The one that died last is the likeliest to be back, however many others never will be.

@@ -110,6 +110,18 @@ struct SealingTests {
         }
     }
 
+    @Test("the bytes of a nonce are random and independent of each other")
+    func nonceBytes() {
+        var generator = SeededGenerator(seed: 5)
+        let kind = Sealing(label: Self.label, ring: Self.ring)
+        let nonces = (0..<300).map { _ in
+            Array(kind.seal(packet: [], using: &generator).dropLast(16).suffix(KeyRing.nonceBytes))
+        }
+        for first in 0..<KeyRing.nonceBytes {
+            for second in 0..<first { #expect(Set(nonces.map { [$0[first], $0[second]] }).count > 290) }
+        }
+    }
+
     @Test("a full packet with its layers is not larger than the limit", arguments: Self.kinds)
     func packetSize(kind: Sealing) throws {
         var generator = SeededGenerator(seed: 3)

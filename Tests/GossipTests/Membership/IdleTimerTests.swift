@@ -1,0 +1,20 @@
+import NIOCore
+import Testing
+
+@testable import Gossip
+
+@Suite("The timer of a node without dead members")
+struct IdleTimerTests {
+    @Test("fires only for probes and state exchanges")
+    func wakeUps() throws {
+        let address = try #require(NodeAddress(bytes: [10, 0, 0, 2], port: 7_946))
+        let settings = Instance.Settings(name: "me", address: address, bootEpoch: 1, incarnation: 1, randomSeed: 1)
+        let start = NIODeadline.uptimeNanoseconds(1)
+        var instance = Instance(settings, now: start)
+        while instance.nextDeadline < start + .seconds(10) { _ = instance.onTimer(now: instance.nextDeadline) }
+        for _ in 0..<100 {
+            #expect(instance.nextDeadline == min(instance.nextProbe, instance.nextPushPull))
+            _ = instance.onTimer(now: instance.nextDeadline)
+        }
+    }
+}
