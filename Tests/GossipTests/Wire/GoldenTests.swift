@@ -110,14 +110,14 @@ struct GoldenTests {
     }
 }
 
-/// A generator that gives bytes one after the other, so that a nonce is what was captured.
+/// A generator that yields a captured nonce as two words of a little-endian number, the high word first.
 struct FixedBytes: RandomNumberGenerator {
-    private var bytes: [UInt8]
+    private var bits: UInt128
 
-    init(_ bytes: [UInt8]) { self.bytes = bytes }
+    init(_ bytes: [UInt8]) { self.bits = bytes.reversed().reduce(0) { $0 << 8 | UInt128($1) } }
 
     mutating func next() -> UInt64 {
-        // A random byte is taken from the top of what the generator gives, or from its end: both are the same here.
-        UInt64(self.bytes.isEmpty ? 0 : self.bytes.removeFirst()) * 0x0101_0101_0101_0101
+        defer { self.bits <<= 64 }
+        return UInt64(self.bits >> 64)
     }
 }
