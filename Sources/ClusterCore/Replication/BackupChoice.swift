@@ -10,6 +10,8 @@ package struct BackupChoice: Sendable {
     package struct Member: Hashable, Sendable {
         package var name: String
         package var epoch: UInt64 = 0
+        /// The boot epoch of the process that last used its data directory; nil if it has started without data.
+        package var previousEpoch: UInt64?
         package var zone: String?
         package var isLinked: Bool
         package var hasReplicas: Bool
@@ -63,6 +65,11 @@ package struct BackupChoice: Sendable {
     package init(owner: Member, count: Int) {
         self.owner = owner
         self.count = count
+    }
+
+    /// Whether a member can still have the replicas that it had at the last call of `onMembers`.
+    func hasKeptReplicas(_ member: Member) -> Bool {
+        self.members.contains { $0.name == member.name && [member.epoch, member.previousEpoch].contains($0.epoch) }
     }
 
     /// All other members that are alive, in any order. Call it whenever one of them has changed.

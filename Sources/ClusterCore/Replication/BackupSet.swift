@@ -79,9 +79,11 @@ package struct BackupSet: Sendable {
 
     /// All other members that are alive.
     package mutating func onMembers(_ members: [BackupChoice.Member], now: NIODeadline) -> [Instruction] {
+        // The connection to a replaced machine can stay open and silent, so it does not show that the replica is gone.
+        let kept = members.filter(self.choice.hasKeptReplicas).map(\.name)
         self.choice.onMembers(members, now: now)
         var instructions: [Instruction] = []
-        for backup in self.backups where !members.contains(where: { $0.name == backup.name }) {
+        for backup in self.backups where !kept.contains(backup.name) {
             instructions += self.carryOut([.givenUp(.dismissed)], of: backup.name, now)
         }
         return instructions + self.update(now)

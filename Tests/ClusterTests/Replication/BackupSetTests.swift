@@ -76,6 +76,24 @@ struct BackupSetTests {
         #expect(test.backups.isAlone)
     }
 
+    @Test("a replica stays in sync only if its node restarts with the same data", arguments: [nil, 0] as [UInt64?])
+    func restartedReplicaNode(otherData: UInt64?) throws {
+        var test = self
+        let now = Self.start
+        var member = BackupChoice.Member(name: "b")
+        _ = test.backups.onMembers([member], now: now)
+        try test.fill("b", generation: 1)
+        (member.epoch, member.previousEpoch) = (1, 0)
+        #expect(test.backups.onMembers([member], now: now) == [])
+        (member.epoch, member.previousEpoch) = (2, otherData)
+        #expect(
+            test.backups.onMembers([member], now: now) == [.givenUp("b", .dismissed), .disconnect("b"), .connect("b")]
+        )
+        #expect(test.backups.isAlone)
+        try test.fill("b", generation: 2)
+        #expect(test.backups.onMembers([member], now: now) == [])
+    }
+
     @Test("who must not be alone waits for the next backup")
     func waitingAlone() throws {
         var test = self

@@ -348,6 +348,7 @@ extension BackupChoice.Member {
             hasStorage: tags[ReplicaConfiguration.storageTag] != nil
         )
         self.epoch = peer.epoch
+        self.previousEpoch = tags[ReplicaConfiguration.lastBootEpochTag].flatMap { UInt64($0) }
     }
 }
 
