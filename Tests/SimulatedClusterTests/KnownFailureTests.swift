@@ -19,6 +19,16 @@ struct KnownFailureTests {
         }
     }
 
+    @Test("a client gets a message for which its newer session had subscribed before it was lost")
+    func unknownOlderSession() throws {
+        let failure = try ClusterSimulation(seed: 1_008_315_895, weather: .all).run()
+        withKnownIssue("without disks, a restarted node does not know the older session on an unreachable one") {
+            #expect(failure == nil)
+        } matching: { _ in
+            failure?.hasPrefix("c4 never gets message 97 ") == true
+        }
+    }
+
     /// A partition's backlog, or a publisher's retransmissions, reach a session that began after the first delivery.
     @Test(
         "one burst of duplicates stays below the ceiling",
