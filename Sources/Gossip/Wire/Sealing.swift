@@ -86,7 +86,7 @@ struct Sealing: Sendable, Equatable {
     }
 
     private static func nonce(using generator: inout some RandomNumberGenerator) -> [UInt8] {
-        // Each draw from the system's generator is a system call, so all of its bytes are used.
+        // Each draw from the system's generator is a system call, so two draws supply all the bytes.
         let bits = UInt128(generator.next() as UInt64) << 64 | UInt128(generator.next() as UInt64)
         return (0..<KeyRing.nonceBytes).map { UInt8(truncatingIfNeeded: bits >> (8 * $0)) }
     }

@@ -43,21 +43,6 @@ class Card:
         return count
 
 
-def drain(node, count):
-    """The numbers that the archive receives at `node`, once there are at least `count`."""
-    received = []
-    with Consumer(node, "archive") as consumer:
-
-        def is_complete():
-            streams = consumer.collect(node)
-            assert streams.keys() <= {"flow"}
-            received.extend(streams.get("flow", []))
-            return len(received) >= count
-
-        until(is_complete, "all messages arrive")
-    return received
-
-
 @pytest.mark.parametrize(("place", "count"), [("replica", 3000), full_only("database", 3000), full_only("log", 200)])
 def test_decay_is_found_and_healed_while_both_copies_exist(cluster, tmp_path, place, count):
     require(os.geteuid() == 0, "mounts need root")
@@ -84,10 +69,11 @@ def test_decay_is_found_and_healed_while_both_copies_exist(cluster, tmp_path, pl
         if place == "database":
             # It has restarted on other ports.
             partner.wait_for_log("replica promoted")
-            received = drain(partner, count)
-            if received == [*range(123), *range(124, count), 123]:
+            with Consumer(partner, "archive") as consumer:
+                received = consumer.gather([partner], flow=range(count))
+            if received == {"flow": [*range(123), *range(124, count), 123]}:
                 pytest.xfail("the repaired node merged the session first, and appended the message that it had lost")
-            assert received == list(range(count))
+            assert received == {"flow": list(range(count))}
             return
         assert status(decaying)["storage"]["damage"]
         if place == "replica":

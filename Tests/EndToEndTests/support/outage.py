@@ -196,8 +196,8 @@ class Consumer(Flow):
                 received.setdefault(message.topic.removeprefix("data/"), []).append(int(message.payload))
         return received
 
-    def expect(self, nodes: Sequence[Node], **streams: range | Merged) -> None:
-        """Asserts that exactly these numbers arrive, each once. A range must arrive in order."""
+    def gather(self, nodes: Sequence[Node], **streams: range | Merged) -> dict[str, list[int]]:
+        """The numbers that arrive, by stream, once there are at least as many as these streams have."""
         received: dict[str, list[int]] = {}
 
         def is_complete() -> bool:
@@ -210,6 +210,11 @@ class Consumer(Flow):
             until(is_complete, "all messages arrive")
         except AssertionError as error:
             raise AssertionError(f"{streams} != {received}") from error
+        return received
+
+    def expect(self, nodes: Sequence[Node], **streams: range | Merged) -> None:
+        """Asserts that exactly these numbers arrive, each once. A range must arrive in order."""
+        received = self.gather(nodes, **streams)
         assert received.keys() == streams.keys() and all(
             stream.matches(received[name]) if isinstance(stream, Merged) else received[name] == list(stream)
             for name, stream in streams.items()
