@@ -71,6 +71,13 @@ struct ChangeLog: Sendable {
         return true
     }
 
+    /// Tells the policy how much space the deletions since the last call would free.
+    mutating func measureDeletions(_ database: Database) {
+        for key in self.overlay.takeDeletedRecords() where !self.policy.isCheckpointDueForSpace {
+            self.policy.onDeleted(bytes: ChangeLogTable.recordBytes(of: key, in: database))
+        }
+    }
+
     private func encode(_ changes: [StorageChange], expectedBytes: Int = 0) -> [UInt8] {
         ChangeRecord.encode(
             changes,

@@ -23,6 +23,7 @@ struct ChangeLogPolicy: Sendable {
     private var backlogCommitsLeft: Int = 0
     private var scanned: Int = 0
     private var appends: Int = 0
+    private var deletedBytes: Int = 0
 
     /// Each unapplied key may change a database page, and all of these pages must fit into the disk reserve.
     private var keysMax: Int { self.capacity / 256 }
@@ -31,6 +32,9 @@ struct ChangeLogPolicy: Sendable {
     var shouldReadBounds: Bool { self.appends == 4 }
 
     var isCheckpointDueForReads: Bool { self.capacity > 0 && self.scanned > Self.scannedMax }
+
+    /// Deleted rows occupy their pages until the next checkpoint, and so lower the limits of the remaining queues.
+    var isCheckpointDueForSpace: Bool { self.capacity > 0 && self.deletedBytes > self.capacity }
 
     /// The approximate size of a write's record; nil if the write should bypass the log.
     func estimate(_ changes: [StorageChange]) -> Int? {
@@ -83,6 +87,11 @@ struct ChangeLogPolicy: Sendable {
 
     mutating func onScanned(keys: Int) {
         self.scanned += keys
+    }
+
+    /// - Parameter bytes: the size of a row whose deletion is only in the log.
+    mutating func onDeleted(bytes: Int) {
+        self.deletedBytes += bytes
     }
 
     /// After a crash or a failure it is unknown what is on the disk, so only a synced commit may follow.

@@ -59,6 +59,21 @@ enum ChangeLogTable {
         return bounds
     }
 
+    /// The size of a message or a retained message in the tables; 0 if it has no readable row. SQLite takes the size
+    /// from the row's header, without reading the record.
+    static func recordBytes(of key: StorageKey, in database: Database) -> Int {
+        var bytes: Int = 0
+        let read: (Row) -> Void = { bytes = $0.integer(0) ?? 0 }
+        switch key {
+        case .message(let number):
+            try? database.forEachRow("SELECT length(record) FROM message WHERE number = ?", [number.stored], read)
+        case .retained(let topic):
+            try? database.forEachRow("SELECT length(record) FROM retained WHERE topic = ?", [topic.stored], read)
+        default: break
+        }
+        return bytes
+    }
+
     /// Combines logged writes without changing the database.
     static func overlay(of writes: [[StorageChange]], over database: Database) -> ChangeOverlay {
         var overlay: ChangeOverlay = ChangeOverlay()

@@ -21,6 +21,8 @@ struct ChangeOverlay: Sendable {
     /// The stamp up to which each topic's row is deleted.
     private var deletedRetained: [[UInt8]: UInt64] = [:]
     private var sequence: Int = 0
+    /// The deleted messages and retained messages that may have a row, since the last call of `takeDeletedRecords`.
+    private var deletedRecords: [StorageKey] = []
 
     var count: Int { self.tables.reduce(self.deletedSessions.count + self.deletedRetained.count) { $0 + $1.count } }
 
@@ -40,12 +42,21 @@ struct ChangeOverlay: Sendable {
                     continue
                 }
                 self.set(value.key, to: change)
+                if case .retained(let new) = value, new.record.isEmpty { self.deletedRecords.append(value.key) }
             case .delete(.retained(let topic)): self.deleteRetained(topic, through: .max)
-            case .delete(let key): self.set(key, to: self.mayBeInTables(key) ? change : nil)
+            case .delete(let key) where !self.mayBeInTables(key): self.set(key, to: nil)
+            case .delete(let key):
+                self.set(key, to: change)
+                if case .message = key { self.deletedRecords.append(key) }
             case .deleteSession(let number): self.deletedSessions[number] = self.sequence
             case .deleteRetained(let topic, let stamp): self.deleteRetained(topic, through: stamp)
             }
         }
+    }
+
+    mutating func takeDeletedRecords() -> [StorageKey] {
+        defer { self.deletedRecords = [] }
+        return self.deletedRecords
     }
 
     /// The batches that bring the tables up to date, in order.
@@ -73,6 +84,7 @@ struct ChangeOverlay: Sendable {
     private mutating func deleteRetained(_ topic: [UInt8], through stamp: UInt64) {
         let highest: UInt64 = max(stamp, self.deletedRetained[topic] ?? 0)
         self.deletedRetained[topic] = highest
+        self.deletedRecords.append(.retained(topic: topic))
         if let held = self.stamp(of: topic), held <= stamp { self.set(.retained(topic: topic), to: nil) }
     }
 

@@ -196,6 +196,12 @@ public final class SQLiteStorage: Storage {
         try? self.commit([], isDurable: false, &changeLog, database, wal: wal)
     }
 
+    /// Frees the pages of logged deletions, if they would distort a measurement of the used space.
+    private func applyLargeDeletions(_ changeLog: inout ChangeLog, _ database: Database) {
+        changeLog.measureDeletions(database)
+        if changeLog.policy.isCheckpointDueForSpace { self.applyEarly(&changeLog, database) }
+    }
+
     /// Runs `body` on the connection's thread.
     ///
     /// - Parameter bytes: about how much it writes.
@@ -307,6 +313,7 @@ public final class SQLiteStorage: Storage {
             }
             guard let volume = DiskSpace.volume(at: self.directory) else { return nil }
             if volume.changeLogCapacity == 0 { self.applyEarly(&changeLog, database) }
+            self.applyLargeDeletions(&changeLog, database)
             var space: DiskSpace? = self.state.withLock { $0.space }
             space?.total = volume.total
             space?.free = volume.free
@@ -323,7 +330,8 @@ public final class SQLiteStorage: Storage {
 
     /// The size of the database and of its pages in use, in bytes; nil if it is closed or unreadable.
     package func pageUse() async -> (size: Int, used: Int)? {
-        try? await self.withChangeLog { _, database -> (size: Int, used: Int) in
+        try? await self.withChangeLog { changeLog, database -> (size: Int, used: Int) in
+            self.applyLargeDeletions(&changeLog, database)
             let pageSize: Int = try database.integer("PRAGMA page_size") ?? 0
             let pages: Int = try database.integer("PRAGMA page_count") ?? 0
             let unused: Int = try database.integer("PRAGMA freelist_count") ?? 0

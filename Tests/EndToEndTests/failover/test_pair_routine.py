@@ -21,6 +21,7 @@ from support.aging import (
     retained,
     wait_for_adoption,
 )
+from support.control_socket import query
 from support.dunlin import Client, until
 from support.durable import Flow
 from support.full_disk import SmallDisk
@@ -84,11 +85,30 @@ def test_clean_sessions_with_wills_are_not_recorded_for_an_absent_member(site):
 
 
 @pytest.fixture
-def small_site(site):
-    disks = [SmallDisk(box.data, "size=64m") for box in site.boxes]
+def small_site(request, site):
+    disks = [SmallDisk(box.data, f"size={getattr(request, 'param', 64)}m") for box in site.boxes]
     yield site
     for disk in disks:
         disk.unmount()
+
+
+@pytest.mark.parametrize("small_site", [128], indirect=True)
+def test_a_deleted_queue_makes_room_for_another_on_a_quiet_node(small_site):
+    def is_full():
+        return any("is full" in alert["message"] for alert in query(box, "alerts")["items"])
+
+    box = small_site.start_alone()
+    # A scrub applies the change log too, and is frequent only after a start.
+    small_site.skip(10 * HOUR, steps=10)
+    leave_session(box, "historian", "data/readings")
+    leave_session(box, "archive", "data/images")
+    send(box, "readings", range(64), 1, 500_000)
+    send(box, "images", range(42), 1, 500_000)
+    until(is_full, "the images leave no room for more readings")
+    end_session(box, "archive")
+    until(lambda: not is_full(), "there is room again")
+    send(box, "readings", range(64, 65), 1)
+    expect_numbers(box, "historian", range(65))
 
 
 @contextlib.contextmanager
