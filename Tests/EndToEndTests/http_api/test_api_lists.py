@@ -156,8 +156,9 @@ def test_history_counts_each_message_once_even_after_a_restart(cluster, system_i
     def count(name):
         return round(10 * sum(value or 0 for value in found(first, "history")["series"][name]))
 
-    # The first point covers only part of its interval, so the messages must come after it.
-    until(lambda: found(second, "history", node=second.name)["series"]["sent"][-2] is not None, "two points exist", 90)
+    # The first point averages over only a part of its interval, so no message may count toward it. A peer's record
+    # spreads a message over up to 30 s, if it joins two samples and misses a third.
+    until(lambda: found(second, "history", node=second.name)["series"]["sent"][-4] is not None, "four points exist", 90)
     with Client(first) as publisher, Client(second) as subscriber:
         subscriber.subscribe("a", 1)
         for _ in range(50):
