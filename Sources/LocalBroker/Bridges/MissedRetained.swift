@@ -66,6 +66,14 @@ struct MissedRetained {
         self.queue.session.mayBeReplaying = true
     }
 
+    /// Another copy's state has replaced the session's, or has been merged into it, and may have brought markers.
+    func onArrived(_ state: SessionState) {
+        guard var summary: Summary = self.queue.bridge.missed else { return }
+        summary.stamps = Self.summary(of: state).stamps?.spanning(summary.stamps) ?? summary.stamps
+        summary.deletions = Self.summary(of: self.queue.session.state).deletions
+        self.queue.bridge.missed = summary
+    }
+
     /// Starts a replay of the values, and queues as many deletions as there is room for.
     func resend() {
         let (shard, session): (Shard, Session) = (self.queue.shard, self.queue.session)
@@ -75,7 +83,7 @@ struct MissedRetained {
         }
         let change: SubscriptionChange = shard.takeChange()
         var deletions: [[UInt8]] = []
-        for marker in self.markers {
+        for marker in Self.markers(of: session.state) {
             if marker.starts(with: Self.deletionPrefix) {
                 deletions.append(marker)
             } else {
@@ -137,23 +145,28 @@ struct MissedRetained {
         shard.shared.routes.apply(change.operations)
     }
 
-    private var markers: [[UInt8]] {
-        self.queue.session.state.subscriptions.keys.map(\.bytes).filter {
+    private static func markers(of state: SessionState) -> [[UInt8]] {
+        state.subscriptions.keys.map(\.bytes).filter {
             $0.starts(with: Self.prefix) && $0 != Self.importMarker && !$0.starts(with: Self.willPrefix)
         }
     }
 
     private var summary: Summary {
         if let summary: Summary = self.queue.bridge.missed { return summary }
+        let summary = Self.summary(of: self.queue.session.state)
+        self.queue.bridge.missed = summary
+        return summary
+    }
+
+    private static func summary(of state: SessionState) -> Summary {
         var summary: Summary = Summary()
-        for marker in self.markers {
+        for marker in Self.markers(of: state) {
             if let stamp = UInt64(String(decoding: marker.dropFirst(Self.prefix.count), as: UTF8.self)) {
                 summary.stamps = (stamp...UInt64.max).spanning(summary.stamps)
             } else {
                 summary.deletions += 1
             }
         }
-        self.queue.bridge.missed = summary
         return summary
     }
 
@@ -195,6 +208,8 @@ struct MissedRetained {
 }
 
 extension BridgeQueue {
+    var missedRetained: MissedRetained { MissedRetained(queue: self) }
+
     /// The subscriptions that are not markers.
     var outgoingSubscriptions: [FilterKey: HeldSubscription] {
         self.session.state.subscriptions.filter { !$0.key.bytes.starts(with: BridgeSession.prefix.utf8) }

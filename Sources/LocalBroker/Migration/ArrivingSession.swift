@@ -59,6 +59,7 @@ package final class ArrivingSession {
         self.image = ByteBuffer()
         self.isWhole = true
         self.session.state = state
+        BridgeQueue(self.session, shard: self.shard)?.missedRetained.onArrived(state)
         if early.log.waitingCount > 0 { self.shard.queueRetained(for: self.session) }
         self.movedCount = self.session.state.log.waitingCount
         self.session.lacksEarlier(self.shard.shared)

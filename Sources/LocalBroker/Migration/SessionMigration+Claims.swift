@@ -240,9 +240,7 @@ extension SessionMigration {
             // The other session may be from a time when the client had more rights.
             if session.connection == nil { session.readable = .unknown }
             session.connection?.reauthorizeTopics()
-            if let queue = BridgeQueue(session, shard: self.shard) {
-                MissedRetained(queue: queue).correctPresumedWills()
-            }
+            BridgeQueue(session, shard: self.shard)?.missedRetained.correctPresumedWills()
             session.connection?.pump()
         }
         redirections?.deliver(to: session, on: self.shard)
@@ -258,6 +256,7 @@ extension SessionMigration {
             session.state.noteRunning(process: source)
         }
         let missing: OutboundLog = session.state.unite(state, tail: tail, isBridge: session.isBridge)
+        BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
         let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
         self.shard.retainedCatchUp.onMerged(messages, into: session)
         // No client has read from a provisional copy, or from one that arrived without its state.

@@ -15,6 +15,7 @@ struct SessionMigration {
         let early: OutboundLog = session.state.log
         let epoch: UInt64 = session.state.epoch
         session.state = state
+        BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
         self.shard.noteBridgeHandOver(of: session, isPending: false)
         session.mayBeReplaying = true
         session.state.epoch = max(epoch, state.epoch)

@@ -5,12 +5,14 @@ import shutil
 
 import pytest
 
+from support.aging import wait_for_adoption
 from support.backups import backup
 from support.bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
 from support.data_files import stored_rows
 from support.dunlin import Client, unique, until
 from support.durable import Flow
 from support.failover import wait_for_copies
+from support.outage import Hosts
 from support.replicas import wait_for_replica_writes
 from support.scripted_remote import rule, send, settings, start_gateway
 from support.tiers import full_only
@@ -125,6 +127,42 @@ def test_changes_that_were_not_queued_reach_the_remote(cluster, tmp_path, link, 
     # Without a queue, a value that was sent shortly before the outage or the crash may have been lost.
     may_repeat = "out" in values or (restarts and not values.get("queue_size"))
     assert sorted(item for item in seen if not (may_repeat and item == "same=1")) == ["gone=", "valve=open"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("network", [2], indirect=True)
+def test_changes_that_the_other_side_of_a_partition_did_not_queue_reach_the_remote(cluster, network, tmp_path):
+    """One node undoes its changes, so the other finds no difference between their retained values."""
+    with contextlib.ExitStack() as stack:
+        remote = stack.enter_context(remote_broker("mosquitto", tmp_path))
+        uplinks = [stack.enter_context(Uplink(remote, host.prefix, 1883)) for host in network.hosts]
+        bridge = {"to": uplinks[0].url, "out": ["home/#"], "upgrade-qos": False}
+        hosts = Hosts(cluster, network, tmp_path, configure(tmp_path / "dunlin.yaml", hq=bridge))
+        nodes = hosts.start(2)
+        if wait_for_bridge(nodes[0], state="connected")["node"] != nodes[0].name:
+            nodes, uplinks = nodes[::-1], uplinks[::-1]
+        active, standby = nodes
+        retain(active, valve="closed")
+        wait_for_values(remote, standby, valve="closed")
+        wait_for_bridge(active, queued_messages=0)
+        uplinks[1].fail()
+        hosts.isolate(standby)
+        for node in nodes:
+            wait_for_adoption(node)
+        retain(active, qos=0, valve="open", alarm="1")
+        wait_for_values(remote, valve="open", alarm="1")
+        uplinks[0].fail()
+        wait_for_bridge(active, state="connecting")
+        retain(active, qos=0, valve="closed", alarm="")
+        wait_for_values(active, valve="closed")
+        uplinks[1].restore()
+        wait_for_bridge(standby, state="connected")
+        # The bridge that has lost its connection last has the newer session, into which the other is merged.
+        with outage(standby, uplinks[1]):
+            pass
+        wait_for_bridge(standby, state="connected")
+        hosts.heal()
+        wait_for_values(remote, valve="closed")
 
 
 @pytest.mark.parametrize(("link", "version"), REMOTES, indirect=["link"])
