@@ -186,7 +186,7 @@ def full_queue_after_failover(cluster: Any, directory: Path) -> Iterator[Expecte
     first, second = pair(cluster, directory, SHORT_QUEUE)
     leave_session(second)
     second.kill()
-    until(lambda: metrics(first)["dunlin_replica_stand_ins"], "the replica is promoted")
+    first.wait_for_log("replica promoted")
     send_numbers(first, "plant/a", range(5), 1)
     yield Expected(first, "messages_dropped", "critical", "queue was full", CLIENT)
 
