@@ -22,6 +22,8 @@ REEXPORT: re.Pattern[str] = re.compile(r"@_exported\s+(?:public\s+)?import\s+(\w
 # A line that begins or ends like this belongs to the one before or after it.
 GOES_ON_WITH = re.compile(r"\s*(?:where\b|throws\b|async\b|->|[{.?:]|&&|\|\||[+-] )")
 GOES_ON_AFTER = ("=", ",", ":", "->", "&&", "||", "+", "-")
+# The head of a type that is declared inside a function or an accessor.
+LOCAL_TYPE: re.Pattern[str] = re.compile(r"\b(?:struct|class|enum) [A-Z]\w*[^{}]*\{")
 # Stands for a string literal while braces and commas are looked for.
 LITERAL = re.compile("\x01(\\d+)\x01")
 
@@ -76,10 +78,10 @@ class _Source:
         return LITERAL.sub(lambda match: self.literals[int(match[1])], text)
 
 
-def declarations(texts: Iterable[str]) -> list[Declaration]:
-    """All declarations in the texts of some files, outside of functions."""
+def declarations(texts: Iterable[str], *, local_types: bool = False) -> list[Declaration]:
+    """All declarations in the texts of some files, outside of functions; with `local_types`, also the types in them."""
     sources = [_strip(text) for text in texts]
-    return [found for source in sources for found in _declarations(source, source.text, _Scope())]
+    return [found for source in sources for found in _declarations(source, source.text, _Scope(), local_types)]
 
 
 def reexports(texts: Iterable[str]) -> set[str]:
@@ -211,7 +213,7 @@ def _end_of_head(text: str, index: int) -> int:
     return len(text)
 
 
-def _declarations(source: _Source, text: str, scope: _Scope) -> Iterator[Declaration]:
+def _declarations(source: _Source, text: str, scope: _Scope, local_types: bool) -> Iterator[Declaration]:
     for head, body in _statements(text):
         match = HEAD.match(head)
         if match is None:
@@ -233,7 +235,7 @@ def _declarations(source: _Source, text: str, scope: _Scope) -> Iterator[Declara
             if name := re.match(r"[\w.]+", rest):
                 inner = one.inside(name[0], source.restore(rest[name.end() :]))
                 yield inner
-                yield from _declarations(source, body or "", _Scope(inner.name, kind, is_public))
+                yield from _declarations(source, body or "", _Scope(inner.name, kind, is_public), local_types)
         elif kind == "case":
             for text_of_one in split(rest):
                 if name := re.match(r"`?\w+`?", text_of_one):
@@ -243,3 +245,8 @@ def _declarations(source: _Source, text: str, scope: _Scope) -> Iterator[Declara
         elif name := re.match(r"`?\w+`?|[^\s\w(]+", rest):
             accessors = body if kind in ("var", "let") else None
             yield replace(one.inside(name[0], source.restore(rest[name.end() :])), accessors=accessors)
+        if local_types and body and kind != "extension" and kind not in TYPES:
+            end = 0
+            while local := LOCAL_TYPE.search(body, end):
+                end = closing(body, local.end() - 1) + 1
+                yield from _declarations(source, body[local.start() : end], _Scope(scope.name), local_types)
