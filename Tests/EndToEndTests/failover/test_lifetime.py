@@ -214,8 +214,7 @@ class Lifetime:
         self.backlog.read(self.site.boxes)
 
     def begin_step(self):
-        # Release 0.5.0 drops messages when it moves a backlog of this size.
-        if not self.backlog and all(os.path.samefile(box.binary, BINARY) for box in self.site.boxes):
+        if not self.backlog:
             self.backlog = Backlog(self.random.choice(self.site.boxes), self.line)
             self.plant.other_sessions |= Backlog.CLIENT_IDS
             for box in self.site.boxes:
