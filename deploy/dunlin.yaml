@@ -193,6 +193,9 @@
 # Retain the last Sparkplug NBIRTH and DBIRTH under $sparkplug/certificates.
 #sparkplug-aware: false
 
+# Refuse messages and wills whose topic has a control character, which makes some subscribers disconnect.
+#strict-topics: false
+
 # Client IDs: whether to accept an empty ID and assign one, the prefix of assigned IDs, and whether to replace each
 # client's ID with its user name.
 #empty-client-id: true

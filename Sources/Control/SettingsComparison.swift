@@ -20,7 +20,7 @@ package enum SettingsComparison {
         "failover-will-delay", "sync", "write-delay", "queue-full", "max-packet-size", "max-queued-messages",
         "max-queued-bytes", "max-sessions", "max-subscriptions", "max-topic-levels", "max-topic-length",
         "max-retained-messages", "max-retained-bytes", "gossip-profile", "tls-record-size", "topic-alias-maximum",
-        "virtual-address", "failover-replay", "failover-replay-time", "sparkplug-aware",
+        "virtual-address", "failover-replay", "failover-replay-time", "sparkplug-aware", "strict-topics",
     ]
     /// Nodes on one host need different ports, so only open and closed ones are told apart.
     private static let ports: [String] = ["mqtt-port", "mqtts-port", "ws-port", "wss-port"]

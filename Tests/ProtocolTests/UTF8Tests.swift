@@ -40,6 +40,23 @@ struct UTF8Tests {
         }
     }
 
+    @Test("control characters and noncharacters in a topic are reported at every position")
+    func disallowedCharacters() {
+        let planes = (0...16).flatMap { (plane: UInt32) in (0xFFFC...0xFFFF).map { plane << 16 | $0 } }
+        let values: [UInt32] = Array(1...0x100) + Array(0xFDC0...0xFDFF) + [0x7FF, 0x800, 0xFEFF, 0x1F600] + planes
+        for scalar in values.compactMap({ Unicode.Scalar($0) }) where scalar != "+" && scalar != "#" {
+            let expected = scalar.properties.generalCategory == .control || scalar.properties.isNoncharacterCodePoint
+            for before in 0...17 {
+                for after in [0, 1, 8] {
+                    let topic =
+                        [UInt8](repeating: 0x7E, count: before) + scalar.utf8 + repeatElement(0x20, count: after)
+                    let found = topic.withUnsafeBytes { TopicName.hasDisallowedCharacter($0) }
+                    if found != expected { Issue.record("\(topic)") }
+                }
+            }
+        }
+    }
+
     @Test("every text of two bytes is judged as the standard library does")
     func twoBytes() {
         for first in UInt8.min...UInt8.max {

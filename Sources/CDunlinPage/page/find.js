@@ -3,7 +3,7 @@
 import { ask } from "./api.js";
 import { findClient } from "./client.js";
 import { field, fill, h, link, query } from "./dom.js";
-import { age, clock, count, duration, payload, plural } from "./format.js";
+import { age, clock, count, duration, escapedTopic, payload, plural } from "./format.js";
 import { clientLink, queueLink } from "./listing.js";
 import { askReceivers, receiverFooter, receiversPerNodeMax, receiverTable } from "./subscriptions.js";
 import { card, emptyState, icon, missingNotes, pageHeader } from "./ui.js";
@@ -29,6 +29,9 @@ const texts = {
   mayUnknown: "Permissions can be checked only for connected clients.",
   value: (value, time) => (value ? `The last retained value is ${value}, ${time} old.` : `The retained message is ${time} old.`),
   noValue: "No retained message. This is normal unless the publisher sets the retain flag.",
+  controlCharacters: (topics, hasMore) =>
+    `Retained topics with control characters make some subscribers disconnect again and again: ${topics.join(", ")}${hasMore ? " and more" : ""}. `,
+  showControlCharacters: "Show these messages",
   receivers: (count, away) =>
     `${count} ${count === 1 ? "client" : "clients"} would receive the message${away ? `, of which ${away} ${away === 1 ? "is" : "are"} offline` : ""}.`,
   noReceivers: "This topic has no subscribers.",
@@ -72,6 +75,8 @@ const texts = {
 
 const marks = { good: "check", warn: "warning", bad: "close" };
 const stuckSeconds = 10;
+// The node searches in steps of this size, so a small limit would make it slow.
+const topicsAsked = 100;
 const [problemsShown, filtersShown] = [5, 20];
 
 export async function show(main, { topic, client, subscriber }, view) {
@@ -138,10 +143,11 @@ async function inspect(id, action, signal) {
 
 /** A step has a `name`, a `text`, and optionally a `tone` and further lines in `notes`. */
 async function check(topic, publisherID, subscriberID, signal) {
-  const [publisher, subscriber, retained, receivers, alerts] = await Promise.all([
+  const [publisher, subscriber, retained, harmful, receivers, alerts] = await Promise.all([
     publisherID && inspect(publisherID, { publish: topic }, signal),
     subscriberID && inspect(subscriberID, { subscribe: topic }, signal),
     ask("retained", { filter: topic, limit: 1 }, signal),
+    ask("retained", { "control-characters": true, limit: topicsAsked }, signal),
     askReceivers({ topic }, signal),
     ask("alerts", {}, signal),
   ]);
@@ -151,12 +157,19 @@ async function check(topic, publisherID, subscriberID, signal) {
   const steps = [
     publisher && { name: texts.steps.publisher, ...connectionStep(publisher), notes: [isAffected && texts.alsoSubscriber] },
     publisher && { name: texts.steps.permission, ...permissionStep(publisherID, publisher.access) },
-    { name: texts.steps.retained, text: value ? texts.value(payload(value), age(value.published)) : texts.noValue },
+    { name: texts.steps.retained, text: value ? texts.value(payload(value), age(value.published)) : texts.noValue, ...controlCharacterWarning(harmful) },
     { name: texts.steps.subscribers, ...subscribersStep(receivers, problems, publisherID, subscriberID) },
     subscriber && { name: texts.steps.subscriber, ...subscriberStep(subscriber, receivers, problems, alerts) },
     { name: texts.steps.cluster, ...clusterStep(alerts, receivers.items) },
   ];
   return { receivers, steps: steps.filter(Boolean) };
+}
+
+/** Any such topic can cut off a subscriber, and with it the topic that was asked about. */
+function controlCharacterWarning({ items }) {
+  if (items.length === 0) return {};
+  const text = texts.controlCharacters(items.slice(0, problemsShown).map(({ topic }) => escapedTopic(topic)), items.length > problemsShown);
+  return { notes: [[text, h("a", { href: link("retained", { "control-characters": true }) }, texts.showControlCharacters)]], tone: "warn" };
 }
 
 function connectionStep({ id, client, nodes, lastEvent }) {

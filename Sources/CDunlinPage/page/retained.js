@@ -2,7 +2,7 @@
 
 import { act, ask, download } from "./api.js";
 import { field, fill, h, link, query, save } from "./dom.js";
-import { age, bytes, clock, duration, plural } from "./format.js";
+import { age, bytes, clock, duration, escapedTopic, plural } from "./format.js";
 import { listedPreview } from "./payload.js";
 import { dataTable } from "./table.js";
 import { card, emptyState, icon, pageHeader } from "./ui.js";
@@ -27,7 +27,7 @@ const texts = {
 };
 
 function columns(boxes, mayOperate, view) {
-  const name = ({ topic }) => h("div", { class: "retained-topic" }, mayOperate && boxes.get(topic), h("a", { href: link("topics", { filter: topic }) }, topic));
+  const name = ({ topic }) => h("div", { class: "retained-topic" }, mayOperate && boxes.get(topic), h("a", { href: link("topics", { filter: topic }) }, escapedTopic(topic)));
   const size = ({ topic, payload_size }) => {
     if (!mayOperate) return bytes(payload_size);
     const onclick = () => download("message", { topic }).then((content) => save(topic.replaceAll("/", "-"), content), (error) => view.say(error.message));
@@ -43,7 +43,7 @@ function columns(boxes, mayOperate, view) {
   ];
 }
 
-function listCard({ items, next }, { filter, after }, mayOperate, view) {
+function listCard({ items, next }, { after, ...selection }, mayOperate, view) {
   const boxes = new Map(items.map(({ topic }) => [topic, h("input", { type: "checkbox", "aria-label": `Select ${topic}`, onchange: showSelection })]));
   const chosen = () => [...boxes.keys()].filter((topic) => boxes.get(topic).checked);
   const deleteButton = h("button", { class: "small danger", onclick: () => remove(chosen(), view) });
@@ -62,7 +62,7 @@ function listCard({ items, next }, { filter, after }, mayOperate, view) {
   showSelection();
   const list = dataTable(texts.title, columns(boxes, mayOperate, view), {});
   list.update(items);
-  const pageLink = (text, after) => h("a", { class: "button", href: link("retained", { filter, after }) }, text);
+  const pageLink = (text, after) => h("a", { class: "button", href: link("retained", { ...selection, after }) }, text);
   return [
     card(texts.listed(items.length, next || after), { flush: true, actions: mayOperate && [allButton, deleteButton] }, list.element),
     (next || after) && h("p", { class: "actions" }, after && pageLink(texts.first), next && pageLink(texts.next, next)),

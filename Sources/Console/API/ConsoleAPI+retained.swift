@@ -83,10 +83,12 @@ extension ConsoleAPI {
         guard TopicFilter.isValid(filter, shared: false) else {
             throw ConsoleProblem(.badParameter, "'filter' must be a topic filter such as plant/#.")
         }
+        let wanted = try parameters.value("control-characters", "true or false") { Bool($0) }
         let (items, next) = await self.questions.node.broker.retainedPage(
             matching: filter,
             from: try self.cursor(parameters),
-            limit: try parameters.number("limit", in: Self.limits) ?? Self.limitDefault
+            limit: try parameters.number("limit", in: Self.limits) ?? Self.limitDefault,
+            where: { wanted == nil || TopicName.hasDisallowedCharacter($0) == wanted }
         )
         return ItemPage(items: items.map { RetainedMessage($0) }, next: next.map { Base64.encodeForURLs($0.key) })
     }

@@ -73,6 +73,10 @@ public struct BrokerConfiguration: Sendable {
     ///
     /// Clients then cannot publish below `$sparkplug`, and can read a certificate only if they may read its original topic.
     public var isSparkplugAware: Bool = false
+    /// Whether messages and wills are refused if their topic has a control character or a Unicode noncharacter.
+    ///
+    /// Some subscribers disconnect when they receive such a topic. The default is `false`, which only logs a warning.
+    public var hasStrictTopics: Bool = false
     /// The Response Information for MQTT 5 clients that request it. Defaults to `nil`, which sends none.
     ///
     /// `%c` is replaced by the client identifier. (MQTT 5, section 3.2.2.3.15)

@@ -83,6 +83,7 @@ final class BrokerShared: Sendable {
     let questions = OpenQuestions()
     /// Nil if clients may connect as often as they like.
     let flapping: Mutex<FlapDetector?>
+    let disallowedTopics: DisallowedTopics
     let keptOut = Mutex(KeptOutClients())
     let traces = ClientTraces()
     let discards = Mutex(DiscardLog())
@@ -131,6 +132,7 @@ final class BrokerShared: Sendable {
         self.storage = storage
         self.reloader = FileReloader(logger: configuration.logger)
         self.admission = Admission(configuration)
+        self.disallowedTopics = DisallowedTopics(isStrict: configuration.hasStrictTopics, logger: configuration.logger)
         self.flapping = Mutex(configuration.flapLimit.map { FlapDetector($0) })
         self.mailboxes = eventLoops.map { ShardMailbox(eventLoop: $0) }
         self.entrances = eventLoops.map { _ in LocalEntrance() }

@@ -19,6 +19,8 @@ struct ClientTopics {
         self.changesOutgoing = true
     }
 
+    var hadDisallowedAlias: Bool { self.inboundAliases.hadDisallowedTopic }
+
     /// See `InboundAliases.resolve`.
     mutating func resolveAlias(
         of publish: PublishView,

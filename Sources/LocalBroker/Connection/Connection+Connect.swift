@@ -92,8 +92,24 @@ extension Connection {
             )
             return false
         }
+        guard self.admitsTopic(of: stored, clientID) else {
+            self.shard.statistics.refusedTopics += 1
+            // MQTT 3 has no code for an invalid topic. Its nearest one, "server unavailable", would invite retries.
+            let reason: ReasonCode = self.version == .v5 ? .topicNameInvalid : .notAuthorized
+            self.refuse(reason, "client refused: its will topic \(DisallowedTopics.refusalText)", of: connect)
+            return false
+        }
         self.will = stored
         return true
+    }
+
+    private func admitsTopic(of will: StoredWill, _ clientID: String) -> Bool {
+        will.withMessage(expiry: 0) { message in
+            guard TopicName.hasDisallowedCharacter(message.topic) else { return true }
+            var metadata = self.metadata
+            metadata["client"] = "\(clientID.logged)"
+            return self.shard.shared.disallowedTopics.admits(message, from: metadata)
+        }
     }
 
     /// How long the client wants to keep its session. Before MQTT 5 that is for ever or not at all.

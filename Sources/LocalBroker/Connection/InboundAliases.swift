@@ -5,6 +5,8 @@ import Protocol
 /// Empty until an alias is used.
 struct InboundAliases {
     private var topics: [[UInt8]] = []
+    /// Whether any alias has stood for a topic with a disallowed character. Until then, no aliased topic needs a check.
+    private(set) var hadDisallowedTopic: Bool = false
 
     /// Checks the alias of a message, and sets it if the message has a topic too. [MQTT-3.3.2-12]
     ///
@@ -27,6 +29,7 @@ struct InboundAliases {
         guard topic.isEmpty else {
             while self.topics.count <= index { self.topics.append([]) }
             self.topics[index] = Array(topic)
+            if publish.hasDisallowedCharacter { self.hadDisallowedTopic = true }
             return nil
         }
         guard index < self.topics.count, !self.topics[index].isEmpty else {

@@ -49,12 +49,17 @@ extension Delivery {
             {
                 return outcome
             }
-            if scope == .everyone {
+            let isSilent = self.shared.disallowedTopics.isSilentDeletion(message)
+            if scope == .everyone, !isSilent {
                 self.recorder?.record(&message, from: publisher, at: self.shard.nowMilliseconds)
             }
             // Each peer keeps all retained messages, so it gets the message even without a subscription.
             if scope == .everyone, self.shared.peerCount.load(ordering: .relaxed) > 0 {
                 self.forwardToAllPeers(message, &context)
+            }
+            if isSilent {
+                outcome.conclude(context, source: source)
+                return outcome
             }
         } else if scope == .everyone {
             self.recorder?.record(&message, from: publisher, at: self.shard.nowMilliseconds)

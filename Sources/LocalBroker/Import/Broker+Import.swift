@@ -48,7 +48,7 @@ extension Broker {
         _ mode: ImportMode
     ) async throws(BrokerRefusal) -> [ImportOutcome] {
         guard self.allowsRetained else { return items.map { _ in .refused("retained messages are disabled") } }
-        let encoder: LocalEncoder = self.shared.localEncoder
+        let encoder: LocalEncoder = self.shared.localEncoder(for: MessageView.importer)
         let latest: UInt64 = self.importTime
         var records = ByteBuffer()
         let outcomes: [ImportOutcome] = items.map { item in

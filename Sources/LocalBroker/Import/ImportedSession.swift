@@ -117,7 +117,7 @@ extension SessionState {
 extension OutboundLog {
     init(importing deliveries: [ImportedSession.Delivery], _ shared: BrokerShared) throws(BrokerRefusal) {
         self.init()
-        let encoder: LocalEncoder = shared.localEncoder
+        let encoder: LocalEncoder = shared.localEncoder(for: MessageView.importer)
         let time: UInt64 = shared.wallClock()
         var id: MessageID = .makeImported()
         var isConsistent: Bool = true
@@ -171,7 +171,8 @@ extension BrokerRefusal {
     var withSettingName: BrokerRefusal {
         switch self.reason {
         case .packetTooLarge: .exceeds("max-packet-size")
-        case .topicNameInvalid: .exceeds("max-topic-length or max-topic-levels")
+        case .topicNameInvalid where !self.text.hasSuffix(DisallowedTopics.refusalText):
+            .exceeds("max-topic-length or max-topic-levels")
         case _ where self == .retainedStoreFull:
             BrokerRefusal(self.reason, "the retained messages exceed max-retained-messages or max-retained-bytes")
         default: self

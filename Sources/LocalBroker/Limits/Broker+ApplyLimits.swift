@@ -9,6 +9,7 @@ extension Broker {
             return (old, current)
         }
         self.shared.admission.apply(current)
+        self.shared.disallowedTopics.isStrict.store(current.hasStrictTopics, ordering: .relaxed)
         self.shared.retained.setLimits(current.retainedLimits)
         self.shared.applyMemoryMark(current.memoryMark)
         if current.flapLimit != old.flapLimit {
@@ -64,6 +65,7 @@ extension BrokerConfiguration {
         self.maximumSubscriptionBytes = new.maximumSubscriptionBytes
         self.maximumTopicLevels = new.maximumTopicLevels
         self.maximumTopicLength = new.maximumTopicLength
+        self.hasStrictTopics = new.hasStrictTopics
         self.maximumInflight = new.maximumInflight
         self.maximumQueuedMessages = new.maximumQueuedMessages
         self.maximumQueuedBytes = min(new.maximumQueuedBytes, Self.bytesMax)

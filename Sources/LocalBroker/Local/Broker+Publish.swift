@@ -15,7 +15,7 @@ extension Broker {
     ///   storage error, subscribers may still have received it.
     public func publish(_ message: Message, as publisher: String = "") async throws(BrokerRefusal) {
         var records = ByteBuffer()
-        if let refusal = self.shared.localEncoder.append(message, to: &records) { throw refusal }
+        if let refusal = self.shared.localEncoder(for: publisher).append(message, to: &records) { throw refusal }
         let name = ClientID(text: publisher)
         guard message.qos != .atMostOnce || message.retain else {
             guard await self.submit(records, of: name, nil) else { throw .stopped }
@@ -36,7 +36,7 @@ extension Broker {
         as publisher: String = ""
     ) async throws(BrokerRefusal) {
         let name = ClientID(text: publisher)
-        let encoder = self.shared.localEncoder
+        let encoder = self.shared.localEncoder(for: publisher)
         let receipt = LocalReceipt()
         var refusal: BrokerRefusal?
         var records = ByteBuffer()
@@ -77,7 +77,7 @@ extension Broker {
     /// - Throws: ``BrokerRefusal`` if the message cannot be sent or the broker has stopped.
     public func send(_ message: Message, to clientID: String) async throws(BrokerRefusal) -> Bool {
         var records = ByteBuffer()
-        if let refusal = self.shared.localEncoder.append(message, to: &records) { throw refusal }
+        if let refusal = self.shared.localEncoder().append(message, to: &records) { throw refusal }
         let record = records
         let id = ClientID(text: clientID)
         // The client may just move to another shard. Then its session there takes the message.

@@ -18,11 +18,13 @@ extension Broker {
     ///   - filter: a valid topic filter.
     ///   - cursor: `next` of the part before.
     ///   - bytesMax: the part ends with the message that reaches this size.
+    ///   - isWanted: selects among the matching topics.
     package func retainedPage(
         matching filter: String,
         from cursor: RetainedCursor = .start,
         limit: Int,
-        bytesMax: Int = .max
+        bytesMax: Int = .max,
+        where isWanted: @Sendable (UnsafeRawBufferPointer) -> Bool = { _ in true }
     ) async -> (items: [RetainedItem], next: RetainedCursor?) {
         var items: [RetainedItem] = []
         var bytes: Int = 0
@@ -35,8 +37,9 @@ extension Broker {
                 limit: bytesMax == .max ? limit - items.count : 1,
                 nowMilliseconds: self.shared.nowMilliseconds
             )
-            bytes += part.entries.reduce(0) { $0 + $1.withRecord { $0.count } }
-            items += part.entries.compactMap { entry in
+            let entries = part.entries.filter { entry in entry.withTopic { isWanted($0) } }
+            bytes += entries.reduce(0) { $0 + $1.withRecord { $0.count } }
+            items += entries.compactMap { entry in
                 Message(entry, nowMilliseconds: self.shared.nowMilliseconds).map {
                     RetainedItem(message: $0, time: entry.publicationTime)
                 }

@@ -1,3 +1,4 @@
+import Logging
 import NIOCore
 import Protocol
 import Support
@@ -8,6 +9,9 @@ struct LocalEncoder {
     let maximumPacketSize: Int
     let topics: TopicLimits
     let clock: SteadyClock
+    let disallowedTopics: DisallowedTopics
+    /// The publisher's name, for the log.
+    var publisher: String = ""
 
     /// Appends the record of a message, preceded by its length.
     ///
@@ -51,10 +55,14 @@ struct LocalEncoder {
     }
 
     private func refusal(of message: MessageView) -> BrokerRefusal? {
+        let isDisallowed: Bool
         do throws(ProtocolError) {
-            try TopicName.validate(message.topic.bytes, 0..<message.topic.count)
+            isDisallowed = try TopicName.validate(message.topic.bytes, 0..<message.topic.count)
         } catch {
             return self.refusal(.topicNameInvalid, message, "is not a valid topic: \(error.message)")
+        }
+        if isDisallowed, !self.disallowedTopics.admits(message, from: ["client": "\(self.publisher.logged)"]) {
+            return self.refusal(.topicNameInvalid, message, DisallowedTopics.refusalText)
         }
         if message.isSystemTopic {
             return self.refusal(
@@ -105,12 +113,14 @@ extension BrokerShared {
         }
     }
 
-    var localEncoder: LocalEncoder {
+    func localEncoder(for publisher: String = "") -> LocalEncoder {
         LocalEncoder(
             // Records have some bytes more, and the same limit.
             maximumPacketSize: min(self.configuration.maximumPacketSize, FrameScanner.packetSizeMax - 64),
             topics: self.topicLimits,
-            clock: self.clock
+            clock: self.clock,
+            disallowedTopics: self.disallowedTopics,
+            publisher: publisher
         )
     }
 }

@@ -7,6 +7,8 @@ package struct PublishView: Sendable {
     package let qos: QoS
     package let dup: Bool
     package let retain: Bool
+    /// Whether the topic in this packet has a control character or a noncharacter.
+    package let hasDisallowedCharacter: Bool
     /// 0 at QoS 0.
     package let packetID: UInt16
     /// The topic is empty only if there is a topic alias.
@@ -61,8 +63,9 @@ package struct PublishView: Sendable {
         } else {
             properties = PropertyScan(emptyAt: cursor.offset)
         }
+        var hasDisallowedCharacter = false
         if !topic.isEmpty {
-            try TopicName.validate(bytes, topic)
+            hasDisallowedCharacter = try TopicName.validate(bytes, topic)
         } else if properties.topicAlias == 0 {
             if version == .v5 {
                 throw .violation("MQTT 3.3.2.1", at: topic.lowerBound, "neither topic name nor topic alias")
@@ -72,6 +75,7 @@ package struct PublishView: Sendable {
         self.qos = qos
         self.dup = dup
         self.retain = flags & 1 != 0
+        self.hasDisallowedCharacter = hasDisallowedCharacter
         self.packetID = packetID
         self.topicStart = topic.lowerBound
         self.topicEnd = topic.upperBound

@@ -1,61 +1,81 @@
 /// UTF-8 as MQTT wants it: well formed, no surrogates, no overlong forms [MQTT-1.5.4-1], no U+0000 [MQTT-1.5.4-2].
 ///
 /// U+FEFF is an ordinary character and kept [MQTT-1.5.4-3]. Control characters and non-characters are allowed, as the
-/// specification leaves them to the receiver and clients do send them.
+/// specification leaves them to the receiver and clients do send them, but they are reported.
 /// ASCII, which is nearly all of the traffic, is taken eight bytes at a time.
 package enum UTF8Validation {
     /// Throws at the first byte that breaks a rule.
     package static func validate(_ bytes: RawSpan, _ range: Range<Int>) throws(ProtocolError) {
-        let rest = Self.skipPlain(bytes, range, refusing: 0, 0)
+        let rest = Self.skipPlain(bytes, range, refusesWildcards: false)
         if rest < range.upperBound {
             try Self.validateSlowly(bytes, rest..<range.upperBound)
         }
     }
 
-    /// Offset from which on the text needs a closer look, as a byte that is not ASCII, is NUL or is one of two given
-    /// characters comes within the eight bytes that follow; the end of the range if there is none.
-    static func skipPlain(_ bytes: RawSpan, _ range: Range<Int>, refusing first: UInt8, _ second: UInt8) -> Int {
-        let firstWord = 0x0101_0101_0101_0101 &* UInt64(first)
-        let secondWord = 0x0101_0101_0101_0101 &* UInt64(second)
+    /// Offset from which on the text needs a closer look, as a byte that is not printable ASCII or is a refused
+    /// wildcard comes within the eight bytes that follow; the end of the range if there is none.
+    @inline(__always)
+    static func skipPlain(_ bytes: RawSpan, _ range: Range<Int>, refusesWildcards: Bool) -> Int {
         var offset = range.lowerBound
         let end = range.upperBound
         while end - offset >= 8 {
             let word = bytes.unsafeLoadUnaligned(fromByteOffset: offset, as: UInt64.self)
-            if Self.isSuspicious(word, firstWord, secondWord) { return offset }
+            if Self.isSuspicious(word, refusesWildcards) { return offset }
             offset += 8
         }
         if offset < end && range.count >= 8 {
             // The last eight bytes overlap what has been seen, which costs less than going byte by byte.
             let word = bytes.unsafeLoadUnaligned(fromByteOffset: end - 8, as: UInt64.self)
-            return Self.isSuspicious(word, firstWord, secondWord) ? offset : end
+            return Self.isSuspicious(word, refusesWildcards) ? offset : end
         }
         while offset < end {
             let byte = bytes.unsafeLoad(fromByteOffset: offset, as: UInt8.self)
-            if byte >= 0x80 || byte == 0 || byte == first || byte == second { return offset }
+            if !Self.isPrintableASCII(byte) || refusesWildcards && Self.isWildcard(byte) { return offset }
             offset += 1
         }
         return offset
     }
 
-    /// Whether one of eight bytes is not ASCII, is NUL or stands in one of the words in that place.
-    private static func isSuspicious(_ word: UInt64, _ first: UInt64, _ second: UInt64) -> Bool {
+    private static func isPrintableASCII(_ byte: UInt8) -> Bool { byte &- 0x20 < 0x5F }
+
+    /// "#" (0x23) and "+" (0x2B) differ in one bit.
+    private static func isWildcard(_ byte: UInt8) -> Bool { byte | 0x08 == 0x2B }
+
+    /// Whether one of eight bytes is not printable ASCII or is a refused wildcard. A false alarm only costs the closer look.
+    private static func isSuspicious(_ word: UInt64, _ refusesWildcards: Bool) -> Bool {
         let ones: UInt64 = 0x0101_0101_0101_0101
-        // x - 1 borrows into the high bit where a byte is 0; a false alarm only costs the closer look.
-        let marks = word | (word &- ones) | ((word ^ first) &- ones) | ((word ^ second) &- ones)
+        // x + 1 sets the high bit for 0x7F to 0xFE, and x - 0x20 for 0xFF and below 0x20.
+        var marks = (word &+ ones) | (word &- ones * 0x20)
+        // As in `isWildcard`. A wildcard becomes 0, which borrows into the high bit.
+        if refusesWildcards { marks |= ((word | ones * 0x08) ^ (ones * 0x2B)) &- ones }
         return marks & 0x8080_8080_8080_8080 != 0
     }
 
     /// Any text, one character at a time.
+    ///
+    /// - Returns: whether it has a control character or a noncharacter, and where its first wildcard is.
     @inline(never)
-    static func validateSlowly(_ bytes: RawSpan, _ range: Range<Int>) throws(ProtocolError) {
+    @discardableResult
+    static func validateSlowly(
+        _ bytes: RawSpan,
+        _ range: Range<Int>
+    ) throws(ProtocolError) -> (hasDisallowed: Bool, wildcardOffset: Int?) {
+        var hasDisallowed = false
+        var wildcardOffset: Int?
         var offset = range.lowerBound
         let end = range.upperBound
         while offset < end {
             let byte = bytes.unsafeLoad(fromByteOffset: offset, as: UInt8.self)
+            if Self.isPrintableASCII(byte) {
+                if Self.isWildcard(byte), wildcardOffset == nil { wildcardOffset = offset }
+                offset += 1
+                continue
+            }
             if byte == 0 {
                 throw .malformed("MQTT-1.5.4-2", at: offset, "U+0000 in a string")
             }
             if byte < 0x80 {
+                hasDisallowed = true
                 offset += 1
                 continue
             }
@@ -63,8 +83,20 @@ package enum UTF8Validation {
             if count == 0 {
                 throw .malformed("MQTT-1.5.4-1", at: offset, "string is not well-formed UTF-8")
             }
+            if byte == 0xC2 || byte >= 0xEF, Self.isDisallowed(bytes, at: offset, count: count) { hasDisallowed = true }
             offset += count
         }
+        return (hasDisallowed, wildcardOffset)
+    }
+
+    /// Whether a well-formed character of two to four bytes is a control character or a noncharacter.
+    @inline(never)
+    private static func isDisallowed(_ bytes: RawSpan, at offset: Int, count: Int) -> Bool {
+        var value = UInt32(bytes.unsafeLoad(fromByteOffset: offset, as: UInt8.self) & (0x7F >> count))
+        for index in 1..<count {
+            value = value << 6 | UInt32(bytes.unsafeLoad(fromByteOffset: offset + index, as: UInt8.self) & 0x3F)
+        }
+        return value <= 0x9F || value >= 0xFDD0 && value <= 0xFDEF || value & 0xFFFE == 0xFFFE
     }
 
     /// Length of the character of two to four bytes at `offset`, 0 if it is ill-formed (Unicode, table 3-7).

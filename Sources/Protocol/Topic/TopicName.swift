@@ -5,29 +5,39 @@ package enum TopicName {
 
     /// Checks a name: not empty, UTF-8, no U+0000, no wildcard, no more than so many levels.
     /// - Parameter levelsMax: the number of levels (one more than the number of slashes); 0 for no limit.
+    /// - Returns: the result of `hasDisallowedCharacter`, which this pass finds at no further cost.
+    @discardableResult
     package static func validate(
         _ bytes: RawSpan,
         _ range: Range<Int>,
         levelsMax: Int = 0,
         wildcardRequirement: String = "MQTT-3.3.2-2"
-    ) throws(ProtocolError) {
+    ) throws(ProtocolError) -> Bool {
         if range.isEmpty {
             throw .refused(.topicNameInvalid, "MQTT-4.7.3-1", at: range.lowerBound, "empty topic name")
         }
         if range.count > Self.bytesMax {
             throw .refused(.topicNameInvalid, "MQTT-4.7.3-3", at: range.lowerBound, "topic name too long")
         }
-        let rest = UTF8Validation.skipPlain(bytes, range, refusing: UInt8(ascii: "+"), UInt8(ascii: "#"))
+        let rest = UTF8Validation.skipPlain(bytes, range, refusesWildcards: true)
+        var hasDisallowed = false
         if rest < range.upperBound {
-            let tail = rest..<range.upperBound
-            try UTF8Validation.validateSlowly(bytes, tail)
-            for offset in tail where Self.isWildcard(bytes.unsafeLoad(fromByteOffset: offset, as: UInt8.self)) {
+            let found = try UTF8Validation.validateSlowly(bytes, rest..<range.upperBound)
+            if let offset = found.wildcardOffset {
                 throw .refused(.topicNameInvalid, wildcardRequirement, at: offset, "wildcard in a topic name")
             }
+            hasDisallowed = found.hasDisallowed
         }
         if levelsMax > 0 && Self.levels(bytes, range) > levelsMax {
             throw .refused(.topicNameInvalid, "MQTT 4.7.3", at: range.lowerBound, "topic name has too many levels")
         }
+        return hasDisallowed
+    }
+
+    /// Whether a valid name has a control character or a noncharacter, which a receiver may treat as a malformed
+    /// packet. (MQTT 5, section 1.5.4)
+    package static func hasDisallowedCharacter(_ name: UnsafeRawBufferPointer) -> Bool {
+        (try? Self.validate(name.bytes, 0..<name.count)) == true
     }
 
     /// The number of levels, one more than the number of slashes.
@@ -37,10 +47,6 @@ package enum TopicName {
             count += 1
         }
         return count
-    }
-
-    private static func isWildcard(_ byte: UInt8) -> Bool {
-        byte == UInt8(ascii: "+") || byte == UInt8(ascii: "#")
     }
 }
 

@@ -248,6 +248,7 @@ struct MosquittoTranslation {
         } else {
             self.node.note(broker["max_keepalive"], "without max-keep-alive there is no limit")
         }
+        self.node.set("strict-topics", "true", because: "mosquitto refuses topics with control characters")
         self.node.note(broker["per_listener_settings"], "not needed: each listener can have its own access settings")
     }
 

@@ -9,7 +9,7 @@ struct SettingsChange: Sendable {
         "max-keep-alive", "max-keep-alive-mqtt3", "max-sessions", "max-session-expiry", "max-subscriptions",
         "max-subscription-bytes", "max-topic-levels", "max-topic-length", "max-inflight", "max-queued-messages",
         "max-queued-bytes", "queue-full", "queue-qos0", "share-strategy", "max-retained-messages", "max-retained-bytes",
-        "memory-mark",
+        "memory-mark", "strict-topics",
     ]
 
     /// The settings in force afterwards.

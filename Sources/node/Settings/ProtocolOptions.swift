@@ -30,6 +30,9 @@ struct ProtocolOptions: ParsableArguments {
     @Flag(inversion: .prefixedNo, help: "Retain the last Sparkplug NBIRTH and DBIRTH under $sparkplug/certificates.")
     var sparkplugAware: Bool = false
 
+    @Flag(inversion: .prefixedNo, help: "Refuse messages and wills whose topic has a control character.")
+    var strictTopics: Bool = false
+
     @Option(
         help: .number(
             "Maximum QoS 1 and 2 messages in flight from each client.",
@@ -87,6 +90,7 @@ struct ProtocolOptions: ParsableArguments {
         configuration.limitsMQTT3KeepAlive = self.maxKeepAliveMqtt3
         configuration.allowsRetained = self.retain
         configuration.isSparkplugAware = self.sparkplugAware
+        configuration.hasStrictTopics = self.strictTopics
         configuration.receiveMaximum = UInt16(clamping: self.receiveMaximum)
         configuration.topicAliasMaximum = UInt16(clamping: self.topicAliasMaximum)
         configuration.outboundTopicAliasMaximum = UInt16(clamping: self.outboundTopicAliases)

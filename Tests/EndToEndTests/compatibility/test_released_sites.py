@@ -45,6 +45,14 @@ def expect_service(hosts, release):
     assert "settings" not in json.loads(hosts[0].attempt("node check --json").stdout)
 
 
+def follow_upgrade_notes(hosts, release):
+    versions = section("operations/upgrading.md", "Versions")
+    notes = versions.partition(f"\n### From {release}\n")[2].partition("\n### ")[0]
+    for host, steps in zip(hosts, blocks(notes), strict=True):
+        host.run(steps)
+    wait_for_pair(hosts)
+
+
 def openssl(*arguments, text):
     return subprocess.check_output(["openssl", *arguments], input=text, text=True, timeout=PATIENCE)
 
@@ -65,12 +73,18 @@ def test_a_new_host_joins_with_the_invitation(new_host, release):
     expect_service(hosts, release)
 
 
+def test_the_upgrade_notes_give_a_site_of_0_6_0_the_new_settings(new_host):
+    hosts = restore_pair(new_host, "0.6.0")
+    follow_upgrade_notes(hosts, "0.6.0")
+    expect_service(hosts, "0.6.0")
+    for host in hosts:
+        assert yaml.safe_load(host.run("cat /etc/dunlin/dunlin.yaml")).items() >= initial_settings().items()
+
+
 def test_the_upgrade_notes_give_a_site_of_0_5_0_the_new_certificates_and_settings(new_host):
     hosts = restore_pair(new_host, "0.5.0")
-    notes = section("operations/upgrading.md", "Versions").partition("\n### From 0.5.0\n")[2].partition("\n### ")[0]
-    for host, steps in zip(hosts, blocks(notes), strict=True):
-        host.run(steps)
-    wait_for_pair(hosts)
+    for release in ("0.5.0", "0.6.0"):
+        follow_upgrade_notes(hosts, release)
     expect_service(hosts, "0.5.0")
     directives = "grep -v '^ *[#$]' "
     for host in hosts:

@@ -146,6 +146,7 @@ def test_init_waits_for_mosquitto_and_for_corrections(cluster, tmp_path):
     status, output = init()
     assert status == 1 and f"correct them in {site}/dunlin.yaml" in output, output
     edited = (site / "dunlin.yaml").read_text() + "# The bridge is not needed.\n"
+    assert "\nstrict-topics: true" in edited
     (site / "dunlin.yaml").write_text(edited)
     status, output = init()
     assert status == 0 and (site / "dunlin.yaml").read_text() == edited, output

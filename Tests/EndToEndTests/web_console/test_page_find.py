@@ -62,6 +62,21 @@ def test_missing_permissions_are_named(node, page):
         expect_reason(page, node, "secret/a", name, reason)
 
 
+def test_a_retained_topic_with_a_control_character_is_named_and_can_be_deleted(node, page):
+    with Client(node) as script:
+        for topic in ("plant/oven\r", "plant/oven"):
+            script.publish(topic, "180", 1, retain=True)
+    visit(page, node, "find", topic="plant/line")
+    expect(step(page, "Retained message")).to_contain_text(r"again and again: plant/oven\u{d}.")
+    page.get_by_role("link", name="Show these messages").click()
+    expect(page.locator(".retained-topic")).to_have_text([r"plant/oven\u{d}"])
+    page.on("dialog", lambda dialog: dialog.accept())
+    page.get_by_role("button", name="Select all").click()
+    page.get_by_role("button", name="Delete 1 selected").click()
+    expect(page.get_by_text("No matching retained messages.")).to_be_visible()
+    assert [item["topic"] for item in found(node, "retained")["items"]] == ["plant/oven"]
+
+
 @pytest.mark.full
 @WIDE
 def test_a_stuck_subscriber_is_named_with_its_queue(node, page, topic):

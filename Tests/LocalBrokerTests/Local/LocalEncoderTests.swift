@@ -1,3 +1,4 @@
+import Logging
 import NIOCore
 import Protocol
 import Testing
@@ -9,7 +10,11 @@ struct LocalEncoderTests {
     private let encoder = LocalEncoder(
         maximumPacketSize: 100,
         topics: TopicLimits(maximumLength: 30, maximumLevels: 4),
-        clock: SteadyClock(startMilliseconds: 1000, at: .now())
+        clock: SteadyClock(startMilliseconds: 1000, at: .now()),
+        disallowedTopics: DisallowedTopics(
+            isStrict: true,
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        )
     )
 
     @Test(
@@ -21,6 +26,7 @@ struct LocalEncoderTests {
             (Message("a\0b", "x"), .topicNameInvalid, "U+0000"),
             (Message("$SYS/broker/uptime", "x"), .notAuthorized, "choose a topic outside $SYS"),
             (Message("$SYS", "x"), .notAuthorized, "choose a topic outside $SYS"),
+            (Message("a\r", "x"), .topicNameInvalid, "--strict-topics"),
             (Message(String(repeating: "a", count: 31), "x"), .topicNameInvalid, "raise maximumTopicLength (30)"),
             (Message("a/b/c/d/e", "x"), .topicNameInvalid, "raise maximumTopicLevels (4)"),
             (Message("a", String(repeating: "x", count: 100)), .packetTooLarge, "raise maximumPacketSize (100)"),

@@ -200,7 +200,7 @@ struct LocalPublishTests {
                 try await eventually("the peer is sent the message") { try await peer.records().count == 1 }
                 // Submitted directly, because a task that calls `publish` might not start before the stop.
                 var records = ByteBuffer()
-                let refusal = broker.broker.shared.localEncoder.append(
+                let refusal = broker.broker.shared.localEncoder().append(
                     Message("t", "2", qos: .atLeastOnce),
                     to: &records
                 )

@@ -37,7 +37,7 @@ struct ClientEventTopicTests {
             try await first.eventLoop.submit {
                 var records = ByteBuffer()
                 while records.readableBytes < ClientEventPublisher.backlogBytesMax {
-                    guard shared.localEncoder.append(filler, to: &records) == nil else { return }
+                    guard shared.localEncoder().append(filler, to: &records) == nil else { return }
                 }
                 let batch = LocalBatch(publisher: ClientID(text: ""), records: records, receipt: nil)
                 _ = shared.entrances[0].offer(batch, bytesMax: Int.max, shared.mailboxes[0])
