@@ -44,6 +44,11 @@ BOUNDS = [
         2,
         "sessions/test_deep_queues.py::test_live_traffic_continues_on_a_slow_link",
     ),
+    Bound(
+        "distant_link.round_trips",
+        12.5,
+        "real_clients/test_client_patterns.py::test_retained_messages_cross_a_distant_link_in_few_round_trips",
+    ),
     Bound("gateway.reconnect_seconds", 3.5, "deployment/test_gateway_pair.py"),
     Bound(
         "gossip.kill_detection_p99_seconds",

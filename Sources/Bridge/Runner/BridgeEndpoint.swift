@@ -1,3 +1,4 @@
+import DunlinClient
 import NIOCore
 import Protocol
 
@@ -12,6 +13,8 @@ final class BridgeEndpoint: ChannelInboundHandler {
         /// New bytes are available.
         case read
         case readComplete
+        /// The socket has received bytes, which TLS or WebSocket may not pass on yet.
+        case inputProgress
         case writabilityChanged
         case closed
     }
@@ -119,6 +122,10 @@ final class BridgeEndpoint: ChannelInboundHandler {
 
     func channelReadComplete(context: ChannelHandlerContext) {
         self.emit(.readComplete)
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event is InputProgress { self.emit(.inputProgress) }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {

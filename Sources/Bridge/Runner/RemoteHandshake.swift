@@ -110,7 +110,7 @@ final class RemoteHandshake: TransportDelegate {
             // With TLS 1.3, the server rejects a client certificate after the client has finished its handshake.
             let alert: String? = endpoint.error.flatMap { TLSFailure.reason($0) }
             self.tryNextAddress(after: alert.map { .transport($0, .tls) } ?? .closed)
-        case .readComplete, .writabilityChanged:
+        case .readComplete, .inputProgress, .writabilityChanged:
             break
         }
     }

@@ -1,5 +1,6 @@
 import DunlinBridgeCore
 import NIOCore
+import Support
 
 #if canImport(Glibc)
 import Glibc
@@ -22,24 +23,10 @@ struct RemoteSocket {
 
     /// Nil if the system does not report it.
     var state: SocketState? {
-        #if os(Linux) && _endian(little)
-        guard let socket = self.channel as? any SocketOptionProvider else { return nil }
-        // glibc's `tcp_info` lacks the fields of Linux 4.6, so the structure is read as 32-bit words. That is safe
-        // because the kernel writes at most the given size, and any bits are valid integers.
-        let info: EventLoopFuture<SIMD64<UInt32>> = socket.unsafeGetSocketOption(
-            level: NIOBSDSocket.OptionLevel.tcp,
-            name: NIOBSDSocket.Option(rawValue: TCP_INFO)
+        guard let status = TCPStatus(of: self.channel) else { return nil }
+        return SocketState(
+            acknowledgedBytes: UInt32(truncatingIfNeeded: status.acknowledgedBytes),
+            queuedBytes: status.undeliveredBytes
         )
-        var state: SocketState?
-        // On the event loop, the future is already complete.
-        info.assumeIsolated().whenSuccess { words in
-            let (segmentSize, unacknowledgedSegments, acknowledged, unsent) = (words[4], words[6], words[30], words[36])
-            let queued: Int = Int(clamping: UInt64(segmentSize) * UInt64(unacknowledgedSegments) + UInt64(unsent))
-            state = SocketState(acknowledgedBytes: acknowledged, queuedBytes: queued)
-        }
-        return state
-        #else
-        return nil
-        #endif
     }
 }

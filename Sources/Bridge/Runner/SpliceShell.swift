@@ -104,7 +104,7 @@ final class SpliceShell {
         switch event {
         case .read:
             if let bytes: ByteBuffer = self.local.endpoint.takeBytes() { self.splice.onLocalBytes(bytes, now: .now()) }
-        case .readComplete, .closed:
+        case .readComplete, .inputProgress, .closed:
             self.apply()
         case .writabilityChanged:
             self.onWritability()
@@ -117,6 +117,8 @@ final class SpliceShell {
             if let bytes: ByteBuffer = self.remote.takeBytes() { self.splice.onRemoteBytes(bytes, now: .now()) }
         case .readComplete:
             self.apply()
+        case .inputProgress:
+            if self.splice.onRemoteProgress(now: .now()) { self.apply() }
         case .writabilityChanged:
             self.onWritability()
         case .closed:

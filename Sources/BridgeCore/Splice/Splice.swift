@@ -41,6 +41,8 @@ package struct Splice {
     private var progress: SocketProgress = SocketProgress()
     private var localInput: SpliceInput = SpliceInput()
     private var remoteInput: SpliceInput = SpliceInput()
+    /// The calls of `onRemoteProgress` since the last one of `onRemoteBytes`.
+    private var undecodedKibibytes: Int = 0
     private var isLocalWritable: Bool = true
     private var isRemoteWritable: Bool = true
     /// The number of remote packets that have required an answer since the remote socket became full.
@@ -152,6 +154,7 @@ package struct Splice {
     package mutating func onRemoteBytes(_ new: ByteBuffer, now: NIODeadline) {
         guard self.beginEvent(at: now) else { return }
         self.keepAlive.onReceived(now: now)
+        self.undecodedKibibytes = 0
         let buffer: ByteBuffer = self.remoteInput.join(new)
         do throws(ProtocolError) {
             let length: Int = try self.readRemote(buffer.readableBytesSpan)
@@ -170,6 +173,22 @@ package struct Splice {
         }
         self.outgoing.apply(self.effects.memory.throttle)
         self.finishEvent()
+    }
+
+    /// At least another KiB has arrived on the socket, which TLS or WebSocket may hold until a record or frame is complete.
+    ///
+    /// - Returns: whether there may be new output or a new deadline.
+    package mutating func onRemoteProgress(now: NIODeadline) -> Bool {
+        self.undecodedKibibytes += 1
+        // Usually the first call is followed at once by `onRemoteBytes`.
+        guard self.undecodedKibibytes > 1, self.beginEvent(at: now) else { return false }
+        self.keepAlive.onReceived(now: now)
+        if self.remoteInput.isInLargePacket || self.undecodedKibibytes > 16 {
+            self.outgoing.handshakes.onLargePacket()
+            self.incoming.refresh.onLargePacket(now: now)
+        }
+        self.finishEvent()
+        return true
     }
 
     package mutating func onWritability(local: Bool, remote: Bool, now: NIODeadline) {

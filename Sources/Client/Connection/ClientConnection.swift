@@ -37,8 +37,8 @@ final class ClientConnection: ChannelInboundHandler {
     private var keepAlive = TimeAmount.seconds(0)
     private var lastSent = NIODeadline.now()
     private var lastReceived: NIODeadline = .now()
-    /// When the server must have responded to PINGREQ.
-    private var pingDeadline: NIODeadline?
+    /// Nil unless a response to PINGREQ is awaited.
+    private var pingTimeout: PingTimeout?
     private var isReading = true
     /// Why the connection ends, if that is known before it is closed.
     private var ending: ConnectionEnding?
@@ -99,8 +99,7 @@ final class ClientConnection: ChannelInboundHandler {
     func setReading(_ isReading: Bool) {
         guard isReading != self.isReading, let context else { return }
         self.isReading = isReading
-        self.lastReceived = .now()
-        self.pingDeadline = nil
+        self.onServerHeard()
         context.channel.setOption(.autoRead, value: isReading).assumeIsolated().whenFailure { _ in }
     }
 
@@ -151,8 +150,7 @@ final class ClientConnection: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = self.unwrapInboundIn(data)
         self.shell.statistics.update { $0.bytesReceived += UInt64(bytes.readableBytes) }
-        self.lastReceived = .now()
-        self.pingDeadline = nil
+        self.onServerHeard()
         if case .leaving = self.state { return }
         // Closing TLS takes time, and a late CONNACK must not revive an attempt that has ended.
         if case .waiting = self.state, self.ending != nil { return }
@@ -162,6 +160,15 @@ final class ClientConnection: ChannelInboundHandler {
             self.buffer.writeBuffer(&bytes)
         }
         self.readBuffer()
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event is InputProgress { self.onServerHeard() }
+    }
+
+    private func onServerHeard() {
+        self.lastReceived = .now()
+        self.pingTimeout = nil
     }
 
     private func readBuffer() {
@@ -316,9 +323,12 @@ final class ClientConnection: ChannelInboundHandler {
     /// Sends PINGREQ when either direction has been idle, because successful writes do not show that the server is alive.
     /// Called about once a second.
     func onTick(_ now: NIODeadline) {
-        guard case .accepted = self.state else { return }
-        if let pingDeadline {
-            if now > pingDeadline { self.close(ConnectionEnding("timed out waiting for PINGRESP")) }
+        guard case .accepted = self.state, let channel = self.context?.channel else { return }
+        if self.pingTimeout != nil {
+            let acknowledged = TCPStatus(of: channel)?.acknowledgedBytes ?? 0
+            if self.pingTimeout?.hasExpired(acknowledgedBytes: acknowledged, now: now) == true {
+                self.close(ConnectionEnding("timed out waiting for PINGRESP"))
+            }
             return
         }
         guard self.keepAlive > .zero else { return }
@@ -326,13 +336,21 @@ final class ClientConnection: ChannelInboundHandler {
         let isClientIdle: Bool = now - self.lastSent >= interval
         let isServerIdle: Bool = self.isReading && now - self.lastReceived >= interval
         guard isClientIdle || isServerIdle else { return }
+        if self.isReading {
+            let patience: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
+            let status = TCPStatus(of: channel)
+            let buffered = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+            self.pingTimeout = PingTimeout(
+                // Under backpressure or behind a proxy, delivered messages can still be ahead of PINGREQ.
+                isClientIdle ? patience : max(patience, self.keepAlive),
+                acknowledgedBytes: status?.acknowledgedBytes ?? 0,
+                undeliveredBytes: (status?.undeliveredBytes ?? 0) + buffered,
+                now: now
+            )
+        }
         var bytes: ByteBuffer = ByteBuffer()
         ShortPackets.writePingReq(into: &bytes)
         self.write(bytes)
-        let patience: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
-        // On a slow link or under backpressure, PINGREQ has to wait for the messages written before it.
-        let timeout: TimeAmount = isClientIdle ? patience : max(patience, self.keepAlive)
-        if self.isReading { self.pingDeadline = now + timeout }
     }
 
     /// Says DISCONNECT, and waits for the server to close. A server that still writes to a closed connection gets an error, and then

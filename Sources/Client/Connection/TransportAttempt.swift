@@ -143,6 +143,9 @@ package final class TransportAttempt: ChannelInboundHandler {
 
     private func finish(_ channel: any Channel) throws {
         guard case .opening = self.stage else { return }
+        if self.server.isEncrypted || self.server.transport == .webSocket {
+            try channel.pipeline.syncOperations.addHandler(InputProgressHandler(), position: .first)
+        }
         try self.delegate?.onTransportReady(channel)
         if case .opening = self.stage { self.stage = .ready }
     }

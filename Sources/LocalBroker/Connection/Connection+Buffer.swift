@@ -41,32 +41,65 @@ extension Connection {
             && !self.isParked
     }
 
-    /// How many more bytes `SendPacer` allows. It is negative after a message that exceeded them.
+    /// Whether the next queued message may be moved into the connection. If not, `pump` is called later.
     @inline(__always)
-    var linkRoom: Int { Int(truncatingIfNeeded: self.pacer.limit &- self.progress.bytes) &- self.outbound.count }
+    func takesNextMessage(of session: Session) -> Bool {
+        self.isTaking ? self.linkHasRoom(for: session) : self.takesBehindUnpaced()
+    }
 
     /// Whether the network keeps up, so that another message would not delay replies. If not, `pump` is called later.
     @inline(__always)
-    func linkHasRoom(for session: Session) -> Bool { self.linkRoom > 0 || self.reviewLink(for: session) }
+    func linkHasRoom(for session: Session) -> Bool { self.pacer.room > 0 || self.reviewLink(for: session) }
 
     @inline(never)
     private func reviewLink(for session: Session) -> Bool {
-        if self.pacer.isOutdated || self.timer.lastReceived > self.pacer.lastMeasurement {
-            let undelivered = self.undeliveredBytes
-            self.pacer.onMeasured(written: self.progress.bytes, undelivered: undelivered, now: self.shard.now)
-            if self.linkRoom > 0 { return true }
-        }
+        self.measureLink()
+        if self.pacer.room > 0 { return true }
         // A late reply is better than a dropped message.
         if self.shard.limits.memoryLevel > 0 || session.state.log.waitingCount >= self.shard.countMax(of: session) {
             return true
         }
+        self.pauseForLink()
+        return false
+    }
+
+    /// QoS 0 messages are appended even while the socket is full, so the buffer may never become empty. Queued messages
+    /// can therefore join them, up to half of the undelivered bytes.
+    @inline(never)
+    private func takesBehindUnpaced() -> Bool {
+        guard self.core.phase == .connected, !self.isParked, !self.isBridgeLink,
+            self.backlog < self.shard.limits.queuedBytesMax
+        else { return false }
+        self.measureLink()
+        guard self.pacer.isMostlyUnpaced(written: self.progress.bytes, buffered: self.backlog) else { return false }
+        if self.pacer.room > 0 { return true }
+        self.pauseForLink()
+        return false
+    }
+
+    /// Updates the pacer, unless nothing has happened since its last measurement.
+    func measureLink() {
+        guard self.pacer.isOutdated || self.timer.lastReceived > self.pacer.lastMeasurement else { return }
+        let link = self.linkState
+        self.pacer.onMeasured(written: self.progress.bytes, buffered: self.backlog, link: link, now: self.shard.now)
+    }
+
+    private func pauseForLink() {
         // The flush of a dirty connection calls `pump` anyway.
-        guard !self.isDirty, let pause = self.pacer.beginPause() else { return false }
+        guard !self.isDirty, let pause = self.pacer.beginPause() else { return }
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: pause) { [weak self] in
             self?.pacer.endPause()
             self?.onWritable()
         }
-        return false
+    }
+
+    /// Counts the bytes that `body` appends against the pacer's window.
+    @inline(__always)
+    func paced<Result>(_ body: () -> Result) -> Result {
+        let before = self.backlog
+        // A full buffer may have dropped older messages instead.
+        defer { self.pacer.onPaced(bytes: max(0, self.backlog &- before)) }
+        return body()
     }
 
     /// Bytes that wait for the end of the tick or for the socket.

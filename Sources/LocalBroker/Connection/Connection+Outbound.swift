@@ -108,6 +108,7 @@ extension Connection {
         )
         self.countSent(message.payload.count)
         self.append { header.encode(message, into: &$0) }
+        self.pacer.onPaced(bytes: self.outbound.count &- self.outbound.recentStart)
         self.progress.onMessageSent()
     }
 
@@ -126,12 +127,12 @@ extension Connection {
         guard let session = self.session, self.core.phase == .connected, !session.pausesForJobs,
             session.jobsInTransit == nil
         else { return }
-        while self.isTaking, session.state.log.canSendAgain(window: session.window), self.linkHasRoom(for: session) {
+        while session.state.log.canSendAgain(window: session.window), self.takesNextMessage(of: session) {
             session.state.log.sendNextAgain { entry, record in self.sendAgain(entry, record) }
         }
         if session.mayBeReplaying { self.advanceWillGate(by: 0, of: session) }
         if self.isBridgeLink { session.state.log.updateGaps() }
-        while self.isTaking, session.state.log.canSend(window: session.window), self.linkHasRoom(for: session) {
+        while session.state.log.canSend(window: session.window), self.takesNextMessage(of: session) {
             session.state.log.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
             if self.isBridgeLink { session.state.log.updateGaps() }
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
@@ -262,7 +263,7 @@ extension Connection {
             messageExpiryInterval: expiry,
             subscriptionIdentifier: entry.subscriptionIdentifier
         )
-        guard self.sendIfTaken(message, header) else {
+        guard self.paced({ self.sendIfTaken(message, header) }) else {
             if let session {
                 session.deliveriesInFlight.remove(MessageID(of: message, entry, shares: session.state.shares))
             }

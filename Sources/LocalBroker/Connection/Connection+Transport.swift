@@ -90,13 +90,13 @@ extension Connection {
         return DirectSocket.isReadable(descriptor)
     }
 
-    /// The written bytes that the client's TCP stack has not acknowledged; nil for other transports.
-    var undeliveredBytes: Int? {
-        guard let context, context.channel.remoteAddress?.port != nil else { return nil }
-        if self.descriptor >= 0 { return DirectSocket.undeliveredBytes(self.descriptor) }
-        guard let inKernel = Self.descriptor(of: context).flatMap(DirectSocket.undeliveredBytes) else { return nil }
+    /// The written bytes that the client's TCP stack has not acknowledged, and the round trip; nil for other transports.
+    var linkState: (undelivered: Int, minimumRoundTrip: TimeAmount)? {
+        guard let channel = self.context?.channel, let status = TCPStatus(of: channel) else { return nil }
+        if self.descriptor >= 0 { return (status.undeliveredBytes, status.minimumRoundTrip) }
         // This fails only if the connection has ended.
-        return inKernel + ((try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0)
+        let inPipeline = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+        return (status.undeliveredBytes + inPipeline, status.minimumRoundTrip)
     }
 
     private static func descriptor(of context: ChannelHandlerContext) -> CInt? {

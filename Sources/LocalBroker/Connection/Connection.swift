@@ -44,7 +44,7 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) var authorization = ClientAuthorization()
     @exclusivity(unchecked) var core = ConnectionCore()
     @exclusivity(unchecked) var progress: ReceiverProgress
-    @exclusivity(unchecked) var pacer: SendPacer = SendPacer()
+    @exclusivity(unchecked) var pacer: SendPacer
     @exclusivity(unchecked) var topics: ClientTopics
 
     // All else.
@@ -100,6 +100,7 @@ final class Connection: ChannelInboundHandler {
         self.checksMessages = listener.checksMessages
         self.timer = ConnectionTimer(now: shard.now)
         self.progress = ReceiverProgress(now: shard.now)
+        self.pacer = SendPacer(now: shard.now)
         self.inbound = ReceiveBuffer(packetSizeMax: listener.connectSizeMax)
     }
 
@@ -159,8 +160,11 @@ final class Connection: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let buffer = self.unwrapInboundIn(data)
         let isBare: Bool = self.listener.isBare
-        if isBare { self.inbound.onRead(into: buffer) }
         self.shard.beginTick()
+        if isBare {
+            self.inbound.onRead(into: buffer)
+            self.timer.onSocketRead(bytes: buffer.readableBytes, now: self.shard.now)
+        }
         self.shard.statistics.bytesReceived &+= UInt64(buffer.readableBytes)
         if let trace = self.trace { self.goOn(trace, received: buffer) }
         let before = self.shard.statistics.messagesReceived
@@ -178,6 +182,9 @@ final class Connection: ChannelInboundHandler {
     private func checkBacklog() {
         let limit = self.shard.configuration.maximumQueuedBytes + Self.maximumAnswerBytes
         guard self.backlog > limit, self.isOpen, !self.isBridgeLink else { return }
+        // A large queued message may have joined a buffer that QoS 0 messages had almost filled.
+        self.measureLink()
+        guard self.backlog - self.pacer.pacedBytes > limit else { return }
         self.log(.info, "disconnecting client: it is not reading responses, and its send buffer is full")
         self.disconnect(.quotaExceeded)
     }
@@ -225,8 +232,8 @@ final class Connection: ChannelInboundHandler {
         } catch {
             self.fail(error)
         }
-        // Only whole packets are signs of life. [MQTT-3.1.2-22]
-        if at > from { self.timer.lastPacket = self.shard.now }
+        // [MQTT-3.1.2-22]
+        if at > from { self.timer.onPacket(now: self.shard.now) }
         return at
     }
 
@@ -302,7 +309,7 @@ final class Connection: ChannelInboundHandler {
         self.scheduleSilenceCheck()
         self.resetRate()
         session.state.log.onReconnect()
-        BridgeReceipts(shard: self.shard, session: session).onConnected()
+        PublisherReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)
         if hasNewRules { self.reauthorizeTopics() } else { self.judgeMessages() }
         if self.version == .v5, !self.isBridgeLink {

@@ -4,16 +4,31 @@ import NIOCore
 ///
 /// Timers are never cancelled (`TimerWheel`), so this keeps at most one pending and ignores those that it has replaced.
 struct ConnectionTimer {
-    /// When the last complete packet arrived, or reading last resumed. The keep alive counts from then.
+    /// A client cannot ping in the middle of a packet, so this many bytes of an unfinished one count as a packet. Fewer do
+    /// not, so that an occasional byte cannot keep the connection open.
+    static var progressBytes: Int { 1024 }
+
+    /// When the last packet arrived, or reading last resumed. The keep alive counts from then.
     var lastPacket: NIODeadline
     /// When data last arrived. Unlike `lastPacket`, it is not advanced by a stall.
     var lastReceived: NIODeadline = .distantPast
+    private var bytesSincePacket: Int = 0
     private var checkDue: NIODeadline = .distantPast
     private var timerDue: NIODeadline = .distantPast
     private var reach = TimerReach()
 
     init(now: NIODeadline) {
         self.lastPacket = now
+    }
+
+    @inline(__always)
+    mutating func onPacket(now: NIODeadline) { (self.lastPacket, self.bytesSincePacket) = (now, 0) }
+
+    /// Counts bytes before they are decrypted, because a single TLS record can outlast the keep alive.
+    @inline(__always)
+    mutating func onSocketRead(bytes: Int, now: NIODeadline) {
+        self.bytesSincePacket &+= bytes
+        if self.bytesSincePacket >= Self.progressBytes { self.onPacket(now: now) }
     }
 
     /// Replaces the next check.

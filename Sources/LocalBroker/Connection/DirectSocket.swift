@@ -38,17 +38,6 @@ enum DirectSocket {
         return poll(&request, 1, 0) > 0
     }
 
-    /// The bytes that are unsent or unacknowledged; nil if the system does not report them.
-    static func undeliveredBytes(_ descriptor: CInt) -> Int? {
-        #if canImport(Glibc)
-        var count: CInt = 0
-        // On a socket this request is SIOCOUTQ, which writes one `int`.
-        return ioctl(descriptor, UInt(TIOCOUTQ), &count) == 0 ? max(0, Int(count)) : nil
-        #else
-        return nil
-        #endif
-    }
-
     static func send(_ bytes: UnsafeRawBufferPointer, to descriptor: CInt) -> Outcome {
         #if canImport(Glibc)
         let sent = Glibc.send(

@@ -1,53 +1,115 @@
 import NIOCore
 
-/// Limits the undelivered bytes of a connection to about one second of its link's speed, so that a reply such as PINGRESP
-/// does not wait behind a backlog in the socket. A value without I/O or clock.
+/// Limits how much of a backlog is undelivered on a connection, so that a reply such as PINGRESP does not wait behind it.
+/// A value without I/O or clock.
 ///
-/// Positions count the bytes that were written since the connection began. Progress is measured by TCP's
-/// acknowledgements and not by MQTT's, so a client that acknowledges messages in large batches is not slowed down.
+/// The *window* is what the link delivers in one second plus two round trips. One round trip of data is in transit and
+/// delays nothing. The second lets the window more than double in each round trip, so that it keeps up with TCP's slow
+/// start. Progress is measured by TCP's acknowledgements and not by MQTT's, so a client that acknowledges messages in
+/// large batches is not slowed down.
+///
+/// Queued and retained messages are *paced*: they use up the window. Replies and live QoS 0 messages are sent without
+/// asking, so they must not use it up, or they could starve QoS 1 and 2. Instead, all delivered bytes free the window,
+/// and paced messages wait only if they alone exceed the link's speed. While they do wait, delivered bytes count half.
+/// A backlog thus gets at least half of the link, and replies stay prompt unless QoS 0 needs more than the other half.
 struct SendPacer {
     /// More than two TCP segments, which a receiver acknowledges without delay.
     static var windowMin: Int { 4096 }
-    private static var horizon: TimeAmount { .seconds(1) }
-    private static var pauseMillisecondsMax: UInt16 { 500 }
+    /// A longer round trip is assumed to come from a full buffer rather than from distance.
+    private static var roundTripSecondsMax: Float { 2 }
+    private static var pauseMicrosecondsMin: UInt32 { 1000 }
+    private static var pauseMicrosecondsMax: UInt32 { 500_000 }
 
-    /// Queued messages may be sent up to this position.
-    private(set) var limit: UInt64 = UInt64(Self.windowMin)
-    private(set) var lastMeasurement: NIODeadline = .distantPast
+    /// How many more paced bytes may be sent. It is negative after a message that exceeded it.
+    private(set) var room: Int = Self.windowMin
+    private var window: Int = Self.windowMin
+    private(set) var lastMeasurement: NIODeadline
+    /// The bytes that were delivered since the connection began.
     private var delivered: UInt64 = 0
-    /// A moving sum of the bytes that were delivered within `horizon`.
-    private var recentBytes: Float = 0
-    private var pauseMilliseconds: UInt16 = 1
+    /// A moving average over about one second.
+    private var bytesPerSecond: Float = 0
+    /// The highest `bytesPerSecond` that has shortened the pause since the link was last idle.
+    private var peakBytesPerSecond: Float = 0
+    private var roundTripSeconds: Float = Self.roundTripSecondsMax
+    private var pauseMicroseconds: UInt32 = Self.pauseMicrosecondsMin
     private var isPausing: Bool = false
+    /// Paced messages have had to wait since the last measurement.
+    private var hasPaused: Bool = false
     /// Bytes were written, or a pause has ended, since the last measurement.
     private(set) var isOutdated: Bool = true
 
-    mutating func onWritten() { self.isOutdated = true }
-
-    /// - Parameter undelivered: nil if the transport does not report it, which ends the pacing.
-    mutating func onMeasured(written: UInt64, undelivered: Int?, now: NIODeadline) {
-        guard let undelivered else {
-            self.limit = UInt64(Int.max)
-            return
-        }
-        // With TLS, the undelivered bytes include overhead that the positions lack.
-        let delivered = max(self.delivered, written - min(written, UInt64(undelivered)))
-        let horizon = Float(Self.horizon.nanoseconds)
-        let elapsed = Float(max(0, (now - self.lastMeasurement).nanoseconds))
-        self.recentBytes = (self.recentBytes + Float(delivered - self.delivered)) * horizon / (horizon + elapsed)
-        self.limit = delivered + UInt64(Self.windowMin) + UInt64(self.recentBytes)
-        (self.delivered, self.lastMeasurement, self.isOutdated) = (delivered, now, false)
-        // The link has been idle, so the pause was too long.
-        if undelivered == 0 { self.pauseMilliseconds = 1 }
+    init(now: NIODeadline) {
+        self.lastMeasurement = now
     }
 
-    /// The system does not announce deliveries, so they are polled while messages are waiting.
+    /// The paced bytes that count as undelivered.
+    var pacedBytes: Int { self.window - self.room }
+
+    /// Whether paced messages are less than half of the undelivered bytes. The parameters are those of `onMeasured`.
+    func isMostlyUnpaced(written: UInt64, buffered: Int) -> Bool {
+        self.pacedBytes < (Int(clamping: written - self.delivered) + buffered) / 2
+    }
+
+    @inline(__always)
+    mutating func onPaced(bytes: Int) { self.room &-= bytes }
+
+    mutating func onWritten() { self.isOutdated = true }
+
+    /// - Parameters:
+    ///   - written: the bytes that were written since the connection began.
+    ///   - buffered: the bytes that are not written yet.
+    ///   - link: nil if the transport does not report its state, which makes the window unlimited.
+    mutating func onMeasured(
+        written: UInt64,
+        buffered: Int,
+        link: (undelivered: Int, minimumRoundTrip: TimeAmount)?,
+        now: NIODeadline
+    ) {
+        // With TLS, the undelivered bytes include overhead that `written` lacks.
+        let delivered = max(self.delivered, written - min(written, UInt64(link?.undelivered ?? 0)))
+        let progress = Int(clamping: delivered - self.delivered)
+        let freed = self.hasPaused ? progress / 2 : progress
+        let paced = min(max(0, self.pacedBytes - freed), Int(clamping: written - delivered) + buffered)
+        if let link {
+            let isIdle = link.undelivered == 0
+            self.updateRoundTrip(link.minimumRoundTrip, isIdle: isIdle)
+            self.updateSpeed(progress: progress, elapsed: now - self.lastMeasurement, isIdle: isIdle)
+            self.window = Self.windowMin + Int(self.bytesPerSecond * (1 + 2 * self.roundTripSeconds))
+        } else {
+            self.window = .max
+        }
+        self.room = self.window - paced
+        (self.delivered, self.lastMeasurement) = (delivered, now)
+        (self.isOutdated, self.hasPaused) = (false, self.isPausing)
+    }
+
+    private mutating func updateRoundTrip(_ minimum: TimeAmount, isIdle: Bool) {
+        // During a long backlog, the kernel's minimum comes to include the delay that the window itself causes.
+        let limit = isIdle ? Self.roundTripSecondsMax : self.roundTripSeconds
+        self.roundTripSeconds = min(Self.seconds(minimum), limit)
+    }
+
+    private mutating func updateSpeed(progress: Int, elapsed: TimeAmount, isIdle: Bool) {
+        // A link that has run empty could have carried more. This catches up with TCP's larger initial window.
+        let bytes = Float(progress) + Float(isIdle && self.hasPaused ? min(progress, Self.windowMin) : 0)
+        self.bytesPerSecond = (self.bytesPerSecond + bytes) / (1 + Self.seconds(elapsed))
+        // While the speed is rising, the window is the bottleneck, and a late poll leaves the link unused.
+        guard isIdle || self.bytesPerSecond > self.peakBytesPerSecond * 17 / 16 else { return }
+        self.peakBytesPerSecond = self.bytesPerSecond
+        self.pauseMicroseconds = max(Self.pauseMicrosecondsMin, isIdle ? 0 : self.pauseMicroseconds / 4)
+    }
+
+    private static func seconds(_ time: TimeAmount) -> Float { Float(max(0, time.nanoseconds)) / 1e9 }
+
+    /// The system does not announce deliveries, so they are polled while messages are waiting. The pauses grow slowly,
+    /// so that a delivery is noticed within about an eighth of the time that it took.
     ///
     /// - Returns: when to call `endPause`; nil if that call is already due.
     mutating func beginPause() -> TimeAmount? {
         guard !exchange(&self.isPausing, with: true) else { return nil }
-        defer { self.pauseMilliseconds = min(self.pauseMilliseconds * 2, Self.pauseMillisecondsMax) }
-        return .milliseconds(Int64(self.pauseMilliseconds))
+        self.hasPaused = true
+        defer { self.pauseMicroseconds = min(self.pauseMicroseconds * 9 / 8, Self.pauseMicrosecondsMax) }
+        return .microseconds(Int64(self.pauseMicroseconds))
     }
 
     mutating func endPause() { (self.isPausing, self.isOutdated) = (false, true) }

@@ -75,7 +75,7 @@ final class ListenerContext: Sendable {
             }
             try options.setOption(.recvAllocator, value: shard.buffers.makeReadAllocator(isEncrypted: self.tls != nil))
         }
-        if !self.isBare { try pipeline.addHandler(ReadBufferHandler(shard: shard, isEncrypted: self.tls != nil)) }
+        if !self.isBare { try pipeline.addHandler(ReadBufferHandler(connection, isEncrypted: self.tls != nil)) }
         if self.configuration.acceptsProxyProtocol { try pipeline.addHandler(ProxyHeaderHandler(connection)) }
         if let tls {
             let handler: NIOSSLServerHandler = try tls.makeHandler { connection.onChainRefused($0) }

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// Returns the shard's read buffer if TLS or WebSocket is in between, so that `Connection` never gets that buffer.
+/// Returns the shard's read buffer if TLS or WebSocket is in between, so that `Connection` never gets that buffer. Also
+/// counts the bytes toward the keep alive.
 ///
 /// Both have finished with the bytes when the call returns: BoringSSL keeps an incomplete record in its own memory, and
 /// WebSocket payloads are unmasked into another buffer.
@@ -9,19 +10,23 @@ final class ReadBufferHandler: ChannelInboundHandler {
     typealias InboundOut = ByteBuffer
 
     private let shard: Shard
+    private let connection: Connection
     private let isEncrypted: Bool
     /// The first buffer that NIO reads into. While it is held here, NIO asks for the shard's buffer instead: see
     /// `ReadBufferPool`.
     private var firstBuffer: ByteBuffer?
 
-    init(shard: Shard, isEncrypted: Bool) {
-        self.shard = shard
+    init(_ connection: Connection, isEncrypted: Bool) {
+        self.shard = connection.shard
+        self.connection = connection
         self.isEncrypted = isEncrypted
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let buffer = self.unwrapInboundIn(data)
         if self.firstBuffer == nil { self.firstBuffer = buffer }
+        self.shard.beginTick()
+        self.connection.timer.onSocketRead(bytes: buffer.readableBytes, now: self.shard.now)
         context.fireChannelRead(data)
         self.shard.buffers.recycle(read: buffer, isEncrypted: self.isEncrypted)
     }

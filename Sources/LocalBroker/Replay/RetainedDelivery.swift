@@ -55,7 +55,7 @@ extension Connection {
             let identifier: UInt32 = replay.subscriptionIdentifier
             let next = self.shard.forEachMessage(in: chunk, of: replay, for: session, pacedBy: self) { message, qos in
                 guard qos != .atMostOnce else {
-                    return self.send(message, retain: true, subscriptionIdentifier: identifier)
+                    return self.paced { self.send(message, retain: true, subscriptionIdentifier: identifier) }
                 }
                 self.delivery.enqueue(
                     message,
@@ -116,13 +116,13 @@ extension Shard {
     ) -> RetainedCursor? {
         // A chunk with `$SYS` topics joins two stores, and is not in topic order.
         let connection = SystemTopics.isPrefix(of: replay.filter) ? nil : connection
-        let roomMin = min(0, (connection?.linkRoom ?? 0) - SendPacer.windowMin)
+        let roomMin = min(0, (connection?.pacer.room ?? 0) - SendPacer.windowMin)
         // This may interrupt a publish, whose other receivers must not get what is cached for these messages.
         defer { self.delivery.beginMessage() }
         let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
         session.replaySerial = self.shared.wills.serial
         for entry in chunk.entries where replay.skippedTopics.isEmpty || !replay.skippedTopics.contains(entry.topic) {
-            if let connection, connection.linkRoom <= roomMin { return RetainedCursor(key: entry.topic) }
+            if let connection, connection.pacer.room <= roomMin { return RetainedCursor(key: entry.topic) }
             self.withMessage(of: entry, for: session) { message in
                 self.delivery.beginMessage()
                 guard self.delivery.hook?.allows(message, to: session, nowMilliseconds: self.nowMilliseconds) != false

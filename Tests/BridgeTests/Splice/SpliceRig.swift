@@ -82,6 +82,10 @@ final class SpliceRig {
         self.collect()
     }
 
+    func progressFromRemote() {
+        if self.splice.onRemoteProgress(now: self.now) { self.collect() }
+    }
+
     /// Delivers several reads before the local broker answers any request for a retry that they cause.
     func fromRemote(reads: [ArraySlice<UInt8>]) {
         self.defersRetries = true

@@ -18,6 +18,31 @@ import Testing
         #expect(rig.ending != nil)
     }
 
+    @Test("an incoming WebSocket frame suspends the timeouts for as long as it makes progress")
+    func largeFrame() throws {
+        let rig = try SpliceRig()
+        rig.fromLocal(self.message("out/a", 1))
+        for _ in 1...300 {
+            rig.progressFromRemote()
+            rig.advance(.seconds(1))
+        }
+        #expect(rig.ending == nil)
+        rig.advance(.seconds(61))
+        #expect(rig.ending == .acknowledgementTimeout)
+    }
+
+    @Test("TLS records that arrive in parts do not hide a missing acknowledgement")
+    func splitRecords() throws {
+        let rig = try SpliceRig()
+        rig.fromLocal(self.message("out/a", 1))
+        for _ in 1...62 {
+            for _ in 1...4 { rig.progressFromRemote() }
+            rig.fromRemote(.pingResp)
+            rig.advance(.seconds(1))
+        }
+        #expect(rig.ending == .acknowledgementTimeout)
+    }
+
     @Test func laterTrafficDoesNotHideAMessageThatHasLeft() throws {
         let rig = try SpliceRig()
         rig.fromLocal(self.message("out/a", 1))

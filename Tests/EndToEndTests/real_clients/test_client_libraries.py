@@ -75,6 +75,26 @@ def test_a_backlog_arrives_in_order(pair, library):
         assert len(client.reported("connected")) == 1
 
 
+@pytest.mark.parametrize("link", ["distant", "slow"])
+def test_clients_share_a_satellite_or_mobile_link(pair, link):
+    payloads = numbered(scaled(20, 200), 300)
+    pair.publish(((f"plant/{link}/{number}", payload) for number, payload in enumerate(payloads)), retain=True)
+    with contextlib.ExitStack() as stack:
+        if link == "distant":
+            stack.enter_context(pair.network.distant(pair.client_host, scaled(0.2, 1.2)))
+        else:
+            stack.enter_context(pair.network.throttled(pair.client_host, scaled(400_000, 200_000)))
+        libraries = [library for library in LIBRARIES if library is not HOME_ASSISTANT]
+        clients = [stack.enter_context(pair.start(library, f"plant/{link}/#")) for library in libraries]
+        for client in clients:
+            client.wait_for("subscribed")
+            client.publish("plant/unused", client.library.name)
+        for client in clients:
+            client.wait_for_payloads(payloads, BEFORE_A_PING)
+            client.wait_for("acknowledged")
+            assert len(client.reported("connected")) == 1, client.library.name
+
+
 @pytest.mark.full
 def test_home_assistant_discovers_sensors_and_their_values(pair):
     sensors = {f"room{number}": str(number) for number in range(20)}

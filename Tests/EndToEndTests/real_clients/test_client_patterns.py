@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import struct
 import termios
+import time
 from collections import deque
 
 import pytest
@@ -12,7 +13,9 @@ from paho.mqtt.properties import Properties
 
 from support import wire
 from support.dunlin import FULL, unique
+from support.measurements import record
 from support.site_pair import log_in, numbered, site_pair
+from support.tiers import full_only
 from support.wire import PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK
 
 WEB_SOCKET_PORT = 8084
@@ -129,6 +132,41 @@ def test_replies_overtake_a_backlog_on_a_slow_link(pair, qos):
         while len(device.payloads) < len(backlog):
             device.receive()
         assert device.payloads == backlog
+
+
+@pytest.mark.parametrize("round_trip", [0.1, full_only(0.6), full_only(1.2)])
+def test_retained_messages_cross_a_distant_link_in_few_round_trips(pair, round_trip):
+    """TCP's slow start alone needs between eight and nine round trips for these 2 MB."""
+    payloads = numbered(250, 8000)
+    pair.publish(((f"plant/distant/{number}", payload) for number, payload in enumerate(payloads)), retain=True)
+    with pair.network.distant(pair.client_host, round_trip), pair.connect("distant") as raw:
+        began = time.monotonic()
+        raw.send(wire.subscribe("plant/distant/#", version=4))
+        assert raw.packet()[0] == SUBACK
+        received = [raw.packet()[1][-8000:].decode() for _ in payloads]
+        record("distant_link.round_trips", (time.monotonic() - began) / round_trip)
+    assert sorted(received) == sorted(payloads)
+
+
+@pytest.mark.parametrize(
+    "link, readings", [("distant", 20), full_only("distant", 200), full_only("slow", 20), ("slow", 200)]
+)
+def test_qos_0_does_not_overtake_qos_1(pair, link, readings):
+    """Five alarms each follow a burst of readings. Bursts of 200 overflow the socket's buffer."""
+    topic = unique("plant/room")
+    messages = [*[(0, bytes(1000))] * readings, (1, b"alarm")] * 5
+    packets = [wire.publish(topic, payload, qos, number, version=4) for number, (qos, payload) in enumerate(messages)]
+    with contextlib.ExitStack() as stack:
+        room = stack.enter_context(pair.connect(unique("room")))
+        room.send(wire.subscribe(topic, options=1, version=4))
+        assert room.packet()[0] == SUBACK
+        publisher = stack.enter_context(pair.connect(unique("publisher")))
+        if link == "distant":
+            stack.enter_context(pair.network.distant(pair.client_host, 0.6 if FULL else 0.1))
+        else:
+            stack.enter_context(pair.network.throttled(pair.client_host, readings * 40_000))
+        publisher.send(b"".join(packets))
+        assert [room.packet()[0] for _ in messages] == [PUBLISH | qos << 1 for qos, _ in messages]
 
 
 def test_a_consumer_that_acknowledges_in_batches_gets_its_whole_window(pair):

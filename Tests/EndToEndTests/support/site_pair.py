@@ -9,8 +9,9 @@ import subprocess
 from collections.abc import Iterable, Iterator
 
 from support import wire
+from support.delay_line import DelayLine
 from support.dunlin import require, until
-from support.network import Network, namespaces_possible
+from support.network import Network, namespaces_possible, within_namespace
 from support.real_clients import Library, Login, RealClient
 from support.site import SiteHost
 from support.webframes import WebRaw
@@ -34,6 +35,24 @@ class SiteNetwork(Network):
             yield
         finally:
             subprocess.run([*command, "delete", *port], check=True)
+
+    @contextlib.contextmanager
+    def distant(self, host, round_trip_seconds: float) -> Iterator[None]:
+        """Delays all traffic between a host and the others, without limiting its rate."""
+        require(pathlib.Path("/dev/net/tun").exists(), "no TAP devices on this machine")
+        with within_namespace(["ip", "netns", "exec", self._switch]):
+            line = DelayLine(round_trip_seconds / 2)
+        with contextlib.closing(line):
+            near, far = line.INTERFACES
+            self._batch(
+                f"link set {near} txqueuelen 10000 master br0 up",
+                f"link set {far} txqueuelen 10000 master br1 up",
+                f"link set p{host.number} master br1",
+            )
+            try:
+                yield
+            finally:
+                self.heal()
 
 
 class Records:

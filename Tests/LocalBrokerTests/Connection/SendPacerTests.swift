@@ -5,60 +5,160 @@ import Testing
 
 @Suite("Pacing a backlog")
 struct SendPacerTests {
-    /// An endless backlog for a client that sends nothing, in steps of a millisecond.
+    /// A connection to a client that sends nothing, in steps of a millisecond. Speeds are in bytes per step.
     private struct Link {
-        let roundTrip: Int
-        var pacer = SendPacer()
-        var written = 0
-        /// The bytes that had crossed the link at each step.
-        var crossed = [0]
-        var pauseEnd = 0
-        var measurements = 0
+        private static let start: NIODeadline = .uptimeNanoseconds(0)
 
-        /// - Returns: the bytes that crossed the link, and the most that were waiting for it.
-        mutating func run(seconds: Int, bytesPerMillisecond: Int) -> (sent: Int, waiting: Int) {
-            let before = self.crossed.last!
-            var waiting = 0
-            for step in self.crossed.count..<self.crossed.count + seconds * 1000 {
-                self.crossed.append(min(self.written, self.crossed.last! + bytesPerMillisecond))
-                guard step >= self.pauseEnd else { continue }
+        let roundTrip: Int
+        /// The paced bytes that wait in the session's queue.
+        var queued: Int = 1 << 40
+        /// What the kernel reports, if that is not `roundTrip`.
+        var reportedRoundTrip: Int?
+        var pacer: SendPacer = SendPacer(now: Self.start)
+        var written: Int = 0
+        /// The bytes that had crossed the link at each step.
+        var crossed: [Int] = [0]
+        var pauseEnd: Int?
+        var measurements: Int = 0
+
+        struct Outcome {
+            /// The bytes that crossed the link.
+            var sent: Int = 0
+            var paced: Int = 0
+            /// The most bytes that were waiting for the link, and in the queue.
+            var waiting: Int = 0
+            var queued: Int = 0
+        }
+
+        /// - Parameters:
+        ///   - live: the speed at which paced messages are published.
+        ///   - unpaced: the speed at which QoS 0 messages are published.
+        mutating func run(seconds: Int, speed: Int, live: Int = 0, unpaced: Int = 0) -> Outcome {
+            var outcome = Outcome()
+            for _ in 0..<seconds * 1000 {
+                let (written, crossed) = (self.written, self.crossed.last!)
+                self.queued += live
+                self.step(speed: speed)
+                outcome.paced += self.written - written
+                self.written += unpaced
+                outcome.sent += self.crossed.last! - crossed
+                outcome.waiting = max(outcome.waiting, self.written - self.crossed.last!)
+                outcome.queued = max(outcome.queued, self.queued)
+            }
+            return outcome
+        }
+
+        mutating func step(speed: Int) {
+            let step = self.crossed.count
+            self.crossed.append(min(self.written, self.crossed.last! + speed))
+            if let pauseEnd = self.pauseEnd {
+                guard step >= pauseEnd else { return }
+                self.pauseEnd = nil
                 self.pacer.endPause()
+            }
+            if self.pacer.room < self.queued {
+                let undelivered = self.written - self.crossed[max(0, step - self.roundTrip)]
                 self.pacer.onMeasured(
                     written: UInt64(self.written),
-                    undelivered: self.written - self.crossed[max(0, step - self.roundTrip)],
-                    now: .uptimeNanoseconds(0) + .hours(1) + .milliseconds(Int64(step))
+                    buffered: 0,
+                    link: (undelivered, .milliseconds(Int64(self.reportedRoundTrip ?? self.roundTrip))),
+                    now: Self.start + .milliseconds(Int64(step))
                 )
                 self.measurements += 1
-                self.written = max(self.written, Int(self.pacer.limit))
-                self.pauseEnd = step + Int(self.pacer.beginPause()!.nanoseconds / 1_000_000)
-                waiting = max(waiting, self.written - self.crossed[step])
             }
-            return (self.crossed.last! - before, waiting)
+            let count = max(0, min(self.queued, self.pacer.room))
+            self.pacer.onPaced(bytes: count)
+            self.queued -= count
+            self.written += count
+            if self.queued > 0 { self.pauseEnd = step + Int(self.pacer.beginPause()!.nanoseconds / 1_000_000) }
         }
     }
 
     @Test("a link stays busy, with less than two seconds of data before a reply", arguments: [6, 1000], [1, 60, 300])
     func steady(speed: Int, roundTrip: Int) {
         var link = Link(roundTrip: roundTrip)
-        let start = link.run(seconds: 15, bytesPerMillisecond: speed)
-        let later = link.run(seconds: 20, bytesPerMillisecond: speed)
+        let start = link.run(seconds: 15, speed: speed)
+        let later = link.run(seconds: 20, speed: speed)
         #expect(max(start.waiting, later.waiting) < speed * 2000)
         #expect(later.sent >= speed * 19_000)
+    }
+
+    @Test("a slow, distant link stays busy, and replies wait one more round trip", arguments: [6, 1000], [600, 1200])
+    func slowAndDistant(speed: Int, roundTrip: Int) {
+        var link = Link(roundTrip: roundTrip)
+        let start = link.run(seconds: 15, speed: speed)
+        let later = link.run(seconds: 20, speed: speed)
+        #expect(max(start.waiting, later.waiting) < speed * (2000 + roundTrip))
+        #expect(later.sent >= speed * 19_000)
+    }
+
+    @Test("the window grows as fast as TCP's slow start", arguments: [20, 200, 600, 1200])
+    func slowStart(roundTrip: Int) {
+        var link = Link(roundTrip: roundTrip, queued: 2_000_000)
+        // TCP starts with ten segments and doubles them, so it sends the last byte after seven round trips.
+        for _ in 0..<9 * roundTrip { link.step(speed: 1_000_000) }
+        #expect(link.queued == 0)
     }
 
     @Test("the amount follows a link that has become slower")
     func slower() {
         var link = Link(roundTrip: 20)
-        _ = link.run(seconds: 10, bytesPerMillisecond: 100)
-        _ = link.run(seconds: 20, bytesPerMillisecond: 6)
-        let later = link.run(seconds: 10, bytesPerMillisecond: 6)
+        _ = link.run(seconds: 10, speed: 100)
+        _ = link.run(seconds: 20, speed: 6)
+        let later = link.run(seconds: 10, speed: 6)
         #expect(later.sent == 60_000 && later.waiting < 12_000)
+    }
+
+    @Test("the delay that a backlog causes is not mistaken for distance")
+    func ownDelay() {
+        var link = Link(roundTrip: 20)
+        _ = link.run(seconds: 10, speed: 6)
+        link.reportedRoundTrip = 1500
+        #expect(link.run(seconds: 10, speed: 6).waiting < 12_000)
+    }
+
+    @Test("live messages do not wait while QoS 0 overloads the link", arguments: [1, 25, 45], [30, 55, 200])
+    func live(speed: Int, unpaced: Int) {
+        var link = Link(roundTrip: 20, queued: 0)
+        #expect(link.run(seconds: 30, speed: 50, live: speed, unpaced: unpaced).queued == 0)
+    }
+
+    @Test("a backlog gets half of a link that QoS 0 overloads")
+    func share() {
+        var link = Link(roundTrip: 20)
+        #expect(link.run(seconds: 30, speed: 50, unpaced: 60).paced >= 25 * 30_000)
+    }
+
+    @Test("replies stay prompt during a backlog if QoS 0 needs less than half of the link")
+    func mixed() {
+        var link = Link(roundTrip: 20)
+        let outcome = link.run(seconds: 30, speed: 50, unpaced: 20)
+        #expect(outcome.waiting < 50 * 2000 && outcome.sent >= 50 * 29_000)
+    }
+
+    @Test("a socket that QoS 0 has filled is told apart from one that a backlog has filled")
+    func composition() {
+        var pacer = SendPacer(now: .uptimeNanoseconds(0))
+        pacer.onPaced(bytes: 100)
+        pacer.onMeasured(written: 300_000, buffered: 0, link: (300_000, .zero), now: .uptimeNanoseconds(1))
+        #expect(pacer.isMostlyUnpaced(written: 300_000, buffered: 0))
+        pacer.onPaced(bytes: 300_000)
+        #expect(!pacer.isMostlyUnpaced(written: 300_000, buffered: 300_000))
+    }
+
+    @Test("a link at its full speed is polled rarely")
+    func polls() {
+        var link = Link(roundTrip: 20)
+        _ = link.run(seconds: 15, speed: 6)
+        link.measurements = 0
+        _ = link.run(seconds: 20, speed: 6)
+        #expect(link.measurements <= 41)
     }
 
     @Test("a dead link gets one window and is polled rarely")
     func dead() {
         var link = Link(roundTrip: 1)
-        _ = link.run(seconds: 60, bytesPerMillisecond: 0)
-        #expect(link.written == SendPacer.windowMin && link.measurements < 140)
+        _ = link.run(seconds: 60, speed: 0)
+        #expect(link.written == SendPacer.windowMin && link.measurements < 180)
     }
 }

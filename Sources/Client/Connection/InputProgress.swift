@@ -1,0 +1,29 @@
+import NIOCore
+
+/// A pipeline event which says that at least another KiB has arrived on the socket.
+///
+/// TLS and WebSocket pass on only whole records and frames. On a slow link, one of those can take longer than the keep
+/// alive, and without this event the server would seem unresponsive.
+package struct InputProgress: Sendable {
+    package static var bytes: Int { 1024 }
+}
+
+/// Fires `InputProgress`. It must be the first handler of its pipeline.
+final class InputProgressHandler: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+
+    private var unreportedBytes: Int = 0
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        self.unreportedBytes += self.unwrapInboundIn(data).readableBytes
+        if self.unreportedBytes >= InputProgress.bytes {
+            self.unreportedBytes = 0
+            context.fireUserInboundEventTriggered(InputProgress())
+        }
+        context.fireChannelRead(data)
+    }
+}
+
+@available(*, unavailable)
+extension InputProgressHandler: Sendable {}

@@ -1,0 +1,39 @@
+package import NIOCore
+
+#if canImport(Glibc)
+import Glibc
+#endif
+
+/// How far the kernel has delivered the output of a TCP connection.
+package struct TCPStatus {
+    /// The bytes that the other host has acknowledged since the connection began.
+    package let acknowledgedBytes: UInt64
+    /// The bytes that the kernel has accepted, and that are unsent or unacknowledged.
+    package let undeliveredBytes: Int
+    /// The shortest round trip of the last few minutes.
+    package let minimumRoundTrip: TimeAmount
+
+    /// Returns nil for other transports, for a closed channel, and on systems other than Linux. Call it on the channel's
+    /// event loop.
+    package init?(of channel: any Channel) {
+        #if canImport(Glibc) && _endian(little)
+        guard channel.remoteAddress?.port != nil,
+            let descriptor = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: CInt.self, { $0 })
+        else { return nil }
+        var undelivered: CInt = 0
+        // glibc's `tcp_info` lacks the fields of Linux 4.6, so the structure is read as 32-bit words. That is safe
+        // because the kernel writes at most the given size, and any bits are valid integers.
+        var words = SIMD64<UInt32>()
+        var size = socklen_t(MemoryLayout.size(ofValue: words))
+        // On a socket, TIOCOUTQ is SIOCOUTQ, which writes one `int`.
+        guard ioctl(descriptor, UInt(TIOCOUTQ), &undelivered) == 0,
+            getsockopt(descriptor, CInt(IPPROTO_TCP), TCP_INFO, &words, &size) == 0
+        else { return nil }
+        self.acknowledgedBytes = UInt64(words[31]) << 32 | UInt64(words[30])
+        self.undeliveredBytes = max(0, Int(undelivered))
+        self.minimumRoundTrip = .microseconds(Int64(words[37]))
+        #else
+        return nil
+        #endif
+    }
+}

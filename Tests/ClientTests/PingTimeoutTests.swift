@@ -1,0 +1,32 @@
+import NIOCore
+import Testing
+
+@testable import DunlinClient
+
+@Suite("Waiting for PINGRESP")
+struct PingTimeoutTests {
+    /// The second in which a timeout of 10 s expires, with 100,000 bytes ahead of PINGREQ.
+    private func expiry(ahead: Int = 100_000, delivered: (_ second: Int) -> Int) -> Int? {
+        let start = NIODeadline.uptimeNanoseconds(0)
+        var timeout = PingTimeout(.seconds(10), acknowledgedBytes: 500, undeliveredBytes: ahead, now: start)
+        return (1...1000).first { second in
+            let now = start + .seconds(Int64(second))
+            return timeout.hasExpired(acknowledgedBytes: UInt64(500 + delivered(second)), now: now)
+        }
+    }
+
+    @Test("the timeout runs from when the earlier bytes have been delivered")
+    func upload() {
+        #expect(self.expiry { $0 * 1000 } == 111)
+    }
+
+    @Test("an upload that stops making progress times out")
+    func stalled() {
+        #expect(self.expiry { min($0, 20) * 1000 } == 31)
+    }
+
+    @Test("bytes that follow PINGREQ do not extend the timeout")
+    func laterBytes() {
+        #expect(self.expiry(ahead: 0) { $0 * 1000 } == 11)
+    }
+}
