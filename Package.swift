@@ -109,7 +109,7 @@ let package = Package(
             dependencies: [
                 "DunlinAuth", "DunlinClusterTypes", "DunlinStorage", "DunlinFiles", "Protocol", "Support", nioCore,
                 nioPosix, nioTLS, nioSSL,
-                nioHTTP1, crypto, heapModule, logging, serviceLifecycle,
+                nioHTTP1, crypto, dequeModule, heapModule, logging, serviceLifecycle,
             ],
             swiftSettings: settings
         ),

@@ -61,7 +61,7 @@ extension Connection {
         queue.bridge.remoteRetained = comparison
         guard !isAdmitted else { return true }
         if packet.qos == .exactlyOnce {
-            BridgeReceipts(shard: self.shard, session: session).onPublish(message, packetID: packet.packetID)
+            _ = PublisherReceipts(shard: self.shard, session: session).onPublish(message, packet)
         }
         self.drop(packet, session)
         return false

@@ -112,6 +112,7 @@ extension Connection {
         // An error in PUBREC frees the identifier at once.
         if entry.kind == .pubRec, let session = self.session, session.state.received.remove(packetID) {
             self.shard.forgetReceipt(packetID, of: session)
+            PublisherReceipts(shard: self.shard, session: session).onRefused(packetID)
         }
         if entry.reason == .success {
             self.acknowledge(entry.kind, packetID, .quotaExceeded, explanation: Self.storageFails)

@@ -89,13 +89,15 @@ extension Connection {
     ) throws(ProtocolError) -> Bool {
         guard let session = self.session else { return true }
         let message = self.view(of: publish, span, bytes)
-        guard publish.topicAlias == 0, bytes[publish.topicStart] != UInt8(ascii: "$"), !self.checksMessages else {
+        guard publish.topicAlias == 0, bytes[publish.topicStart] != UInt8(ascii: "$"), !self.checksMessages,
+            !publish.hasDisallowedCharacter
+        else {
             return try self.onUncommonPublish(publish, message, session)
         }
         return try self.take(publish, message, session)
     }
 
-    /// Handles a message with a topic alias, to a topic that begins with `$`, or of a listener that has a policy for it.
+    /// Handles a message with a topic alias, a `$` topic or a disallowed character, or of a listener with a policy for it.
     private func onUncommonPublish(
         _ publish: PublishView,
         _ message: MessageView,
@@ -109,7 +111,19 @@ extension Connection {
         } else if publish.topicAlias != 0 {
             try self.resolveAlias(of: publish, in: &message)
         }
+        let isDisallowed =
+            publish.hasDisallowedCharacter
+            || self.topics.hadDisallowedAlias && TopicName.hasDisallowedCharacter(message.topic)
         if self.checksMessages { try self.applyListenerPolicy(to: &message) }
+        if isDisallowed {
+            guard !self.waitsForHook() else { return false }
+            guard self.shard.shared.disallowedTopics.admits(message, from: self.metadata) else {
+                self.countReceived(message)
+                self.shard.statistics.refusedTopics += 1
+                self.refuse(PublishedPacket(publish), .topicNameInvalid, "the topic \(DisallowedTopics.refusalText)")
+                return true
+            }
+        }
         let isCommand: Bool = message.isDynamicSecurityCommand && self.shard.shared.access.directory.hasUsers
         if isCommand || message.isClosed(to: session.clientID, isSparkplugAware: self.delivery.isSparkplugAware) {
             guard !self.waitsForHook() else { return false }
@@ -132,13 +146,13 @@ extension Connection {
         _ message: MessageView,
         _ session: Session
     ) throws(ProtocolError) -> Bool {
-        let packet = PublishedPacket(publish)
-        if packet.qos == .exactlyOnce, self.stallsForReplica(of: session) {
-            self.stall(.missingCopy)
-            return false
-        }
-        if packet.qos == .exactlyOnce, session.state.fingerprints != nil {
-            BridgeReceipts(shard: self.shard, session: session).onPublish(message, packetID: packet.packetID)
+        var packet = PublishedPacket(publish)
+        if packet.qos == .exactlyOnce {
+            if self.stallsForReplica(of: session) {
+                self.stall(.missingCopy)
+                return false
+            }
+            packet.isRepeated = PublisherReceipts(shard: self.shard, session: session).onPublish(message, packet)
         }
         guard
             message.topic.count <= self.shard.limits.uncheckedTopicBytes
@@ -277,6 +291,9 @@ extension Connection {
             self.acknowledge(kind, packet.packetID, after: AnswerWait())
             return
         }
+        if kind == .pubRec, let session = self.session {
+            PublisherReceipts(shard: self.shard, session: session).onRefused(packet.packetID)
+        }
         guard self.acknowledgements.isEmpty else {
             self.hold(kind, packet.packetID, reason, explanation, after: AnswerWait())
             return
@@ -364,9 +381,7 @@ extension Connection {
             let isKnown = session.state.received.remove(ack.packetID)
             _ = session.state.unconfirmed.remove(ack.packetID)
             self.complete(ack.packetID, isKnown: isKnown, session)
-            if session.state.fingerprints != nil {
-                BridgeReceipts(shard: self.shard, session: session).onRelease(ack.packetID)
-            }
+            PublisherReceipts(shard: self.shard, session: session).onRelease(ack.packetID)
         }
     }
 

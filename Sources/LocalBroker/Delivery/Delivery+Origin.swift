@@ -26,7 +26,7 @@ extension Delivery {
             batch: session.state.storedNumber == 0 ? 0 : batch
         )
         // A bridge's remote broker may have reused the identifier with another copy of the session.
-        if let fingerprint = session.state.fingerprints?.values[packet.packetID] { origin.publisher ^= fingerprint }
+        if session.isBridge { origin.publisher ^= session.state.fingerprints?[packet.packetID] ?? 0 }
         if packet.isRepeated {
             origin.earlier = session.state.former?.messageSentAgain(packet.packetID)
         } else {

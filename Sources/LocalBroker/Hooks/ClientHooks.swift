@@ -39,7 +39,7 @@ struct PublishedPacket: Sendable {
     var qos: QoS
     /// 0 at QoS 0.
     var packetID: UInt16
-    /// The client says that it has sent it before.
+    /// The client may have sent it before, according to the DUP flag or the message's `ReceiptFingerprints`.
     var isRepeated: Bool
 
     init(_ publish: PublishView) {

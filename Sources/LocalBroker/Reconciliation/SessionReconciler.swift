@@ -171,7 +171,7 @@ final class SessionReconciler {
         session.state.received = original.received
         session.state.unconfirmed = original.unconfirmed
         session.state.former = original.former
-        BridgeReceipts(shard: self.shard, session: session).replace(with: original.fingerprints)
+        PublisherReceipts(shard: self.shard, session: session).replace(with: original.fingerprints)
         // A full disk would delete the stored queue at once, and postpone writing its replacement.
         let bytes: Int = 4 * (session.state.log.byteCount + original.log.byteCount)
         let fits: Bool = original.storedNumber != 0 || self.shard.shared.storage?.space?.fits(bytes: bytes) != false

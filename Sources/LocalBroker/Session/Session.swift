@@ -68,7 +68,7 @@ struct SessionState: Sendable {
     /// The epoch at which the client may last have received messages ahead of the queue, from a merged copy or past the
     /// `WillGate`; 0 if never. Queued wills that were superseded by then are not sent.
     var mergeEpoch: UInt64 = 0
-    /// Nil unless the session belongs to a bridge.
+    /// Identifies the messages of `received`. Nil until the client publishes at QoS 2.
     var fingerprints: ReceiptFingerprints?
 }
 
@@ -164,6 +164,8 @@ final class Session {
     var hasUnofferedJobs: Bool = false
     /// How much of the oldest messages `QueueFullPolicy.dropOldest` has yet to drop.
     var displacement: (count: Int, bytes: Int) = (0, 0)
+    /// When `ExpiredMessages` may search the queue again; `distantFuture` during a search.
+    var nextExpirySearch: NIODeadline = .distantPast
     /// It only stands for the application as a publisher, and is in no slot.
     var isApplication = false
     /// Its slot may be given to another session.
@@ -178,6 +180,8 @@ final class Session {
     var historyWeight: Int = 0
     /// The changes to its history are to be stored with the shard's next submission.
     var isHistoryDirty: Bool = false
+    /// The session is in `ShardJournal.dirtyFingerprints`.
+    var hasUnstoredFingerprints: Bool = false
     /// Nothing is sent until `JobDispatcher` has moved the jobs that the client may no longer read.
     @exclusivity(unchecked) var pausesForJobs: Bool = false
     /// The calls to make when other members have the jobs that are being transferred; nil if there is no transfer.

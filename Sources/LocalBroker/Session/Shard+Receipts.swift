@@ -18,6 +18,7 @@ extension Shard {
     ///
     /// - Parameter promises: the peers' confirmations that are missing.
     func noteOpenReceipts(of session: Session, _ promises: [PeerPromise]) {
+        PublisherReceipts(shard: self, session: session).onDisconnected()
         if session.state.received.count == 0 { session.state.openReceipts = nil }
         guard !promises.isEmpty else { return }
         let earlier = session.state.openReceipts

@@ -54,7 +54,7 @@ extension Shard {
     func deleteExchanges(of session: Session) {
         self.reconciler.deleteMark(of: session)
         self.reconciler.histories.deleteRows(of: session)
-        BridgeReceipts(shard: self, session: session).deleteAllStored()
+        PublisherReceipts(shard: self, session: session).deleteAllStored()
         OwedReleases(shard: self, session: session).deleteAllStored()
         guard session.state.log.staysInRange else { return }
         self.store(.delete(.setting(StoredIdentifiers.name(session: session.state.storedNumber))))

@@ -177,7 +177,10 @@ extension BrokerStorage {
             if existing == nil,
                 let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
             {
-                session.state.fingerprints = fingerprints.take(session: number, client: session.clientID)
+                if let stored = fingerprints.take(session: number, receipts: session.state.received) {
+                    session.state.fingerprints = stored.fingerprints
+                    for change in stored.changes { self.submit(change) }
+                }
                 session.state.owedReleases = releases.take(session: number)
                 parts[shard].append((session, claim.owner))
                 if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),

@@ -31,7 +31,7 @@ extension Shard {
         for (filter, held) in session.state.subscriptions {
             self.storeSubscription(filter.bytes, held, of: session, retainedFrom: owed[filter])
         }
-        BridgeReceipts(shard: self, session: session).storeAll()
+        PublisherReceipts(shard: self, session: session).storeAll()
         OwedReleases(shard: self, session: session).storeAll()
         for packetID in session.state.received.all where !session.state.unconfirmed.contains(packetID) {
             self.storeReceipt(packetID, of: session)

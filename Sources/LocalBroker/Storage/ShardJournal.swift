@@ -55,6 +55,8 @@ struct ShardJournal {
     var arriving: Set<UInt32> = []
     /// Sessions whose histories have changed since the last submission.
     var dirtyHistories: [Session] = []
+    /// Sessions whose `ReceiptFingerprints` have changed since the last submission.
+    var dirtyFingerprints: [Session] = []
 
     fileprivate var isEmpty: Bool {
         self.entries.isEmpty && self.promise == nil && self.groups.isEmpty && self.reads.isEmpty
@@ -216,6 +218,9 @@ extension Shard {
     func handInJournal() {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
         while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
+        while let session = self.journal.dirtyFingerprints.popLast() {
+            PublisherReceipts(shard: self, session: session).storeChanges()
+        }
         if self.journal.awaitedShards | self.journal.confirmingShards != 0 { self.delivery.postOutboxes() }
         if self.shared.storage != nil {
             let isWaiting = self.shared.waitingPublishers.isAny(now: self.now) || self.isDraining || self.isStopping

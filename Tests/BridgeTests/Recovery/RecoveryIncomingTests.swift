@@ -41,8 +41,12 @@ struct RecoveryIncomingTests {
                 let packetID = UInt16(request.message % 7 + 1)
                 answers.append(request)
                 if request.isRelease {
-                    let freed = copies[side].fingerprints.onRelease(packetID)
-                    copies[side].receipts.subtract(recovers ? freed : [packetID])
+                    copies[side].receipts.remove(packetID)
+                    guard copies[side].fingerprints.onRelease(packetID), recovers else { continue }
+                    for stale in copies[side].fingerprints.unresumed {
+                        copies[side].fingerprints.remove(stale)
+                        copies[side].receipts.remove(stale)
+                    }
                 } else {
                     let match = copies[side].fingerprints.onPublish(
                         packetID,
@@ -68,16 +72,5 @@ struct RecoveryIncomingTests {
         let all = Set(0..<Self.count)
         for seed in self.seeds { #expect(Set(self.delivered(seed: seed, copies: 2)) == all, "seed \(seed)") }
         #expect(self.seeds.contains { Set(self.delivered(seed: $0, copies: 2, recovers: false)) != all })
-    }
-
-    @Test("unresumed exchanges end when a new message is released")
-    func unresumed() {
-        var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
-        fingerprints.onConnected()
-        #expect(fingerprints.onRelease(2) == [2])
-        #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
-        #expect(fingerprints.onPublish(4, fingerprint: 40) == .unknown)
-        #expect(fingerprints.onRelease(4) == [4, 1])
-        #expect(fingerprints.values == [3: 30])
     }
 }
