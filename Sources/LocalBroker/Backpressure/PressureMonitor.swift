@@ -63,7 +63,9 @@ final class PressureMonitor {
 
     private func condition(of session: Session) -> PressuredFilter.Condition? {
         if self.shard.rejectsWhenFull(session), !self.shard.hasRoom(for: 0, in: session) {
-            return .full
+            // No new message reaches a queue whose publishers are refused, so nothing else would discard these.
+            _ = self.shard.discardExpired(for: 0, in: session)
+            if !self.shard.hasRoom(for: 0, in: session) { return .full }
         }
         return self.isSlow(session) ? .slow : nil
     }

@@ -186,9 +186,13 @@ struct BridgeQueue {
             self.noteDropped("memory is low, and the queue is not on disk (setting: --data)")
             return false
         }
-        if policy.maximumAgeSeconds != nil { self.dropExpired() }
+        if policy.maximumAgeSeconds != nil { self.expired.discardOldest() }
         let allowed: Int = self.capacity() - MessageRecord.size(of: message)
-        if self.session.state.log.byteCount <= allowed { return true }
+        func fits(withAllowance: Bool) -> Bool {
+            let allowance = withAllowance && allowed >= 0 ? ExpiredMessages.allowance(forBytes: allowed) : 0
+            return self.session.state.log.byteCount - allowance <= allowed
+        }
+        if fits(withAllowance: false) || self.expired.makeRoom(fits: fits) { return true }
         // A message that exceeds the whole queue must not empty it.
         let dropsOldest: Bool = policy.dropsOldest && allowed >= 0
         if dropsOldest { self.dropOldest(above: allowed) }
@@ -204,7 +208,7 @@ struct BridgeQueue {
     /// Drops what the policy no longer allows, as far as it is in memory.
     func trim() {
         guard let policy = self.bridge.policy else { return }
-        if policy.maximumAgeSeconds != nil { self.dropExpired() }
+        if policy.maximumAgeSeconds != nil { self.expired.discardOldest() }
         if policy.dropsOldest, policy.queueBytes > 0 { self.dropOldest(above: self.capacity()) }
     }
 
@@ -217,19 +221,9 @@ struct BridgeQueue {
         }
     }
 
-    private func dropExpired() {
-        while let entry = self.session.state.log.nextWaiting() {
-            var expiry: UInt64 = 0
-            self.session.state.log.withBytes(of: entry) { expiry = MessageRecord.read($0)?.expiry ?? 0 }
-            guard expiry != 0, expiry <= self.shard.nowMilliseconds else { return }
-            self.drop(entry)
-            self.shard.statistics.droppedExpired += 1
-            self.shard.noteDropped(of: self.session, .expired)
-            self.shard.noteDiscarded(of: self.session, .messageExpired)
-        }
-    }
+    private var expired: ExpiredMessages { ExpiredMessages(shard: self.shard, session: self.session) }
 
-    private func drop(_ oldest: OutboundLog.Entry) {
+    func drop(_ oldest: OutboundLog.Entry) {
         if oldest.retain {
             self.session.state.log.withBytes(of: oldest) { MessageRecord.read($0).map(MissedRetained(queue: self).add) }
         }

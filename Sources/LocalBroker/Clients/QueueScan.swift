@@ -18,6 +18,8 @@ package struct QueueScan: Sendable {
         package var kept: Int = 0
         /// Nil at the end of the queue.
         package var next: Position?
+        /// The earliest expiry among the messages that remain, if the scan `makesRoom`; 0 if none expires.
+        var earliestExpiry: UInt64 = 0
 
         package init() {}
     }
@@ -37,6 +39,8 @@ package struct QueueScan: Sendable {
     package var queuedBefore: UInt64?
     /// Selects the messages that have expired by this time of the broker's clock.
     var expiredBy: UInt64?
+    /// The scan serves `ExpiredMessages`, and keeps the messages in flight.
+    var makesRoom: Bool = false
     package var purges: Bool
     /// How many messages to list.
     package var limit: Int

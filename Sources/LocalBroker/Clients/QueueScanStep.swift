@@ -34,23 +34,35 @@ final class QueueScanStep {
 
     private var isFull: Bool { self.part.messages.count >= self.scan.limit || self.listedBytes >= Self.listedBytesMax }
 
-    private var isSettled: Bool {
-        self.session.phase == .present && !self.session.isUniting && self.session.sink == nil
-            && self.session.crossing == nil && self.session.jobsInTransit == nil
-    }
-
     func run() {
-        guard self.isSettled, !self.session.isReadingTail else { return self.done(.busy) }
+        guard self.session.hasSettledQueue, !self.session.isReadingTail else { return self.done(.busy) }
         self.shard.beginTick()
         if self.scan.purges { self.purgeMemory() } else { self.listMemory() }
         if self.isFull { return self.finish(hasMore: true) }
-        let tail: OutboundLog.Tail = self.session.state.log.tail
+        if self.advanceToTail() { self.readPage() } else { self.finish(hasMore: false) }
+    }
+
+    /// An alternative to `run` that returns at once and sends nothing to the client.
+    func purgeMemoryOnly() -> QueueScan.Part {
+        self.purgeMemory()
+        self.completePart(hasMore: self.advanceToTail())
+        return self.part
+    }
+
+    /// Returns whether the tail has messages to examine.
+    private func advanceToTail() -> Bool {
+        let tail = self.session.state.log.tail
         self.position.after = max(self.position.after, tail.after)
-        guard tail.count > 0, self.position.after < self.position.through else { return self.finish(hasMore: false) }
-        self.readPage()
+        return tail.count > 0 && self.position.after < self.position.through
     }
 
     private func finish(hasMore: Bool) {
+        self.completePart(hasMore: hasMore)
+        self.session.connection?.pump()
+        self.shard.afterStorage(ifNeeded: self.part.deleted > 0 && self.isStored) { self.done(.part(self.part)) }
+    }
+
+    private func completePart(hasMore: Bool) {
         self.part.next = hasMore ? self.position : nil
         self.shard.noteDiscarded(
             self.part.deleted,
@@ -58,12 +70,19 @@ final class QueueScanStep {
             self.scan.expiredBy == nil ? .deleted : .messageExpired
         )
         if self.part.deleted > 0 { self.shard.storeChanges(of: self.session) }
-        self.session.connection?.pump()
-        self.shard.afterStorage(ifNeeded: self.part.deleted > 0 && self.isStored) { self.done(.part(self.part)) }
     }
 
     private func selects(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
-        entry.state != .done && self.shares?.contains(entry.share) != false && self.scan.matches(record)
+        guard entry.state != .done, self.shares?.contains(entry.share) != false else { return false }
+        guard self.scan.makesRoom else { return self.scan.matches(record) }
+        guard entry.state == .waiting else { return false }
+        // A bridge must remember the retained messages that it drops, which only `BridgeQueue` does.
+        if !(self.session.isBridge && entry.retain), self.scan.matches(record) { return true }
+        let expiry = MessageRecord.expiry(of: record)
+        if expiry != 0, self.part.earliestExpiry == 0 || expiry < self.part.earliestExpiry {
+            self.part.earliestExpiry = expiry
+        }
+        return false
     }
 
     private func isAhead(_ entry: OutboundLog.Entry) -> Bool {
@@ -121,7 +140,7 @@ final class QueueScanStep {
     private func onDeleted(releasing entries: [OutboundLog.Entry]) {
         guard self.part.deleted > 0 else { return }
         self.shard.reconciler.willRemoveMessages(of: self.session)
-        if self.session.connection == nil { self.session.state.retainedCredit = RetainedCredit() }
+        if self.session.connection == nil, !self.scan.makesRoom { self.session.state.retainedCredit = RetainedCredit() }
         for entry in entries where entry.state == .awaitingReceived || self.session.bridge?.needsRelease() == true {
             OwedReleases(shard: self.shard, session: self.session).insert(entry.packetID)
         }
@@ -155,7 +174,9 @@ final class QueueScanStep {
     private func onRead(_ page: [StoredMessage], number: UInt64) {
         self.session.isReadingTail = false
         // The next step finds out where the session has gone.
-        guard self.isSettled, self.session.state.storedNumber == number else { return self.finish(hasMore: true) }
+        guard self.session.hasSettledQueue, self.session.state.storedNumber == number else {
+            return self.finish(hasMore: true)
+        }
         var released: [OutboundLog.Entry] = []
         for message in page where message.delivery.message <= self.position.through && !self.isFull {
             self.position.after = message.delivery.message
@@ -179,6 +200,14 @@ final class QueueScanStep {
 
 @available(*, unavailable)
 extension QueueScanStep: Sendable {}
+
+extension Session {
+    /// Whether no migration, merge or transfer of jobs is using the queue.
+    var hasSettledQueue: Bool {
+        self.phase == .present && !self.isUniting && self.sink == nil && self.crossing == nil
+            && self.jobsInTransit == nil
+    }
+}
 
 extension OutboundLog {
     /// Removes unfinished messages from memory, without allocating for each of them.

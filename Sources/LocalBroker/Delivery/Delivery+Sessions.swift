@@ -194,7 +194,7 @@ extension Delivery {
         let size = message.payload.count
         if let queue = BridgeQueue(session, shard: self.shard) {
             guard queue.makeRoom(for: message) else { return }
-        } else if !self.shard.hasRoom(for: size, in: session) {
+        } else if !self.shard.hasRoom(for: size, in: session), !self.shard.discardExpired(for: size, in: session) {
             if qos != .atMostOnce { self.shard.pressure.watch(session, receiving: message) }
             let mayExceed: Bool = qos != .atMostOnce && self.shard.pressure.allowsExcess(in: session)
             guard mayExceed || self.shard.makeRoom(for: size, in: session) else { return }

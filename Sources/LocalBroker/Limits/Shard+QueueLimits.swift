@@ -50,12 +50,28 @@ extension Shard {
     }
 
     @inline(never)
-    private func hasRoomInLongQueue(for size: Int, in session: Session) -> Bool {
-        let (count, bytes): (Int, Int) = session.countedQueue
+    private func hasRoomInLongQueue(for size: Int, in session: Session, withAllowance: Bool = false) -> Bool {
+        var (count, bytes) = session.countedQueue
+        if withAllowance {
+            count -= ExpiredMessages.allowance(forCount: self.countMax(of: session))
+            bytes -= ExpiredMessages.allowance(forBytes: self.bytesMax(of: session))
+        }
         // Messages of the tail take no memory, so a shortage of it is no reason to drop them.
         let takesMemory: Bool = session.state.log.tail.count == 0 && !self.followsDisk(session)
         return count < self.countMax(of: session)
             && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
+    }
+
+    /// Discards the expired messages of a full queue.
+    ///
+    /// - Returns: whether the message may be queued now.
+    @inline(never)
+    func discardExpired(for size: Int, in session: Session) -> Bool {
+        ExpiredMessages(shard: self, session: session).makeRoom { withAllowance in
+            withAllowance
+                ? self.hasRoomInLongQueue(for: size, in: session, withAllowance: true)
+                : self.hasRoom(for: size, in: session)
+        }
     }
 
     /// Whether a connected client's queue is long enough for backpressure. The rest of the limit is for messages that are

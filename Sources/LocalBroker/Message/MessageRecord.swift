@@ -220,6 +220,12 @@ package enum MessageRecord {
         return MessageID.take(from: &origin)
     }
 
+    /// Reads only the expiry; 0 if there is none.
+    static func expiry(of record: UnsafeRawBufferPointer) -> UInt64 {
+        guard let flags = record.first, flags & Self.expiryFlag != 0 else { return 0 }
+        return Self.read(record)?.expiry ?? 0
+    }
+
     static func hasOrigin(_ record: UnsafeRawBufferPointer) -> Bool {
         record.first.map { $0 & Self.originFlag != 0 } ?? false
     }

@@ -96,7 +96,7 @@ final class StagedQueue {
             let number: UInt64 = self.shard.numberArrival(record, behind: holder.state.log.lastMessage)
             let joinsTail: Bool = entry.state == .waiting
             if joinsTail {
-                holder.state.log.appendToTail(&entry, storedAs: number)
+                holder.state.log.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
             } else {
                 holder.state.log.setNumber(number, of: &entry)
             }

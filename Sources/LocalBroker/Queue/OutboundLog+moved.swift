@@ -30,6 +30,7 @@ extension OutboundLog {
         }
         self.bytes.writeBytes(record)
         self.heldBytes += record.count
+        self.noteExpiry(MessageRecord.expiry(of: record))
         self.entries.append(entry)
         return true
     }

@@ -66,6 +66,7 @@ extension OutboundLog {
         self.bytes.writeBytes(record)
         self.heldBytes += record.count
         if entry.qos == .atMostOnce { self.atMostOnce += 1 }
+        self.noteExpiry(MessageRecord.expiry(of: record))
         self.entries.append(entry)
         self.storedThrough = max(self.storedThrough, entry.message)
         if entry.message > self.lastMessage {

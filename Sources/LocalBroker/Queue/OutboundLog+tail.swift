@@ -39,7 +39,8 @@ extension OutboundLog {
     }
 
     /// Counts a message that is in the storage only.
-    mutating func appendToTail(_ entry: inout Entry, storedAs number: UInt64) {
+    mutating func appendToTail(_ entry: inout Entry, storedAs number: UInt64, expiry: UInt64) {
+        self.noteExpiry(expiry)
         if self.tail.count == 0 { self.tail.after = self.lastMessage }
         self.setNumber(number, of: &entry)
         if self.tail.count == 0 { self.tail.firstPacketID = entry.packetID }
@@ -65,6 +66,7 @@ extension OutboundLog {
 
     /// Counts a stored message of an earlier process, behind all others.
     mutating func restoreInTail(_ stored: Stored.Delivery) {
+        self.hasUnknownExpiry = true
         if self.tail.count == 0 {
             self.tail.after = self.lastMessage
             self.tail.firstPacketID = stored.packetID

@@ -80,6 +80,10 @@ struct OutboundLog: Sendable {
     var hasGaps = false
     /// New packet identifiers stay within the `IdentifierRange` of the last one.
     var staysInRange: Bool = false
+    /// Some waiting messages have not been examined for `earliestExpiry`.
+    var hasUnknownExpiry: Bool = false
+    /// No waiting message expires before this time of the broker's clock. It is not raised when messages leave.
+    var earliestExpiry: UInt64 = .max
 
     init() {
         self.entries = Self.noEntries
@@ -122,7 +126,14 @@ struct OutboundLog: Sendable {
         )
         if number != 0 { self.setNumber(number, of: &entry) }
         if qos == .atMostOnce { self.atMostOnce += 1 }
+        self.noteExpiry(message.expiry)
         self.entries.append(entry)
+    }
+
+    /// - Parameter expiry: 0 for a message that never expires.
+    @inline(__always)
+    mutating func noteExpiry(_ expiry: UInt64) {
+        if expiry != 0 { self.earliestExpiry = min(self.earliestExpiry, expiry) }
     }
 
     /// Returns its length.
@@ -331,6 +342,7 @@ struct OutboundLog: Sendable {
             self.bytes.writeBytes(record)
             self.heldBytes += record.count
             if copy.qos == .atMostOnce { self.atMostOnce += 1 }
+            self.noteExpiry(MessageRecord.expiry(of: record))
             self.entries.append(copy)
         }
     }

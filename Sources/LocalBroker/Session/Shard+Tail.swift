@@ -80,7 +80,7 @@ extension Shard {
             share: share,
             subscriptionIdentifier: subscriptionIdentifier
         )
-        session.state.log.appendToTail(&entry, storedAs: number)
+        session.state.log.appendToTail(&entry, storedAs: number, expiry: message.expiry)
         self.storeUndeferred(Stored.Delivery(entry, session), record: record, of: session)
     }
 
@@ -221,7 +221,8 @@ extension Shard {
         }
         messages.forEachWaiting { entry, record in
             var entry = entry
-            session.state.log.appendToTail(&entry, storedAs: self.nextMessage(behind: session.state.log.lastMessage))
+            let number = self.nextMessage(behind: session.state.log.lastMessage)
+            session.state.log.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
             self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
         }
     }

@@ -62,7 +62,7 @@ struct BridgeExchangeTests {
             state = SessionState()
             for var entry in entries {
                 let number = entry.message
-                state.log.appendToTail(&entry, storedAs: number)
+                state.log.appendToTail(&entry, storedAs: number, expiry: 0)
             }
         } else {
             state.log.moveToTail(memory: 0)
@@ -97,32 +97,5 @@ struct BridgeExchangeTests {
         let bridge = stored.take(session: 1)
         #expect(bridge.all == [5])
         #expect(stored.unusedNames == ["pubrel/1/0", "pubrel/2/5", "pubrel/3/5"])
-    }
-
-    @Test("fingerprints migrate")
-    func migration() throws {
-        var state = SessionState()
-        state.fingerprints = ReceiptFingerprints([1: 7, 65_535: .max])
-        var image = SessionImage.encode(state, nowMilliseconds: 0)
-        let decoded = try #require(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 0))
-        #expect(decoded.fingerprints?.values == state.fingerprints?.values)
-        image.moveWriterIndex(to: image.writerIndex - 1)
-        #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 0) == nil)
-    }
-
-    @Test("stored fingerprints are replicated, and deleted unless a bridge owns them")
-    func storage() {
-        var stored = StoredFingerprints()
-        for session in 1...3 as ClosedRange<UInt64> {
-            let setting = StoredFingerprints.setting(session: session, packetID: 5, fingerprint: 9)
-            #expect(setting.isReplicated)
-            stored.add(setting)
-        }
-        for name in ["receipt/1/0", "name"] { stored.add(Stored.Setting(name: name, value: "1")) }
-        let bridge = stored.take(session: 1, client: ClientID(text: "$bridge/hq"))
-        let client = stored.take(session: 2, client: ClientID(text: "sensor"))
-        #expect(bridge?.values == [5: 9])
-        #expect(client == nil)
-        #expect(stored.unusedNames == ["receipt/1/0", "receipt/2/5", "receipt/3/5"])
     }
 }

@@ -186,6 +186,24 @@ struct BridgeSessionTests {
         }
     }
 
+    @Test("a full queue discards the expired messages behind a live one instead of a new message")
+    func expiredInFullQueue() async throws {
+        try await TestBroker.run(self.configuration(BridgeSessionPolicy(queueBytes: 1_000))) { test in
+            let bridge = try await self.subscribed(test)
+            try await self.publish(10..<11, .atLeastOnce, test)
+            let publisher = try await test.connect("expiring")
+            for _ in 0..<100 {
+                var message = Publish(topic: "t", payload: ByteBuffer(string: "00"), qos: .atLeastOnce, packetID: 1)
+                message.properties.messageExpiryInterval = 0
+                try await publisher.send(.publish(message))
+                try await publisher.expect(.ack(Ack(.pubAck, packetID: 1)))
+            }
+            try await self.publish(11..<41, .atLeastOnce, test)
+            try await bridge.with { $0.setWindow(100) }
+            for text in self.texts(10..<41) { #expect(try await bridge.next().text == text) }
+        }
+    }
+
     @Test("a release stays owed across restarts until PUBCOMP")
     func storedRelease() async throws {
         let storage = MemoryStorage()
