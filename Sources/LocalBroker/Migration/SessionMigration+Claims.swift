@@ -20,9 +20,28 @@ extension SessionMigration {
     }
 
     /// Claims the client's session from other nodes, once this node's state for it has been collected.
+    ///
+    /// A node that resumes after a stall reads the CONNECT of a client that has given up, and then the end of its
+    /// connection. The claim waits for that read, or it would take the session from the client's newer connection.
     func claimElsewhere(_ session: Session, _ connection: Connection, _ request: Shard.SessionRequest, isPresent: Bool)
     {
-        session.state.epoch = self.shard.shared.makeEpoch()
+        guard self.sessionClaims(for: connection) != nil else {
+            return self.claimIfConnected(session, connection, request, isPresent: isPresent)
+        }
+        self.shard.eventLoop.assumeIsolated().execute { [shard = self.shard] in
+            shard.beginTick()
+            shard.migration.claimIfConnected(session, connection, request, isPresent: isPresent)
+        }
+    }
+
+    private func claimIfConnected(
+        _ session: Session,
+        _ connection: Connection,
+        _ request: Shard.SessionRequest,
+        isPresent: Bool
+    ) {
+        // An abandoned CONNECT must not make this node's session win a merge with the one that its client is using.
+        if connection.isOpen || !isPresent { session.state.epoch = self.shard.shared.makeEpoch() }
         let claims: (any SessionClaims)? = self.sessionClaims(for: connection)
         guard connection.isOpen, let claims else {
             var request: Shard.SessionRequest = request

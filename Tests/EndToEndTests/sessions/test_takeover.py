@@ -23,6 +23,7 @@ from support.dunlin import (
 )
 from support.measurements import record
 from support.mqtt5 import Endpoint, Peer
+from support.wire import Raw, connect
 
 pytestmark = pytest.mark.alone
 
@@ -230,6 +231,24 @@ def test_a_session_with_a_thousand_queued_messages_moves_at_once(cluster):
     print(f"measured: CONNECT to CONNACK of 100 moves: p50 {times[50] * 1e3:.1f} ms, p99 {times[98] * 1e3:.1f} ms")
     # Other processes may hold up a few.
     record("migration.connack_p50_seconds", times[50])
+
+
+def test_a_stalled_node_does_not_take_a_session_for_a_connect_that_its_client_has_abandoned(cluster):
+    patient = ["--gossip-profile", "wan"]
+    first = cluster.node(flags=patient)
+    second = cluster.node(join=[first], flags=patient)
+    topic, name = unique("abandoned"), unique("impatient")
+    with Client(first, name, clean=False, expiry=300) as client:
+        client.subscribe(topic, 1)
+        settle(client, topic, [second])
+        second.pause()
+        with Raw(second.mqtt) as abandoned:
+            abandoned.send(connect(name, flags=0))
+        second.process.send_signal(signal.SIGCONT)
+        with Client(second) as publisher:
+            publisher.publish(topic, "afterwards", 1)
+        assert "session taken over" not in first.log()
+        assert client.payloads(1) == ["afterwards"]
 
 
 def test_a_client_waits_for_its_session_while_the_node_with_it_hangs_and_nobody_else_does(cluster):

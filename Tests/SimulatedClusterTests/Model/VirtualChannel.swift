@@ -156,7 +156,8 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         self.isDeliveryPlanned = true
         self.loop.execute {
             self.isDeliveryPlanned = false
-            self.deliver()
+            // Like NIO, it reports an end that has already arrived in the same task as the last bytes.
+            repeat { self.deliver() } while self.hasEnded && self.isActive && self.isReadWanted
         }
     }
 

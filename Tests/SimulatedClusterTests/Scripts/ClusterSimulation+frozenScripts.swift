@@ -2,10 +2,11 @@ import Protocol
 
 @testable import LocalBroker
 
-/// A node that has no sessions freezes repeatedly, each time too briefly to be declared dead.
+/// Scripts in which a node freezes.
 extension ClusterSimulation {
     private static let freezeMilliseconds: UInt64 = 900
 
+    /// A node that has no sessions freezes repeatedly, each time too briefly to be declared dead.
     func freezeUnrelatedNode(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         let publisher = self.join(roles.owner, isKept: false)
@@ -41,6 +42,24 @@ extension ClusterSimulation {
         }
         self.waitForRecovery()
         for client in clients where !client.isOnline { self.breaks("\(client.name) was disconnected") }
+    }
+
+    /// The stalled node has no session of the client in the first two rounds, and its original session in the third.
+    func abandonConnects(_ roles: Roles) {
+        let client = self.join(roles.owner, subscribing: ["t/0"])
+        let rounds: [(stalled: VirtualNode, next: VirtualNode, seconds: UInt64)] = [
+            (roles.third, roles.owner, 1), (roles.third, roles.owner, 6), (roles.owner, roles.backup, 10),
+        ]
+        for (stalled, next, seconds) in rounds {
+            self.waitForRecovery()
+            self.stall(stalled, nanoseconds: seconds * FaultHistory.second)
+            self.connect(client, to: stalled, closingFirst: true)
+            self.run(milliseconds: 400)
+            self.move(client, to: next)
+            let connection = client.connection
+            self.runWhileSound(milliseconds: Double(seconds + 4) * 1_000)
+            if client.connection != connection { self.breaks("an abandoned CONNECT has disconnected \(client.name)") }
+        }
     }
 
     private func freeze(_ node: VirtualNode, during steps: () -> Void) {

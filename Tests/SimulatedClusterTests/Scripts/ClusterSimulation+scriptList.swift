@@ -91,6 +91,8 @@ extension ClusterSimulation {
         case reconnectStorm
         /// Clients connect, migrate and publish retained messages while a node without sessions is frozen.
         case frozenUnrelatedNode
+        /// A stalled node resumes with the CONNECT of a client that has given up and is connected to another node.
+        case abandonedConnect
         /// Two sessions change places while an isolated node has a backlog for them.
         case backlogAfterMigration
         /// A session migrates within 500 ms of the end of a partition.
@@ -287,7 +289,7 @@ extension ClusterSimulation {
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
-            case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode: .pauses
+            case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode, .abandonedConnect: .pauses
             case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: .all
             case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyRemnants: .partitions

@@ -111,6 +111,7 @@ extension ClusterSimulation {
         case .willsBehindPartition: self.publishWillsBehindPartition(roles)
         case .willsAfterRestart, .willsAfterUnreplicatedRestart: self.restartWithWills(roles)
         case .frozenUnrelatedNode: self.freezeUnrelatedNode(roles)
+        case .abandonedConnect: self.abandonConnects(roles)
         case .reconnectStorm: self.reconnectAtOnce(roles)
         case .willOnDelayedLink: self.delayWillDuringTakeover(roles)
         case .backlogAfterMigration: self.migrateBothWays(roles)
