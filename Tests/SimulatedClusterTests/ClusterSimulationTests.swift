@@ -36,7 +36,7 @@ struct ClusterSimulationTests {
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
     private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
 
-    /// Runs a simulation and prints its findings. Those with a cause are printed only in a survey or with a trace.
+    /// Runs a simulation and prints its findings. Only a survey or a trace has all that have a cause.
     ///
     /// - Returns: a failure to rerun with a trace. A survey records failures here instead, and returns nil.
     private static func run(_ simulation: ClusterSimulation, profile: String) -> String? {
@@ -45,7 +45,8 @@ struct ClusterSimulationTests {
         let failure = simulation.run()
         let name = "profile=\(profile) seed=\(simulation.seed)"
         if Self.isTracing { TestEnvironment.say("TRACE \(name)\n" + simulation.story.joined(separator: "\n")) }
-        for finding in simulation.findings where finding.cause == nil || Self.isSurvey || Self.isTracing {
+        let isVerbose = Self.isSurvey || Self.isTracing
+        for finding in simulation.findings where finding.cause == nil || finding.scope == .settled || isVerbose {
             TestEnvironment.say("FINDING \(name) \(finding.line)")
         }
         guard Self.isSurvey else { return failure }
@@ -110,13 +111,7 @@ struct ClusterSimulationTests {
         #expect(weather != .pair || tally.recoveries.checked >= tally.runs)
         #expect(weather != .pair || tally.runs < 3 || 2 * tally.wills.checked >= tally.runs)
         #expect(weather != .machines || tally.runs < 10 || 4 * tally.missingMembers.checked >= tally.runs)
-        #expect(tally.counted <= tally.ceiling(for: weather))
-        let excesses = tally.excesses(for: weather)
-        withKnownIssue("in seed 91, two nodes in turn fail with a burst of QoS 1 messages in flight") {
-            #expect(excesses == [])
-        } when: {
-            weather == .all && seeds == Array(1...100) && excesses == ["unsettled: 814 > 630"]
-        }
+        #expect(tally.excesses(for: weather) == [])
     }
 
     @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")

@@ -121,11 +121,6 @@ def test_the_network_is_torn_and_heals_and_no_message_is_lost_or_doubled(cluster
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [3], indirect=True)
-def test_a_backlog_stays_in_order_when_its_session_migrates_twice_during_a_partition(cluster, network, tmp_path):
-    """A known failure, in most runs of this seed."""
-    try:
-        test_the_network_is_torn_and_heals_and_no_message_is_lost_or_doubled(cluster, network, tmp_path, seed=514_655_175)
-    except AssertionError as error:
-        if re.match(r"s-slow5 received \d+ of q/p-n2/\S+ behind ", str(error)):
-            pytest.xfail("redirected messages of the isolated node overtake its forwarded backlog")
-        raise
+def test_a_backlog_arrives_once_when_its_session_migrates_twice_during_a_partition(cluster, network, tmp_path):
+    """In most runs of this seed, redirected messages of the isolated node overtake its forwarded backlog."""
+    test_the_network_is_torn_and_heals_and_no_message_is_lost_or_doubled(cluster, network, tmp_path, seed=514_655_175)

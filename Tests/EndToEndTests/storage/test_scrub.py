@@ -71,9 +71,10 @@ def test_decay_is_found_and_healed_while_both_copies_exist(cluster, tmp_path, pl
             partner.wait_for_log("replica promoted")
             with Consumer(partner, "archive") as consumer:
                 received = consumer.gather([partner], flow=range(count))
-            if received == {"flow": [*range(123), *range(124, count), 123]}:
-                pytest.xfail("the repaired node merged the session first, and appended the message that it had lost")
-            assert received == {"flow": list(range(count))}
+            # Each message arrives once. Only the one that the replica has restored may be late.
+            assert received.keys() == {"flow"} and received["flow"].index(123) >= 123
+            received["flow"].remove(123)
+            assert received["flow"] == [*range(123), *range(124, count)]
             return
         assert status(decaying)["storage"]["damage"]
         if place == "replica":

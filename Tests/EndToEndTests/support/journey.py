@@ -5,7 +5,7 @@ import threading
 import time
 
 from support.dunlin import PATIENCE, until
-from support.moving import Publisher, Subscriber
+from support.moving import Partition, Publisher, Subscriber
 from support.node_status import routed, status
 
 
@@ -20,6 +20,7 @@ class World:
         # Nodes that are stopped in order: their clients go elsewhere, and nothing else changes for anybody.
         self.leaving = set()
         self.changed_at = float("-inf")
+        self.partitions = []
 
     def side(self, node):
         """Nodes on one side reach each other; a dead one is on none."""
@@ -40,7 +41,12 @@ class World:
             self.changed_at = time.monotonic()
             for actor in actors:
                 actor.on_change()
+            earlier = self.partitions[-1:]
+            if len(set(self._sides.values()) - {None}) > 1:
+                self.partitions.append(Partition(dict(self._sides), start=self.changed_at))
             act()
+            for partition in earlier:
+                partition.end = min(partition.end, time.monotonic())
 
 
 class Journey:

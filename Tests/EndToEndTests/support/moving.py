@@ -7,6 +7,7 @@ What is checked, of all that was acknowledged with PUBACK or PUBREC, at every su
    only if its publisher or its subscriber had left it unacknowledged.
 3. What one publisher sends at one QoS to one topic comes in that order. Excepted is what it sent at two nodes, if some of it
    was unacknowledged when it moved, or a node was out of reach: then each of the two may have something that waits.
+   A message can also be overtaken if a network partition delayed it, and its subscriber changed nodes during that partition.
 
 A client whose session is at a node that is dead or out of reach waits for it, unless it is impatient: then it gets a new
 session where it connects, which is united with the old one later; what reached both may come twice, and in another order. So
@@ -16,9 +17,11 @@ cluster has settled, and excused from 2 and 3 until then, never from 1.
 
 import bisect
 import contextlib
+import dataclasses
+import itertools
 import time
 
-from support.dunlin import PATIENCE, scaled
+from support.dunlin import PATIENCE, Node, scaled
 from support.durable import Actor, Flow, Refused
 from support.wire import DISCONNECT, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, packet, publish, subscribe, u16
 
@@ -30,6 +33,15 @@ MOVE_SECONDS = 0.5
 
 # A publisher is answered after 5 s when a node that is to have its message is silent.
 ANSWER_SECONDS = 5 + PATIENCE
+
+
+@dataclasses.dataclass
+class Partition:
+    """A period in which only the nodes on the same side reach each other. It ends when all links are up again."""
+
+    sides: dict[Node, int | None]
+    start: float
+    end: float = float("inf")
 
 
 class Traveller(Actor):
@@ -44,6 +56,7 @@ class Traveller(Actor):
         self.moves = self.refusals = 0
         # Where and when it connected.
         self.trail = []
+        self._connections = []
         self._version = version
         self._stay = stay
         self._is_impatient = is_impatient
@@ -119,6 +132,7 @@ class Traveller(Actor):
             self.home = before if isinstance(error, ConnectionRefusedError) else node
             return None
         self.moves += 1
+        self._connections.append((node, time.monotonic()))
         self.trail.append(f"{node.name} {time.monotonic():.3f} {'goes on' if flow.session_present else 'new'}")
         assert flow.session_present or not self._has_session or self.is_in_doubt, (
             f"{self.name} moved from {before.name} to {node.name} and its session did not: {self.moves} moves"
@@ -172,10 +186,19 @@ class Publisher(Traveller):
         return f"q/{self.name}/{self.qos(number)}/{number // 2 % 2}"
 
     def _note(self, number, what):
-        self._history.setdefault(number, []).append(f"{what} at {self.home.name} {time.monotonic():.3f}")
+        self._history.setdefault(number, []).append((what, self.home, time.monotonic()))
 
     def history(self, number):
-        return f"{number} was {', '.join(self._history[number])}; now {time.monotonic():.3f}"
+        events = ", ".join(f"{what} at {node.name} {moment:.3f}" for what, node, moment in self._history[number])
+        return f"{number} was {events}; now {time.monotonic():.3f}"
+
+    def was_delayed(self, number: int, partition: Partition, destination: Node) -> bool:
+        """Whether the message was in flight during the partition, at a node that could not reach the destination."""
+        events = list(self._history[number])
+        acknowledged_at = min((moment for what, _, moment in events if what == "acknowledged"), default=float("inf"))
+        return acknowledged_at >= partition.start and any(
+            moment <= partition.end and partition.sides[node] != partition.sides[destination] for _, node, moment in events
+        )
 
     def stretch(self, number):
         return bisect.bisect(self._stretches, number)
@@ -366,7 +389,15 @@ class Subscriber(Traveller):
             return
         highest = self._highest.get(message.topic, 0)
         is_ordered = number > highest or publisher.stretch(number) != publisher.stretch(highest)
-        assert is_excused or is_ordered, f"{what} behind {highest}; {history}"
+        assert is_excused or is_ordered or self._was_forwarded(publisher, number), f"{what} behind {highest}; {history}"
         seen.add(number)
         self._highest[message.topic] = max(number, highest)
         self.count += 1
+
+    def _was_forwarded(self, publisher: Publisher, number: int) -> bool:
+        """Whether a partition delayed the message on its way to a node that this client left during that partition."""
+        return any(
+            source is not target and partition.start <= moment <= partition.end and publisher.was_delayed(number, partition, source)
+            for partition in self.world.partitions
+            for (source, _), (target, moment) in itertools.pairwise(self._connections)
+        )

@@ -133,6 +133,111 @@ struct CheckerTests {
         #expect(simulation.findings.map(\.cause) == [expected])
     }
 
+    /// Client 0 receives 200 QoS 1 messages, and all of them again after a crash of its node.
+    private func repeatQueue(secondsBeforeCrash: Double, copies: Int = 1) throws -> Tally {
+        let simulation = try self.simulation(qos: .atLeastOnce)
+        let start = simulation.time.now
+        var message = simulation.ledger.messages[0]
+        (message.sentAt, message.acknowledgedAt) = (start - 60 * Self.second, start - 60 * Self.second)
+        simulation.ledger.messages = Array(repeating: message, count: 200)
+        for number in 0..<200 { self.receive(number, in: simulation) }
+        let crash = start + Self.second + UInt64(secondsBeforeCrash * 1e9)
+        simulation.ledger.windows.open(.exit, at: crash, lacksDisk: true)
+        simulation.ledger.clients[0].visits.append(.init(node: 2, epoch: 2, time: crash + 1))
+        for _ in 0..<copies {
+            for var receipt in simulation.ledger.clients[0].received.prefix(200) {
+                (receipt.visit, receipt.generation, receipt.time) = (1, 1, crash + 2 * Self.second)
+                simulation.ledger.clients[0].received.append(receipt)
+                _ = simulation.checkDuplicate(receipt, of: 0)
+            }
+        }
+        #expect(simulation.findings.count == 200 * copies)
+        var tally = Tally()
+        tally.add(simulation)
+        return tally
+    }
+
+    @Test("a burst that was acknowledged just before a fault is one incident")
+    func burst() throws {
+        let tally = try self.repeatQueue(secondsBeforeCrash: 0.5)
+        #expect(tally.excesses(for: .all) == [])
+        #expect(tally.report(for: .all).contains("newSession incidents=1 "))
+    }
+
+    @Test("a queue that is delivered twice fails, even with a cause and within a fault's window")
+    func repeatedQueue() throws {
+        let excesses = try self.repeatQueue(secondsBeforeCrash: 1.5).excesses(for: .all)
+        #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
+    }
+
+    @Test("an incident does not cover further copies of its messages")
+    func repeatedBurst() throws {
+        let excesses = try self.repeatQueue(secondsBeforeCrash: 0.5, copies: 2).excesses(for: .all)
+        #expect(excesses.contains { $0.hasPrefix("settled: 200 > ") })
+    }
+
+    @Test("each retransmission by a publisher permits one more QoS 1 delivery")
+    func publisherRetransmission() throws {
+        let simulation = try self.simulation(qos: .atLeastOnce)
+        simulation.ledger.onResent(0, at: simulation.time.now)
+        for _ in 0..<3 { _ = simulation.checkDuplicate(self.receive(0, in: simulation), of: 0) }
+        #expect(simulation.findings.map(\.cause) == [.retransmitted, .resent])
+    }
+
+    @Test("a delivery is a retransmission only if its PUBACK was missing", arguments: [false, true])
+    func brokerRetransmission(isAcknowledged: Bool) throws {
+        let simulation = try self.simulation(qos: .atLeastOnce)
+        var receipt = self.receive(0, in: simulation)
+        if isAcknowledged { simulation.ledger.onPubAck(from: 0, packetID: 1, at: receipt.time) }
+        simulation.ledger.clients[0].visits.append(.init(node: 0, epoch: 0, time: receipt.time + 1))
+        receipt.visit = 1
+        simulation.ledger.clients[0].received.append(receipt)
+        _ = simulation.checkDuplicate(receipt, of: 0)
+        #expect(simulation.findings.map(\.cause) == [isAcknowledged ? .unsettled : .retransmitted])
+    }
+
+    @Test(
+        "a backlog may be overtaken only if its session migrates during the partition",
+        arguments: ["migrated", "stayed", "migrated later", "other partition"]
+    )
+    func forwardedBacklog(variant: String) throws {
+        let simulation = try self.simulation()
+        let now = simulation.time.now
+        simulation.faults.noteSeparation(of: variant == "other partition" ? 2 : 1, from: 0, isDeclared: true, at: now)
+        let time = variant == "migrated later" ? now + Self.second : now
+        let node = variant == "stayed" ? 0 : 2
+        simulation.ledger.clients[0].visits[0].connectedAt = now - 1
+        simulation.ledger.clients[0].visits.append(.init(node: node, epoch: 2, time: time, connectedAt: time))
+        self.receive(1, in: simulation)
+        simulation.checkOrder(self.receive(0, in: simulation), of: 0)
+        #expect(simulation.findings.map(\.cause) == [variant == "migrated" ? .forwarded : nil])
+    }
+
+    @Test(
+        "after a session has ended with its node, an older one may miss only what a node accepted without knowing it",
+        arguments: ["unknown", "reachable", "known", "not resumed", "not ended"]
+    )
+    func olderSession(variant: String) throws {
+        let simulation = try ClusterSimulation(seed: 1, weather: .all, script: .rollbackWithoutStorage, shards: 1)
+        let now = simulation.time.now
+        simulation.ledger = try self.simulation().ledger
+        _ = simulation.addClient(isKept: true)
+        let (old, lost) = (now - 20 * Self.second, now - 2 * Self.second)
+        simulation.ledger.subscriptions[0].requestedAt = lost
+        simulation.ledger.clients[0].visits = [(2, old), (0, lost), (variant == "not resumed" ? 1 : 2, now + 1)].map {
+            .init(node: $0, epoch: UInt64($0), time: $1, connectedAt: $1)
+        }
+        if variant != "not ended" {
+            simulation.faults.exits = [
+                .init(node: 0, time: lost + 1, isGraceful: false, replicas: [], clients: [0], otherCopies: [:])
+            ]
+        }
+        simulation.faults.starts[1] = (node: 1, time: variant == "known" ? old : now - Self.second)
+        if variant != "reachable" { simulation.faults.noteSeparation(of: 1, from: 2, isDeclared: true, at: now) }
+        self.receive(1, in: simulation)
+        #expect(simulation.isExcused(0, simulation.ledger.subscriptions[0]) == (variant == "unknown"))
+    }
+
     @Test(
         "an anomaly is only counted during overlapping faults or the failure of a node without a disk",
         arguments: ["none", "single", "successive", "overlapping", "no disk", "recovered", "script"]

@@ -18,12 +18,14 @@ struct ClusterLedger {
         /// When all links had last been up for a while since the node started; 0 if never.
         var wholeAt: UInt64
         var acknowledgedAt: UInt64?
-        /// Its publisher has sent it again.
-        var isResent = false
+        /// How often its publisher has sent it.
+        var transmissions: Int = 1
         /// When it was first sent again to another process.
         var resentElsewhereAt: UInt64?
         var isWill = false
         var isRetained = false
+
+        var isResent: Bool { self.transmissions > 1 }
     }
 
     struct Subscription {
@@ -129,6 +131,8 @@ struct ClusterLedger {
         var packetID: UInt16
         /// When PUBREL arrived.
         var releasedAt: UInt64?
+        /// When the client sent PUBACK.
+        var acknowledgedAt: UInt64?
     }
 
     var messages: [Message] = []
@@ -197,7 +201,7 @@ struct ClusterLedger {
 
     mutating func onResent(_ number: Int, at time: UInt64) {
         let message = self.messages[number]
-        self.messages[number].isResent = true
+        self.messages[number].transmissions += 1
         guard self.clients[message.publisher].visits.last?.epoch != message.epoch else { return }
         self.messages[number].resentElsewhereAt = message.resentElsewhereAt ?? time
     }
@@ -205,6 +209,14 @@ struct ClusterLedger {
     mutating func onReleased(_ client: Int, packetID: UInt16, at time: UInt64) {
         guard let index = self.clients[client].received.lastIndex(where: { $0.packetID == packetID }) else { return }
         self.clients[client].received[index].releasedAt = time
+    }
+
+    mutating func onPubAck(from client: Int, packetID: UInt16, at time: UInt64) {
+        // The deletion of a retained message has no receipt.
+        guard let index = self.clients[client].received.lastIndex(where: { $0.packetID == packetID }),
+            self.clients[client].received[index].visit == self.clients[client].visits.count - 1
+        else { return }
+        self.clients[client].received[index].acknowledgedAt = time
     }
 
     /// The last live delivery of a message before the client's latest receipt.

@@ -15,14 +15,31 @@ extension ClusterSimulation {
     /// - Returns: whether the same session had received the message before.
     func checkDuplicate(_ receipt: ClusterLedger.Receipt, of client: Int) -> Bool {
         guard let first = self.ledger.previousReceipt(of: receipt.message, by: client) else { return false }
+        let receipts: [GroupReceipt] = self.ledger.clients[client].received
+            .filter { $0.message == receipt.message && !$0.isRetained }.map { (client, $0) }
         self.report(
             .duplicate,
-            cause: self.causeOfDuplicate(client, first, receipt),
+            cause: self.isRetransmission(receipts) ? .retransmitted : self.causeOfDuplicate(client, first, receipt),
+            scope: self.scopeOfDuplicate(receipts),
             since: first.time,
             "\(self.ledger.words(receipt.message)); first \(self.describe(first, of: client)); "
                 + "again \(self.describe(receipt, of: client)); \(self.describeFaults(since: first.time))"
         )
         return first.generation == receipt.generation
+    }
+
+    /// Whether MQTT requires the last of these receipts of one message.
+    private func isRetransmission(_ receipts: [GroupReceipt]) -> Bool {
+        let ((client, previous), last) = (receipts[receipts.count - 2], receipts[receipts.count - 1])
+        let message = self.ledger.messages[previous.message]
+        // Each QoS 1 PUBLISH is a new message for its receiver. [MQTT-4.3.2-5]
+        if message.qos == .atLeastOnce, receipts.count <= message.transmissions { return true }
+        // A session sends a message again if the connection has ended without its PUBACK. [MQTT-4.4.0-1]
+        guard client == last.client, previous.generation == last.receipt.generation,
+            previous.visit != last.receipt.visit, self.isUnsettled(previous, of: client)
+        else { return false }
+        let epoch = self.ledger.clients[client].visits[previous.visit].epoch
+        return previous.acknowledgedAt.map { $0 >= self.ledger.deaths[epoch, default: .max] } ?? true
     }
 
     private func causeOfDuplicate(
@@ -136,6 +153,7 @@ extension ClusterSimulation {
             .duplicate,
             cause: isUndisturbed || self.ledger.isScripted
                 ? nil : self.causeOfGroupDuplicate(number, members, receipts),
+            scope: self.scopeOfDuplicate(receipts.sorted { $0.receipt.time < $1.receipt.time }),
             since: self.ledger.messages[number].sentAt,
             "shared \(self.ledger.words(number)); \(details); \(faults)"
         )
@@ -147,6 +165,7 @@ extension ClusterSimulation {
         _ receipts: [GroupReceipt]
     ) -> Finding.Cause? {
         let message = self.ledger.messages[number]
+        if message.qos == .atLeastOnce, receipts.count <= message.transmissions { return .retransmitted }
         if members.contains(where: { self.ledger.mayBePublishedTwice(number, for: $0.client) }) { return .resent }
         let wasDeclaredDead = self.membership.farewells.contains {
             $0.time > message.sentAt && $0.target == message.node

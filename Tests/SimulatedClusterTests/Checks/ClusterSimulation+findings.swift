@@ -5,12 +5,18 @@ extension ClusterSimulation {
     /// Records a finding. A violation ends the run, except in a survey, which goes on to check for loss.
     ///
     /// - Parameter since: when the delivery in question began.
-    func report(_ kind: Finding.Kind, cause: Finding.Cause? = nil, since: UInt64, _ text: String) {
+    func report(
+        _ kind: Finding.Kind,
+        cause: Finding.Cause? = nil,
+        scope: Finding.Scope = .single,
+        since: UInt64,
+        _ text: String
+    ) {
         let isStrict: Bool = self.ledger.isScripted && self.ledger.reportsAllAnomalies
         let isCounted =
             cause == nil && kind != .missingWill && !self.ledger.isScripted
             && self.ledger.windows.onlyCountsAnomalies(from: since, to: self.time.now)
-        let finding = Finding(kind: kind, cause: isStrict ? nil : cause, text: text, isCounted: isCounted)
+        let finding = Finding(kind: kind, cause: isStrict ? nil : cause, text: text, isCounted: isCounted, scope: scope)
         self.findings.append(finding)
         self.tell(finding.line)
         if finding.isViolation, !self.isSurvey { self.breaks(finding.line) }

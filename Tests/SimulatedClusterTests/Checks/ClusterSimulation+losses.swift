@@ -63,17 +63,39 @@ extension ClusterSimulation {
     // MARK: Persistent sessions
 
     /// Whether the only copy of the session may have ended, in the memory of a node without a disk. It either held the
-    /// message, or the subscription has received nothing since.
+    /// message, or the subscription has received nothing since, or only through an older session that the publisher's
+    /// node did not know.
     private func mayBeLostWithSession(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
         let sentAt = self.ledger.messages[number].sentAt
         return self.faults.exits.contains { exit in
             guard self.nodes[exit.node].disk == nil, let lostAt = self.lossTime(of: exit),
                 lostAt >= subscription.requestedAt, self.mayHaveHeld(subscription, exit)
             else { return false }
-            return lostAt >= sentAt
+            return lostAt >= sentAt || self.hasUnknownSession(before: subscription, for: self.ledger.messages[number])
                 || !self.ledger.received(by: subscription.client).contains {
                     $0 > number && subscription.matches(self.ledger.messages[$0].topic)
                 }
+        }
+    }
+
+    /// Whether the client later resumed an older session, on a node that the publisher's node had been unable to reach
+    /// from its own start, or from that session's start, until the message was published.
+    private func hasUnknownSession(
+        before subscription: ClusterLedger.Subscription,
+        for message: ClusterLedger.Message
+    )
+        -> Bool
+    {
+        let visits = self.ledger.clients[subscription.client].visits.filter(\.isConnected)
+        return visits.contains { older in
+            guard older.time < subscription.requestedAt,
+                visits.contains(where: { $0.epoch == older.epoch && $0.connectedAt ?? 0 > subscription.requestedAt }),
+                let startedAt = self.faults.starts[message.epoch]?.time
+            else { return false }
+            return self.faults.separated(from: message.sentAt, to: message.sentAt).contains {
+                $0.observer == message.node && $0.target == older.node
+                    && $0.start <= max(startedAt + Self.acquaintance, older.time)
+            }
         }
     }
 

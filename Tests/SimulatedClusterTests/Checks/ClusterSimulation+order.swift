@@ -10,8 +10,31 @@ extension ClusterSimulation {
         guard let later = self.ledger.overtaker(client, receipt.message) else { return }
         let since = self.ledger.messages[receipt.message].sentAt
         let mayExplain = self.hasFault(since: since - Self.acquaintance) && !self.ledger.reportsAllAnomalies
-        let cause = mayExplain ? self.ledger.causeOfReordering(receipt.message, for: client) : nil
-        self.report(.reordering, cause: cause, since: since, self.describeOrder(receipt, after: later, of: client))
+        let cause =
+            self.ledger.causeOfReordering(receipt.message, for: client)
+            ?? (self.wasForwarded(receipt, to: client) ? .forwarded : nil)
+        self.report(
+            .reordering,
+            cause: mayExplain ? cause : nil,
+            scope: self.incident(of: receipt, by: client),
+            since: since,
+            self.describeOrder(receipt, after: later, of: client)
+        )
+    }
+
+    /// Whether the message waited for a node that its publisher's node could not reach, and the session left that node
+    /// meanwhile. Only a node that redirects its backlog can then overtake it, which needs replicas.
+    private func wasForwarded(_ receipt: ClusterLedger.Receipt, to client: Int) -> Bool {
+        guard self.hasReplicas, !self.ledger.isScripted else { return false }
+        let message = self.ledger.messages[receipt.message]
+        let visits = self.ledger.clients[client].visits.filter(\.isConnected)
+        return self.faults.separated(from: message.sentAt, to: message.acknowledgedAt ?? receipt.time).contains { gap in
+            gap.observer == message.node && gap.isDeclared
+                && zip(visits, visits.dropFirst()).contains { source, target in
+                    source.node == gap.target && target.node != source.node && target.time <= gap.end
+                        && target.connectedAt ?? 0 >= gap.start
+                }
+        }
     }
 
     /// Checks the client's latest receipt, which is of a will.

@@ -14,6 +14,8 @@ struct Finding {
 
     /// A documented limit of the delivery guarantees.
     enum Cause: String {
+        /// MQTT requires this repetition of an unacknowledged QoS 1 message. It is no anomaly, and has no ceiling.
+        case retransmitted
         /// The publisher sent the message again, and the node could not recognize it.
         case resent
         /// The connection or node failed before a PUBACK was certain to be processed and replicated.
@@ -28,6 +30,8 @@ struct Finding {
         case newSession
         /// The subscriber connected to a node that was separated from the node with its history.
         case otherSide
+        /// The message was in a backlog for a node that the session left while the publisher's node was unreachable.
+        case forwarded
         /// The history was not replicated, or its replica failed too.
         case historyLost
         /// The subscriber resumed an older copy of its session before the newer one had failed over.
@@ -46,16 +50,37 @@ struct Finding {
         case lateWrite
     }
 
+    /// The findings of one kind that one session has within one fault's window, which count as one.
+    struct Incident: Hashable {
+        enum Occasion: Hashable {
+            case fault(Int)
+            /// Outside of any window, an incident is limited to one connection.
+            case connection(Int)
+        }
+
+        var client: Int
+        var generation: Int
+        var occasion: Occasion
+    }
+
+    enum Scope: Hashable {
+        case single
+        case incident(Incident)
+        /// A duplicate of a message that was neither in flight nor recently acknowledged. No incident covers it.
+        case settled
+    }
+
     var kind: Kind
     var cause: Cause?
     var text: String
 
     /// It has no cause, but follows overlapping faults or the failure of a node without a disk.
     var isCounted: Bool
+    var scope: Scope
 
     var label: String {
         "\(self.kind.rawValue) cause=\(self.cause?.rawValue ?? (self.isCounted ? "counted" : "unexplained"))"
     }
-    var line: String { "\(self.label) \(self.text)" }
+    var line: String { "\(self.label) \(self.scope == .settled ? "settled " : "")\(self.text)" }
     var isViolation: Bool { self.cause == nil && !self.isCounted }
 }

@@ -6,6 +6,8 @@ struct Tally {
         var excused = 0
     }
 
+    private typealias Limit = (name: String, count: Int, ceiling: Int)
+
     private static var columns: [(name: String, count: WritableKeyPath<Tally, Count>)] {
         [
             ("deliveries", \.deliveries), ("deletions", \.deletions), ("jobs", \.jobs), ("retained", \.retained),
@@ -25,8 +27,12 @@ struct Tally {
     /// The excused QoS 2 jobs that MQTT forbids giving to another member, which needs no fault.
     var endedJobs = 0
     private(set) var runs = 0
-    private(set) var counted = 0
+    /// The incidents that have no cause.
+    private var counted: Int = 0
+    /// The duplicates that no incident covers.
+    private var settled: Int = 0
     private var findings: [String: Int] = [:]
+    /// The incidents of each cause.
     private var causes: [Finding.Cause: Int] = [:]
 
     mutating func add(_ simulation: ClusterSimulation) {
@@ -36,49 +42,53 @@ struct Tally {
             self[keyPath: count].checked += simulation.tally[keyPath: count].checked
             self[keyPath: count].excused += simulation.tally[keyPath: count].excused
         }
-        self.counted += simulation.findings.count(where: \.isCounted)
         for finding in simulation.findings { self.findings[finding.label, default: 0] += 1 }
-        for cause in simulation.findings.compactMap(\.cause) { self.causes[cause, default: 0] += 1 }
-    }
-
-    /// How many anomalies may be counted. The constant allows for one affected queue in a small sample.
-    func ceiling(for weather: ClusterSimulation.Weather) -> Int {
-        switch weather {
-        case .links: 0
-        case .pauses, .crashes, .partitions, .all: 30 + self.deliveries.checked / 1_000
-        case .outages, .sites, .pair, .machines: 30 + self.deliveries.checked / 4_000
+        var incidents: [String: Set<Finding.Incident>] = [:]
+        for finding in simulation.findings where finding.cause != .retransmitted {
+            if case .incident(let incident) = finding.scope {
+                guard incidents[finding.label, default: []].insert(incident).inserted else { continue }
+            }
+            if finding.scope == .settled { self.settled += 1 }
+            if finding.isCounted { self.counted += 1 }
+            if let cause = finding.cause { self.causes[cause, default: 0] += 1 }
         }
     }
 
-    /// The excuses and named causes that are so frequent that they may hide a fault.
-    ///
-    /// Each rate is about twice the highest usual one. The constants allow for one burst in a small sample.
+    /// What is so frequent that it may hide a fault.
     func excesses(for weather: ClusterSimulation.Weather) -> [String] {
+        (self.lossLimits(for: weather) + self.incidentLimits(for: weather))
+            .filter { $0.count > $0.ceiling }.map { "\($0.name): \($0.count) > \($0.ceiling)" }
+    }
+
+    /// Each rate is about twice the highest usual one. The constants allow for one burst in a small sample.
+    private func lossLimits(for weather: ClusterSimulation.Weather) -> [Limit] {
         let percent = weather == .links ? 0 : weather == .pair ? 4 : weather.isOperated ? 1 : 8
-        var counts = Self.columns.map { name, column in
+        return Self.columns.map { name, column in
             let count = self[keyPath: column]
             let withoutFaults = column == \.jobs ? min(self.endedJobs, 10) : 0
             let burst = weather == .links ? withoutFaults : column == \.deliveries ? 200 : 10
             return (name: "excused \(name)", count: count.excused, ceiling: burst + count.checked * percent / 100)
         }
-        for (cause, count) in self.causes {
-            let (burst, perMille) =
-                switch cause {
-                case .resent: (600, weather.isOperated ? 60 : 250)
-                case .unsettled: (200, weather.isOperated ? 12 : 70)
-                case .newSession: (30, 12)
-                default: (30, 7)
-                }
-            counts.append((cause.rawValue, count, burst + self.deliveries.checked * perMille / 1_000))
+    }
+
+    /// The rates are 1.5 to 4 times the highest usual ones, and decide in a large sample. The constant decides in a small
+    /// one, whose incidents cluster in a few runs.
+    private func incidentLimits(for weather: ClusterSimulation.Weather) -> [Limit] {
+        func ceiling(perMille: Double) -> Int { 30 + Int(Double(self.deliveries.checked) * perMille / 1_000) }
+        let causes = self.causes.sorted { $0.key.rawValue < $1.key.rawValue }.map { cause, count -> Limit in
+            let isFrequent = cause == .resent || (cause == .newSession && !weather.isOperated)
+            return (cause.rawValue, count, ceiling(perMille: isFrequent ? 12 : weather == .pair ? 3 : 7))
         }
-        return counts.filter { $0.count > $0.ceiling }.map { "\($0.name): \($0.count) > \($0.ceiling)" }.sorted()
+        let counted = weather == .links ? 0 : ceiling(perMille: weather.isOperated ? 0.25 : 1)
+        return causes + [("counted", self.counted, counted), ("settled", self.settled, ceiling(perMille: 1))]
     }
 
     func report(for weather: ClusterSimulation.Weather) -> String {
         let lines =
             Self.columns.map { "\($0) checked=\(self[keyPath: $1].checked) excused=\(self[keyPath: $1].excused)" }
             + self.findings.map { "\($0) count=\($1)" }.sorted()
-            + ["runs=\(self.runs) counted=\(self.counted) ceiling=\(self.ceiling(for: weather))"]
+            + self.incidentLimits(for: weather).map { "\($0.name) incidents=\($0.count) ceiling=\($0.ceiling)" }
+            + ["runs=\(self.runs)"]
         return lines.map { "TOTAL profile=\(weather.rawValue) \($0)" }.joined(separator: "\n")
     }
 }

@@ -311,12 +311,16 @@ final class VirtualClient {
     }
 
     private func acknowledge(_ packetID: UInt16) {
-        let packet = Packet.ack(Ack(.pubAck, packetID: packetID))
-        guard self.pubAckDelayMilliseconds > 0 else { return self.send(packet) }
+        guard self.pubAckDelayMilliseconds > 0 else { return self.sendPubAck(packetID) }
         let connection = self.connection
         self.simulation.time.plan(inMilliseconds: self.pubAckDelayMilliseconds) {
-            if connection == self.connection, self.isOnline { self.send(packet) }
+            if connection == self.connection, self.isOnline { self.sendPubAck(packetID) }
         }
+    }
+
+    private func sendPubAck(_ packetID: UInt16) {
+        self.simulation.ledger.onPubAck(from: self.index, packetID: packetID, at: self.simulation.time.now)
+        self.send(.ack(Ack(.pubAck, packetID: packetID)))
     }
 
     private func onAck(_ ack: Ack) {

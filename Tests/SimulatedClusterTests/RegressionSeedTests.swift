@@ -1,0 +1,26 @@
+import TestSupport
+import Testing
+
+/// Seeds that have failed in a random run. A change of timing gives a seed another course, so a script or a test of the
+/// checker covers each case too.
+@Suite("Seeds of the simulated cluster that have failed", .enabled(if: TestEnvironment.isFull))
+struct RegressionSeedTests {
+    @Test(
+        "the guarantees and ceilings hold",
+        arguments: [
+            // A stalled node read an abandoned CONNECT, and was then declared dead.
+            (.pauses, 514_655_187),
+            // Without disks, a restarted node did not know the older session on an unreachable one.
+            (.all, 1_008_315_895),
+            // One fault repeated a whole burst.
+            (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
+        ] as [(ClusterSimulation.Weather, UInt64)]
+    )
+    func passes(weather: ClusterSimulation.Weather, seed: UInt64) throws {
+        let simulation = try ClusterSimulation(seed: seed, weather: weather)
+        #expect(simulation.run() == nil)
+        var tally = Tally()
+        tally.add(simulation)
+        #expect(tally.excesses(for: weather) == [])
+    }
+}
