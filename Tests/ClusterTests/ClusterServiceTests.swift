@@ -14,7 +14,7 @@ struct TestNode: Sendable {
     let broker: Broker
     let cluster: ClusterService
     let ring: GossipNode
-    /// Between the peers and this node's links.
+    /// The peers connect to this node's link port through this proxy.
     let proxy: CuttingProxy
 
     static func start(
@@ -76,7 +76,7 @@ struct TestNode: Sendable {
         )
     }
 
-    /// Waits until the links to and from `count` peers are up and all have this node's table.
+    /// Waits until the links to and from `count` peers are up.
     func isLinked(to count: Int) async throws -> Bool {
         try await eventually {
             let links = await self.cluster.statistics()
@@ -84,16 +84,16 @@ struct TestNode: Sendable {
         }
     }
 
-    /// Waits until a peer knows of this many filters here.
+    /// Waits until this node's replica of the peer's table has this many filters.
     func knows(filters: Int, of peer: String) async throws -> Bool {
         try await eventually {
             await self.cluster.statistics().contains { $0.peer == peer && $0.tableCount == filters }
         }
     }
 
-    /// Ends at once without a goodbye, like a killed process.
+    /// Stops at once without leaving the cluster, like a killed process.
     func kill() async {
-        // The ring ends first, or it could refute the death that the closed port proves.
+        // Gossip stops first. Otherwise it could refute the death that the closed port proves.
         await self.ring.shutdown()
         self.proxy.stop()
         await self.broker.stop()
@@ -108,7 +108,7 @@ struct TestNode: Sendable {
 
 @Suite("A cluster of brokers", .serialized)
 struct ClusterServiceTests {
-    @Test("what is published at one node reaches subscribers at the others, at each QoS, once each")
+    @Test("a message reaches each subscriber on the other nodes once, at every QoS")
     func forwarding() async throws {
         let a = try await TestNode.start("a")
         let b = try await TestNode.start("b", seed: a)
@@ -134,7 +134,7 @@ struct ClusterServiceTests {
         for node in [a, b, c] { await node.stop() }
     }
 
-    @Test("a share group gets each message once, wherever its members are, also when a node with members dies")
+    @Test("a share group that spans nodes gets each message once, even when one of those nodes dies")
     func shareGroup() async throws {
         let a = try await TestNode.start("a")
         let b = try await TestNode.start("b", seed: a)
@@ -163,14 +163,14 @@ struct ClusterServiceTests {
         #expect(try await eventually { members[..<3].flatMap(received).count == 300 })
         #expect(Set(members[..<3].flatMap(received)).count == 300)
         #expect(abs(received(members[2]).count - 100) <= 3)
-        // A node that is alive but not linked is passed over.
+        // A node that is alive but not linked is skipped.
         b.proxy.stop()
         #expect(try await eventually { await a.cluster.statistics().contains { $0.peer == "b" && !$0.isUp } })
         for number in 0..<50 { publisher.publish("t", "past b \(number)", qos: 2) }
         #expect(
             try await eventually { members[2].messages.count(where: { $0.payload.hasPrefix("past b") }) == 50 }
         )
-        // Messages on their way to a dying node go to another one.
+        // Messages in flight to a dying node are redirected to another node.
         await b.kill()
         for number in 0..<100 { publisher.publish("t", "late \(number)", qos: 1) }
         #expect(
@@ -181,7 +181,7 @@ struct ClusterServiceTests {
         for node in [a, c] { await node.stop() }
     }
 
-    @Test("retained messages are at every node, also at one that joins later, and the last one wins")
+    @Test("every node, including one that joins later, has the latest retained message of each topic")
     func retained() async throws {
         let a = try await TestNode.start("a")
         let b = try await TestNode.start("b", seed: a)
@@ -233,7 +233,7 @@ struct ClusterServiceTests {
     }
 
     @Test(
-        "a node that ends waits for nobody to be in step, whether it has begun to wait or not",
+        "a stopping node ends its wait for the first sync, whether or not the wait has begun",
         arguments: [false, true]
     )
     func firstSyncEnds(isLate: Bool) async throws {
@@ -246,7 +246,7 @@ struct ClusterServiceTests {
     }
 
     @Test(
-        "a node that knows nobody waits for others no longer than it is told, unless one comes meanwhile",
+        "a node without peers stops waiting for the first sync after a timeout, but one with a peer waits",
         .timeLimit(.minutes(5))
     )
     func alone() async throws {
@@ -258,7 +258,7 @@ struct ClusterServiceTests {
         for node in [a, b] { await node.stop() }
     }
 
-    @Test("the links are reset a hundred times during QoS 1 and 2: nothing lost, nothing doubled, order kept")
+    @Test("QoS 1 and 2 messages arrive once and in order across a hundred link resets")
     func resets() async throws {
         let a = try await TestNode.start("a")
         let b = try await TestNode.start("b", seed: a)
@@ -288,9 +288,9 @@ struct ClusterServiceTests {
         for node in [a, b] { await node.stop() }
     }
 
-    @Test("a killed node is known to be dead at once; reborn it has subscriptions and retained messages again")
+    @Test("a killed node is detected at once, and regains subscriptions and retained messages after a restart")
     func rebirth() async throws {
-        // Gossip would not notice the silence for hours, so only the link can tell.
+        // Gossip would take hours to notice the failure, so only the link can detect it.
         var profile = GossipProfile.lan
         profile.probeInterval = .hours(10)
         let a = try await TestNode.start("a", profile: profile)

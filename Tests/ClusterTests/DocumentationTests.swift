@@ -24,7 +24,7 @@ struct DocumentationTests {
         return String(decoding: bytes[0..<count], as: UTF8.self)
     }
 
-    @Test("the example's bytes are those this release sends")
+    @Test("the bytes of the documented example match the encoder and the decoder")
     func example() throws {
         let section = try #require(try self.page().components(between: "## 10. An example", and: nil))
         let block = try #require(section.components(between: "```\n", and: "```"))
@@ -82,7 +82,7 @@ struct DocumentationTests {
         for frame in expected { #expect(try decoder.next() == frame) }
     }
 
-    @Test("the secret of a link is derived as it says")
+    @Test("a link's secret is derived as documented")
     func secret() throws {
         let section = try #require(try self.page().components(between: "## 11. Protection", and: nil))
         let block = try #require(section.components(between: "```\n", and: "\n```"))
@@ -111,7 +111,7 @@ struct DocumentationTests {
 }
 
 extension String {
-    /// The text between two others, without Foundation.
+    /// Returns the text between `start` and `end`, without using Foundation.
     fileprivate func components(between start: String, and end: String?) -> String? {
         guard let from = self.firstRange(of: start)?.upperBound else { return nil }
         let rest = self[from...]

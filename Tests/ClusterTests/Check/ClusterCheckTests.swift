@@ -3,12 +3,12 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// Tests the comparison alone, with reports made by hand.
+/// Tests only the comparison, using reports that the test constructs.
 @Suite("Comparing reports of a cluster")
 struct ClusterCheckTests {
     private static let names = ["a", "b", "c"]
 
-    /// A cluster of three in which all is equal.
+    /// The reports of three nodes that agree on everything.
     private static func reports() -> [String: CheckReport] {
         Dictionary(
             uniqueKeysWithValues: names.map { name in
@@ -40,7 +40,7 @@ struct ClusterCheckTests {
         return check
     }
 
-    @Test("a cluster in which all is equal")
+    @Test("a cluster whose nodes agree has no findings")
     func equal() {
         let check = Self.check(Self.reports())
         #expect(check.findings == [])
@@ -51,14 +51,14 @@ struct ClusterCheckTests {
         #expect(check.retainedCount == 3)
     }
 
-    @Test("a node alone has nothing to differ from")
+    @Test("a single node has no findings")
     func alone() {
         var check = ClusterCheck()
         check.add([CheckAnswer(name: "a", epoch: 1, outcome: .report(CheckReport(request: 1)))])
         #expect(check.findings == [] && check.tallies.members.all == 1 && check.tallies.replicas.all == 0)
     }
 
-    @Test("a replica that differs at the same version in digest or entries is found, however often it is looked at")
+    @Test("a table replica with a wrong digest or count at the same version is reported after several rounds")
     func tampered() {
         for change in [{ $0.digest ^= 1 }, { $0.count += 1 }] as [(inout TableState) -> Void] {
             var reports = Self.reports()
@@ -71,7 +71,7 @@ struct ClusterCheckTests {
         }
     }
 
-    @Test("a replica that stays behind is found, though it equals what the table once was")
+    @Test("a table replica that keeps lagging is reported even if it matches an earlier state of the table")
     func behind() {
         var reports = Self.reports()
         let old = Self.table(of: "a", sequence: 4)
@@ -81,9 +81,9 @@ struct ClusterCheckTests {
         #expect(check.findings == [.table(of: "a", at: "b", replica: old, own: Self.table(of: "a"))])
     }
 
-    @Test("a table that changes all the time is compared with what it was, before and after the report")
+    @Test("a replica of a busy table may match a state that the table's node reports in a later round")
     func busyTable() {
-        // In the first round the replica is newer than the owner's report. The owner reports that state in the second.
+        // In the first round the replica is newer than the report of a, which includes that state in the second.
         var first = Self.reports()
         var second = Self.reports()
         let seen = Self.table(of: "a", sequence: 8)
@@ -96,7 +96,7 @@ struct ClusterCheckTests {
         #expect(Self.check(first, second).findings == [])
     }
 
-    @Test("a replica of another boot epoch, and one that is not there")
+    @Test("a table replica from another boot epoch and a missing one are both reported")
     func otherEpochs() {
         var reports = Self.reports()
         reports["b"]?.peers[0].epoch = 0
@@ -104,7 +104,7 @@ struct ClusterCheckTests {
         #expect(Self.check(reports).findings == [.otherEpoch(of: "a", at: "b", epoch: 0), .unknown("a", at: "c")])
     }
 
-    @Test("retained messages are equal when each bucket was so once; one that never is differs")
+    @Test("retained messages differ only if a bucket mismatches in every round")
     func retained() {
         var first = Self.reports()
         var second = Self.reports()
@@ -119,7 +119,7 @@ struct ClusterCheckTests {
         #expect(check.tallies.retained == .init(good: 2, all: 3))
     }
 
-    @Test("a member that does not answer is said so, and of its links what the others know")
+    @Test("an unresponsive member is reported, and its links are assessed from the other nodes' reports")
     func silent() {
         var reports = Self.reports()
         reports["c"] = nil
@@ -137,14 +137,14 @@ struct ClusterCheckTests {
         #expect(check.tallies.replicas == .init(good: 2, all: 2))
     }
 
-    @Test("a member that another node alone knows is said so")
+    @Test("a member that only one other node knows is reported")
     func stranger() {
         var reports = Self.reports()
         reports["b"]?.peers.append(CheckReport.Peer(name: "x", epoch: 1))
         #expect(Self.check(reports).findings == [.stranger("x", knownBy: "b")])
     }
 
-    @Test("what is over in a later round is no difference")
+    @Test("a difference that disappears in a later round is not reported")
     func healed() {
         var first = Self.reports()
         first["c"] = nil
@@ -154,7 +154,7 @@ struct ClusterCheckTests {
         #expect(Self.check(first, Self.reports()).findings == [])
     }
 
-    @Test("a report on many peers comes in parts that fit into frames, and is whole again")
+    @Test("a report on many peers is split into parts that fit into frames, without losing a peer")
     func parts() throws {
         var report = CheckReport(request: 9)
         report.states = (0..<256).map { TableState(sequence: .max - $0, count: .max, digest: .max) }
@@ -184,14 +184,14 @@ struct ClusterCheckTests {
         #expect(peers.allSatisfy { $0.reason.utf8.count == 256 })
     }
 
-    /// The cluster with these wall clocks, in seconds.
+    /// Checks a cluster whose nodes have these wall clocks, in seconds.
     private static func check(clocks: [String: UInt64]) -> ClusterCheck {
         var reports = self.reports()
         for name in reports.keys { reports[name]?.wallMilliseconds = clocks[name, default: 0] * 1_000 }
         return self.check(reports)
     }
 
-    @Test("of three clocks the one that is far from the one in the middle is wrong, also if it is the asking node's")
+    @Test("of three clocks, the one far from the median is reported, even if it is the checking node's")
     func clocks() {
         let day: UInt64 = 86_400
         #expect(Self.check(clocks: ["a": day, "b": day + 60, "c": day - 60]).findings == [])
@@ -205,7 +205,7 @@ struct ClusterCheckTests {
         )
     }
 
-    @Test("a node that is to have a backup and has none in step is named, until it has one")
+    @Test("a node that lacks an in-sync replica is reported until it has one")
     func withoutBackup() {
         var reports = Self.reports()
         reports["b"]?.lacksBackup = true
@@ -213,7 +213,7 @@ struct ClusterCheckTests {
         #expect(Self.check(reports, Self.reports()).findings == [])
     }
 
-    @Test("of two clocks that differ the other node's is named")
+    @Test("when two clocks differ, the peer's clock is reported")
     func twoClocks() {
         var reports = Self.reports()
         reports["b"]?.wallMilliseconds = 61_000

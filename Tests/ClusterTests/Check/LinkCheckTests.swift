@@ -4,7 +4,6 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// Reports gathered over real links.
 @Suite("A check over real links", .serialized)
 struct LinkCheckTests {
     private func cluster(
@@ -30,9 +29,9 @@ struct LinkCheckTests {
         return check
     }
 
-    @Test("three nodes say the same, and of a tampered replica which one it is")
+    @Test("three nodes report no findings, and then all identify the same corrupted table replica")
     func tampered() async throws {
-        // No heartbeat repairs it meanwhile.
+        // The long interval keeps heartbeats from repairing the replica.
         let nodes = try await self.cluster(["a", "b", "c"]) { $0.heartbeatInterval = .hours(1) }
         try await nodes[0].run { _, hub in
             hub.ownTableChanged([TableChange(filter: Array("a/+".utf8), interest: 1)])
@@ -66,7 +65,7 @@ struct LinkCheckTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("retained messages that one node lacks are found from every node")
+    @Test("a retained message that only one node has is detected by that node and by a peer")
     func retained() async throws {
         let nodes = try await self.cluster(["a", "b", "c"]) { $0.heartbeatInterval = .hours(1) }
         try await nodes[1].run { node, _ in _ = node.retained.insert(7) }
@@ -79,10 +78,10 @@ struct LinkCheckTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("a member without a link is not asked, and one that hangs is not waited for")
+    @Test("a check reports an unlinked member, and does not wait for an unresponsive one")
     func unanswered() async throws {
         let nodes = try await self.cluster(["a", "b"])
-        // Nobody listens there any more.
+        // Nothing listens at this address once the node has stopped.
         let gone = try await RunningNode.start("gone")
         let address = gone.address
         try await gone.stop()
@@ -95,10 +94,10 @@ struct LinkCheckTests {
         let findings = try await self.gather(nodes[0]).findings
         #expect(findings.contains(.unlinked("c", reason: "connection refused")))
         #expect(findings.contains(.linkDown(from: "a", to: "c", reason: "connection refused")))
-        // The time ends while the request is on its way.
+        // The timeout expires while the request is in flight.
         let silent = try await self.gather(nodes[0], within: .zero).findings
         #expect(silent.contains(.silent("b")))
-        // A late answer is ignored, and the link stays open.
+        // A late response is ignored, and the link stays open.
         #expect(!(try await self.gather(nodes[0]).findings.contains(.silent("b"))))
         for node in nodes { try await node.stop() }
     }

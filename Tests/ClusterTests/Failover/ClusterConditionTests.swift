@@ -7,7 +7,7 @@ import Testing
 struct ClusterConditionTests {
     private let start = NIODeadline.uptimeNanoseconds(1)
 
-    @Test("a missing replica is a disturbance only if there has been one")
+    @Test("a missing replica makes the cluster unhealthy only if a replica was in sync before")
     func replication() {
         var core = FailoverCore()
         var health: [Bool] = []

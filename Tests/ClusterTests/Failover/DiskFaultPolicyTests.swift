@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Stepping aside for a failing disk")
 struct DiskFaultPolicyTests {
-    /// The actions, by the number of the check, while the disk has been failing since `start` before the first one.
+    /// The actions by check number, for a disk that has already been failing for `start` at the first check.
     private func actions(checks: Int, start: Duration = .zero, hasReplica: Bool) -> [Int: DiskFaultPolicy.Action] {
         var policy = DiskFaultPolicy()
         var actions: [Int: DiskFaultPolicy.Action] = [:]
@@ -25,7 +25,7 @@ struct DiskFaultPolicyTests {
         )
     }
 
-    @Test("a node without an in-sync replica stays")
+    @Test("a node without an in-sync replica does not step aside")
     func stays() {
         #expect(self.actions(checks: 1_000, hasReplica: false) == [4: .refuseReplicas(reason: "error")])
     }
@@ -38,7 +38,7 @@ struct DiskFaultPolicyTests {
         )
     }
 
-    @Test("a disk that recovers takes replicas again, and corruption is repaired even without a replica")
+    @Test("a recovered disk accepts replicas again, and corruption is repaired even without a replica")
     func recovery() {
         var policy = DiskFaultPolicy()
         _ = policy.onCheck(.failing(reason: "error", duration: .seconds(5)), hasInSyncReplica: true)

@@ -13,7 +13,7 @@ struct MemberRegisterTests {
         return register
     }
 
-    @Test("a return outranks what was recorded before, even with an earlier boot epoch")
+    @Test("a member's return overrides earlier records, even with a lower boot epoch")
     func merging() {
         var forgotten = Self.register("a")
         forgotten.onForgotten("a")
@@ -35,7 +35,7 @@ struct MemberRegisterTests {
         #expect(register.absences(awaited: [], failovers: FailoverCore()) { _ in false }.map(\.replacedBy) == ["b"])
     }
 
-    @Test("sessions that have all moved are not missing, even if their failover never ends")
+    @Test("sessions that have all migrated are not missing, even if their failover never ends")
     func interruptedFailover() {
         let member = NodeID(name: "a", epoch: 5)
         var (adopter, other) = (Self.register("a"), Self.register("a"))
@@ -51,7 +51,7 @@ struct MemberRegisterTests {
         #expect(sessions() == [.missing], "it has returned since")
     }
 
-    @Test("a node replaces one that fails after it has joined only in a working cluster of three or more")
+    @Test("a new node replaces a member that fails later only in a working cluster of three or more")
     func laterFailure() {
         func choice(
             peers: Set<String>,
@@ -72,7 +72,7 @@ struct MemberRegisterTests {
         #expect(choice(peers: ["b"], epoch: 6) == nil, "the name is not new")
     }
 
-    @Test("forgotten members make room, and absent ones stay")
+    @Test("a full register evicts forgotten members and keeps absent ones")
     func limit() {
         var register = Self.register("absent")
         for number in 0..<600 {

@@ -5,11 +5,11 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Stand-ins as other nodes see them")
+@Suite("Promoted replicas as other nodes see them")
 struct StandInLinkTests {
     private struct Nodes {
         var a: RunningNode
-        /// It is gone for `a`, and has taken in the first two messages.
+        /// The primary. It has received the first two messages, and `a` considers it gone.
         var owner: RunningNode
         var standIn: RunningNode
 
@@ -18,7 +18,7 @@ struct StandInLinkTests {
         }
     }
 
-    /// Two more messages wait for the owner when its stand-in comes.
+    /// Starts the nodes. Two more messages are queued for the primary when its promoted replica is announced.
     private func begin(isOwnerDead: Bool) async throws -> Nodes {
         let a = try await RunningNode.start("a")
         let owner = try await RunningNode.start("b")
@@ -46,7 +46,9 @@ struct StandInLinkTests {
         return Nodes(a: a, owner: owner, standIn: standIn)
     }
 
-    @Test("it gets what the owner had not taken in, and what is published afterwards", arguments: [true, false])
+    @Test(
+        "a promoted replica gets the messages that the primary had not received, and later ones",
+        arguments: [true, false])
     func inherits(isOwnerDead: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: isOwnerDead)
         #expect(try await nodes.standIn.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
@@ -55,7 +57,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("an owner that was not dead gets all that its stand-in got, once, and then takes its place again")
+    @Test("a primary that returns gets the promoted replica's messages once, and all later ones")
     func returns() async throws {
         let nodes = try await self.begin(isOwnerDead: false)
         #expect(try await nodes.standIn.wait { seen, _ in seen.messages == 2 })
@@ -63,14 +65,16 @@ struct StandInLinkTests {
         try await nodes.a.publish(TestRecord.batch([(5, 2)]).records, count: 1, to: "b")
         #expect(try await nodes.owner.wait { seen, _ in seen.numbers.map(\.number) == [1, 2, 3, 4, 5] })
         #expect(try await nodes.standIn.seen().messages == 2)
-        // When its host says that it is over, nothing changes any more.
+        // Nothing changes when the host announces that the promoted replica has ended.
         try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: false) }
         try await nodes.a.publish(TestRecord.batch([(6, 1)]).records, count: 1, to: "b")
         #expect(try await nodes.owner.wait { seen, _ in seen.messages == 6 })
         try await nodes.stop()
     }
 
-    @Test("clients go on with the owner also if the host is the first to hear that it lives", arguments: [true, false])
+    @Test(
+        "a promoted replica that its host ends is dismissed unless it has completed the failover",
+        arguments: [true, false])
     func hostHearsFirst(isDone: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: false)
         try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
@@ -78,7 +82,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("routes that its copy does not have stay as long as the owner may live", arguments: [true, false])
+    @Test("routes that the promoted replica lacks are kept while the primary may be alive", arguments: [true, false])
     func ownerRoutes(isOwnerDead: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: isOwnerDead)
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
@@ -92,7 +96,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("nothing is collected for one that has given all sessions away, whatever its table said last")
+    @Test("a promoted replica that has handed over all its sessions loses its routes")
     func done() async throws {
         let nodes = try await self.begin(isOwnerDead: true)
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
@@ -103,7 +107,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("messages are not collected for one that a better one has replaced", arguments: [true, false])
+    @Test("no messages are collected for a promoted replica that a newer one has replaced", arguments: [true, false])
     func replaced(isOver: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: false)
         #expect(try await nodes.standIn.wait { seen, _ in seen.messages == 2 })
@@ -133,7 +137,7 @@ struct StandInLinkTests {
     }
 
     @Test(
-        "nothing more is expected of one that was out of reach when a better one came, also if the owner is back anew"
+        "an unreachable promoted replica counts as lost once it is replaced, even if the primary restarted"
     )
     func replacedWhileGone() async throws {
         let nodes = try await self.begin(isOwnerDead: true)
@@ -155,7 +159,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("it is no peer while the owner is one, and becomes one when the owner is gone")
+    @Test("a promoted replica is a peer only while its primary is gone")
     func waitsForTheOwner() async throws {
         let nodes = try await self.begin(isOwnerDead: false)
         #expect(try await nodes.standIn.wait { seen, _ in seen.messages == 2 })
@@ -166,7 +170,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("when all sessions have moved, an older copy that another node opens does not count")
+    @Test("an older replica that is promoted after all sessions have migrated is ignored")
     func outdated() async throws {
         let nodes = try await self.begin(isOwnerDead: true)
         let notice = StandInNotice(
@@ -185,7 +189,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("its host is told that it is out of date, also if the link to it comes later")
+    @Test("the host of an outdated promoted replica is notified, even if its link comes up later")
     func outdatedBeforeTheLink() async throws {
         let node = try await RunningNode.start("b", epoch: 3)
         let host = try await RunningNode.start("c")
@@ -210,7 +214,7 @@ struct StandInLinkTests {
         for node in [node, host] { try await node.stop() }
     }
 
-    @Test("a node that is back is told with the hello who has its sessions, and waits for that")
+    @Test("a restarted node waits for a hello that says whether its sessions were adopted")
     func firstWords() async throws {
         let nodes = try await self.begin(isOwnerDead: true)
         let back = try await RunningNode.start("b", epoch: 7)
@@ -231,7 +235,7 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
-    @Test("it also waits for members that its peers have links to, and that it has not heard of yet")
+    @Test("a restarted node also waits for unknown members that its peers are linked to")
     func unknownMember() async throws {
         let (a, c) = (try await RunningNode.start("a"), try await RunningNode.start("c"))
         try await a.run { _, hub in hub.failover.replicaCount = { _ in 1 } }
@@ -259,7 +263,9 @@ struct StandInLinkTests {
         for node in [a, back, c] { try await node.stop() }
     }
 
-    @Test("it refuses who has not heard of its stand-in, and for longer while that is open", arguments: [true, false])
+    @Test(
+        "a peer that is unaware of the failover is refused, and for longer while the promoted replica runs",
+        arguments: [true, false])
     func refusesUntold(isStandInOpen: Bool) {
         let successor = LinkHello.Successor(epoch: 1, batch: 1)
         let takenOver = TakenOver(successor: successor, since: .uptimeNanoseconds(0))

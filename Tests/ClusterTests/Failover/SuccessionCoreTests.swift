@@ -4,7 +4,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("When a copy is opened")
+@Suite("When a replica is promoted")
 struct SuccessionCoreTests {
     private let owner = NodeID(name: "a", epoch: 7)
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
@@ -15,7 +15,7 @@ struct SuccessionCoreTests {
         return core
     }
 
-    @Test("an owner that lives is left alone, one that is proven dead is succeeded at once, and for good")
+    @Test("a replica is not promoted while its primary lives, and is promoted at once on proof of death")
     func provenDeath() {
         var core = self.core()
         #expect(core.decide(copies: [self.owner], now: self.start).isEmpty)
@@ -24,7 +24,7 @@ struct SuccessionCoreTests {
         #expect(core.decide(copies: [], now: self.start + .hours(1)).isEmpty)
     }
 
-    @Test("a copy that may be out of date is opened for a client or after a wait, not because its owner is dead")
+    @Test("a possibly outdated replica is promoted for a client or after a wait, but not on proof of death")
     func doubt() {
         for comes in [true, false] {
             var core = self.core()
@@ -41,13 +41,13 @@ struct SuccessionCoreTests {
             if comes {
                 #expect(decide(&core, [], self.start + .minutes(30)) == [.settle(self.owner)])
             } else {
-                // The others have said that they have no newer one.
+                // The other nodes have confirmed that they have no newer replica.
                 #expect(core.decide(copies: [], now: self.start + .minutes(29)) == [.settle(self.owner)])
             }
         }
     }
 
-    @Test("without a whole copy there is nothing to open until there is one")
+    @Test("promotion waits until there is a complete replica")
     func noCopy() {
         var core = self.core()
         core.onGone(self.owner, isDead: true, now: self.start)
@@ -55,7 +55,7 @@ struct SuccessionCoreTests {
         #expect(core.decide(copies: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
     }
 
-    @Test("one that is only silent is succeeded when a client of it comes, else after a wait for proof")
+    @Test("an unresponsive primary's replica is promoted when its client connects, or after a wait for proof")
     func silence() {
         for comes in [true, false] {
             var core = self.core()
@@ -64,14 +64,14 @@ struct SuccessionCoreTests {
             let now = self.start + (comes ? .milliseconds(100) : .seconds(2))
             if comes { core.onClient(of: self.owner, now: now) }
             #expect(core.decide(copies: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
-            // After half an hour nobody keeps anything for it any more.
+            // After half an hour, no node keeps messages for the primary any more.
             #expect(core.decide(copies: [], now: self.start + .minutes(29)) == [.adopt(self.owner)])
             #expect(core.decide(copies: [], now: self.start + .minutes(30)) == [.settle(self.owner)])
             #expect(core.decide(copies: [], now: self.start + .minutes(31)).isEmpty)
         }
     }
 
-    @Test("a client may come before its node is taken for gone")
+    @Test("a client that connects before its primary is declared gone causes a promotion as soon as it is")
     func earlyClient() {
         var core = self.core()
         core.onClient(of: self.owner, now: self.start)
@@ -81,7 +81,7 @@ struct SuccessionCoreTests {
         #expect(core.decide(copies: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
     }
 
-    @Test("what was opened is closed when the owner is heard again")
+    @Test("a promoted replica is closed when its primary returns")
     func returns() {
         var core = self.core()
         core.onGone(self.owner, isDead: false, now: self.start)
@@ -90,14 +90,16 @@ struct SuccessionCoreTests {
         core.onAlive(self.owner, goesOn: true)
         #expect(core.decide(copies: [], now: self.start) == [.close(self.owner)])
         #expect(core.decide(copies: [self.owner], now: self.start + .hours(1)).isEmpty)
-        // A new copy is opened only when the last one is closed.
+        // A new replica is promoted only after the previous one has closed.
         core.onGone(self.owner, isDead: true, now: self.start)
         #expect(core.decide(copies: [self.owner], now: self.start).isEmpty)
         core.onClosed(self.owner)
         #expect(core.decide(copies: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
     }
 
-    @Test("an owner that is back in a new boot epoch goes on itself if it has its storage", arguments: [true, false])
+    @Test(
+        "the replica of a restarted primary is promoted only if the primary has lost its storage",
+        arguments: [true, false])
     func restart(goesOn: Bool) {
         var core = self.core()
         core.onGone(self.owner, isDead: true, now: self.start)
@@ -106,7 +108,7 @@ struct SuccessionCoreTests {
         #expect(core.decide(copies: [self.owner], now: self.start) == expected)
     }
 
-    @Test("a copy from before this node's start waits five minutes for its owner")
+    @Test("a replica that is found at startup waits five minutes for its primary")
     func found() {
         var core = SuccessionCore()
         #expect(core.decide(copies: [self.owner], now: self.start).isEmpty)

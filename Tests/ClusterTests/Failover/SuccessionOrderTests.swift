@@ -3,7 +3,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Which backup opens its copy")
+@Suite("Which replica node promotes its replica")
 struct SuccessionOrderTests {
     private let owner = NodeID(name: "owner", epoch: 7)
     private let backups = ["a", "b", "c"].map { NodeID(name: $0, epoch: 1) }
@@ -14,14 +14,14 @@ struct SuccessionOrderTests {
         return order
     }
 
-    @Test("the first one that lives, and one that is not listed yet comes last", arguments: 0...3)
+    @Test("the first live replica node is chosen, and an unlisted one comes last", arguments: 0...3)
     func first(dead: Int) {
         let living = Array(["a", "b", "c", "new"].dropFirst(dead))
         let opening = living.filter { self.order(at: $0).isNext(for: self.owner) { living.contains($0.name) } }
         #expect(opening == [living[0]])
     }
 
-    @Test("one that has lost its copy is not waited for")
+    @Test("a node that has lost its replica is skipped")
     func declined() {
         var order = self.order(at: "b")
         #expect(order.duties == [self.owner])
@@ -29,7 +29,7 @@ struct SuccessionOrderTests {
         #expect(order.isNext(for: self.owner) { _ in true })
     }
 
-    @Test("the order outlives a restart of the owner")
+    @Test("the promotion order survives a restart of the primary")
     func restarted() {
         var order = self.order(at: "b")
         order.onBackups([], of: NodeID(name: "owner", epoch: 8))

@@ -4,7 +4,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("A stand-in that waits for its wills to arrive")
+@Suite("A promoted replica that waits for its wills to arrive")
 struct WillBarrierCoreTests {
     private var now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private var core = WillBarrierCore()
@@ -22,7 +22,7 @@ struct WillBarrierCoreTests {
         for peer in peers { #expect(self.core.onAnswer(number, wasStraggler: wasStraggler, from: peer) == true) }
     }
 
-    @Test("it asks once the peers have the wills, and waits for each answer")
+    @Test("the barrier is sent once the peers have the wills, and passes when all have responded")
     mutating func asks() {
         #expect(self.advance(areDelivered: false) == nil)
         #expect(self.advance() == .init(number: 1, peers: ["a", "b"]))
@@ -32,7 +32,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
-    @Test("it asks all again if a session got wills from its old owner")
+    @Test("the barrier is repeated if a session received wills from the source of its migration")
     mutating func straggler() {
         self.advance()
         self.answer(1, from: "a", wasStraggler: true)
@@ -43,7 +43,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
-    @Test("wills that are published meanwhile need a round of their own")
+    @Test("wills that are published during a round need another round")
     mutating func laterWills() {
         self.advance()
         self.answer(1, from: "a", "b")
@@ -58,7 +58,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance(peers: ["a"]) == nil && self.core.passed == 2)
     }
 
-    @Test("one that hangs is waited for a bounded time", arguments: [false, true])
+    @Test("the wait for an unresponsive peer is bounded", arguments: [false, true])
     mutating func hangs(areDelivered: Bool) {
         self.advance(areDelivered: areDelivered)
         self.now = self.now + WillBarrierCore.roundTimeMax - .milliseconds(1)
@@ -67,7 +67,7 @@ struct WillBarrierCoreTests {
         #expect(self.advance(areDelivered: areDelivered) == nil && self.core.passed == 2)
     }
 
-    @Test("a client that has got its session and moves on does not wait for other clients' wills")
+    @Test("a client that has received its session and migrates again does not wait for other clients' wills")
     func movesOn() {
         var core = WillBarrierCore()
         let claim = TakeoverMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)
@@ -76,7 +76,7 @@ struct WillBarrierCoreTests {
         #expect(core.delays(claim, .none))
         core.onAnswered(claim, held)
         #expect(!core.delays(claim, .none))
-        // The move came to nothing, and the session is here again.
+        // The migration failed, and the session is here again.
         #expect(core.delays(claim, held))
     }
 }

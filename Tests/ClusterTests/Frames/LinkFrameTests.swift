@@ -6,7 +6,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// One frame of each kind, and its bytes written by hand.
+/// One frame of each kind, with its expected bytes.
 enum GoldenFrames {
     static let hello = LinkHello(
         origin: "a",
@@ -158,7 +158,7 @@ enum GoldenFrames {
 
 @Suite("Frames of a link")
 struct LinkFrameTests {
-    @Test("every frame is written byte for byte as by hand", arguments: GoldenFrames.all.indices)
+    @Test("every frame encodes to its expected bytes", arguments: GoldenFrames.all.indices)
     func goldenEncode(index: Int) {
         let (frame, bytes) = GoldenFrames.all[index]
         var buffer = ByteBuffer()
@@ -166,7 +166,7 @@ struct LinkFrameTests {
         #expect(buffer.hexadecimal == bytes)
     }
 
-    @Test("every frame is read from the bytes written by hand", arguments: GoldenFrames.all.indices)
+    @Test("every frame decodes from its expected bytes", arguments: GoldenFrames.all.indices)
     func goldenDecode(index: Int) throws {
         let (frame, bytes) = GoldenFrames.all[index]
         var decoder = LinkFrameDecoder(frameBytesMax: 8_192)
@@ -194,7 +194,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("no truncation of a frame's body is taken for a whole frame", arguments: GoldenFrames.all.indices)
+    @Test("a frame with a truncated body is rejected", arguments: GoldenFrames.all.indices)
     func truncations(index: Int) throws {
         let (frame, bytes) = GoldenFrames.all[index]
         var body = ByteBuffer(hexadecimal: bytes)
@@ -206,7 +206,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("a length above the limit is refused before its bytes come")
+    @Test("a frame length above the limit is rejected before the body arrives")
     func tooLarge() {
         var decoder = LinkFrameDecoder(frameBytesMax: 100)
         decoder.buffer = ByteBuffer(bytes: [0x65])
@@ -217,14 +217,14 @@ struct LinkFrameTests {
         #expect(throws: LinkError.self) { try decoder.next() }
     }
 
-    @Test("unknown frames are skipped from 128 on and refused below")
+    @Test("unknown frame types of 128 and above are skipped, and lower ones are rejected")
     func unknownTypes() throws {
         #expect(try LinkFrameDecoder.decode(type: 200, body: ByteBuffer(bytes: [1, 2])) == .skipped(type: 200))
         #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 99, body: ByteBuffer()) }
         #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 0, body: ByteBuffer()) }
     }
 
-    @Test("a number has one encoding")
+    @Test("integers survive a round trip, and padded or oversized encodings are rejected")
     func integers() throws {
         for value in [0, 1, 127, 128, 300, 16_383, 16_384, UInt64(UInt32.max), .max] {
             var buffer = ByteBuffer()
@@ -241,7 +241,7 @@ struct LinkFrameTests {
         }
     }
 
-    @Test("what cannot become a hello is known by its first bytes")
+    @Test("input that cannot be a hello is recognized by its first bytes")
     func strangers() throws {
         var decoder = LinkFrameDecoder(frameBytesMax: 8_192)
         for byte in ByteBuffer(hexadecimal: "26 01 44 4e 4c 4b 01 01").readableBytesView {
@@ -271,14 +271,14 @@ struct LinkFrameTests {
         #expect(try decoder.next() == .checkReport(report))
     }
 
-    @Test("a hello says who has taken over the sessions of the called node", arguments: ["d", nil])
+    @Test("a hello carries the failover record of the acceptor's sessions", arguments: ["d", nil])
     func successor(via: String?) throws {
         var hello = GoldenFrames.hello
         hello.via = via
         hello.successor = LinkHello.Successor(epoch: 8, batch: 300, isOld: via == nil)
         var buffer = ByteBuffer()
         LinkFrame.hello(hello).encode(into: &buffer)
-        // Releases before this read a name here, and ignore the rest.
+        // Earlier releases read a name here and ignore the remaining bytes.
         let carrier = via == nil ? "01 61" : "01 64"
         let isOld = via == nil ? "01" : "00"
         let successor = "00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(isOld)"
@@ -288,7 +288,7 @@ struct LinkFrameTests {
         #expect(try decoder.next() == .hello(hello))
     }
 
-    @Test("a hello says to how many other members its opener has links")
+    @Test("a hello carries the number of other members that the initiator is linked to")
     func linkedCount() throws {
         var hello = GoldenFrames.hello
         hello.linkedCount = 258
@@ -300,7 +300,7 @@ struct LinkFrameTests {
         #expect(try decoder.next() == .hello(hello))
     }
 
-    @Test("a hello says who carries it, if anybody does")
+    @Test("a relayed hello names its relay")
     func via() throws {
         var hello = GoldenFrames.hello
         hello.via = "d"
@@ -327,7 +327,7 @@ struct LinkFrameTests {
         #expect(hello.commonVersion(minimum: 1, maximum: 4) == nil)
     }
 
-    @Test("corrupted and random bytes end in a frame or a typed error, never in more memory than they have")
+    @Test("corrupt and random bytes decode to a typed error or to frames that survive a round trip")
     func fuzz() {
         var generator = SplitMix64(seed: 1)
         for input in 0..<fuzzInputs {

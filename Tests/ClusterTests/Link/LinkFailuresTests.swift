@@ -28,7 +28,7 @@ struct LinkFailuresTests {
         )
     }
 
-    @Test("every kind of error has its counter, and a goodbye none")
+    @Test("every kind of error has a counter, and a graceful close is not counted")
     func kinds() {
         let codes: [(LinkError.Code, String?)] = [
             (.goodbye, nil), (.handshake, "handshake"), (.notALink, "strangers"), (.strangerAddress, "strangers"),
@@ -45,7 +45,7 @@ struct LinkFailuresTests {
         }
     }
 
-    @Test("strangers, openers of other versions and unknown ones are counted by what is wrong with them")
+    @Test("foreign protocols, unsupported versions and unknown initiators are counted separately")
     func openers() async throws {
         let node = try await RunningNode.start("a")
         try await self.send(ByteBuffer(string: "GET / HTTP/1.1\r\n\r\n"), to: node)
@@ -68,11 +68,11 @@ struct LinkFailuresTests {
         try await node.stop()
     }
 
-    @Test("a peer that refuses, and one that cannot be reached, are counted where they are called")
+    @Test("the initiator counts refusals and unreachable peers")
     func called() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
-        // It has not heard of the opener.
+        // b has not heard of the initiator.
         try await a.meet("b", at: b.address)
         try await self.wait(a, for: "refused")
         try await self.wait(b, for: "refused")
@@ -84,14 +84,14 @@ struct LinkFailuresTests {
         try await b.stop()
     }
 
-    @Test("what all links have counted together never goes down, though members go and come")
+    @Test("the totals of all links never decrease when members leave and return")
     func totals() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
         try await a.meet("b", at: b.address)
         try await b.meet("a", at: a.address)
         try await a.publish(TestRecord.batch([(1, 1), (2, 2)]).records, count: 2, to: "b")
-        // The link in may be made later than the one out.
+        // The incoming link may be established later than the outgoing one.
         #expect(
             try await a.waitForHub {
                 $0.totals.sums.sender.acknowledged == 2 && $0.totals.connected == 1 && $0.totals.sums.bytesReceived > 0
@@ -104,7 +104,7 @@ struct LinkFailuresTests {
         let away = try await a.run { _, hub in hub.totals }
         #expect(away.connected == 0 && away.missing == 0)
         #expect(zip(away.sums.counters, before.sums.counters).allSatisfy { $0.count >= $1.count })
-        // By now the called node has given the link up, and the opener makes a new one.
+        // By now the acceptor has dropped the link, and the initiator opens a new one.
         try await a.meet("b", at: b.address)
         try await a.publish(TestRecord.batch([(3, 1)]).records, count: 1, to: "b")
         #expect(try await a.waitForHub { $0.totals.sums.sender.acknowledged == 3 })

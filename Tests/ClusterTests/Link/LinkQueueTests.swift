@@ -7,14 +7,14 @@ import Testing
 
 @Suite("The queue of a link")
 struct LinkQueueTests {
-    /// Runs sender and receiver over connections that break at random points and lose all that is on its way.
+    /// Runs a sender and a receiver over connections that break at random points and lose everything in flight.
     private struct Run {
         var generator: SplitMix64
         var sender = LinkSender(stream: 1, limits: .init(batchBytes: 200))
         var receiver = LinkReceiver()
         var inFlight: [RecordBatch] = []
         var acknowledgements: [UInt64] = []
-        /// The first sequence numbers of batches that are taken in and not stored.
+        /// The first sequence numbers of the batches that have been received but not yet stored.
         var unstored: [(first: UInt64, stream: UInt64)] = []
         var isConnected = false
         var produced: UInt64 = 0
@@ -67,7 +67,7 @@ struct LinkQueueTests {
             if self.isConnected { self.acknowledgements.append(self.receiver.acknowledgeable) }
         }
 
-        /// Numbered records that the receiver has stored.
+        /// The number of sequenced records that the receiver has stored.
         var safe: UInt64 { self.unstored.first.map { $0.first - 1 } ?? self.receiver.highest }
 
         mutating func acknowledge() throws {
@@ -79,7 +79,7 @@ struct LinkQueueTests {
             if self.isConnected { self.sender.onDisconnected() }
             self.inFlight = []
             self.acknowledgements = []
-            // Sometimes the hello arrives and its answer does not.
+            // Sometimes the hello arrives but its response is lost.
             guard let highest = self.receiver.onHello(stream: self.sender.stream) else { return }
             self.isConnected = Int.random(in: 0..<3, using: &self.generator) > 0
             guard self.isConnected else { return }
@@ -111,7 +111,7 @@ struct LinkQueueTests {
         run.inFlight = run.isConnected ? run.inFlight : []
         try run.finish()
         #expect(run.arrived.filter { $0.qos > 0 }.map(\.number) == run.sequencedProduced)
-        // QoS 0 may be lost with a connection, but never comes twice and never out of order.
+        // QoS 0 may be lost with a connection, but is never duplicated or reordered.
         let all = run.arrived.map(\.number)
         #expect(zip(all, all.dropFirst()).allSatisfy { $0 < $1 })
         #expect(run.sender.messages == 0)
@@ -119,7 +119,7 @@ struct LinkQueueTests {
         #expect(run.sender.finished == UInt64(run.sequencedProduced.count))
     }
 
-    @Test("above the high-water mark the oldest QoS 0 is dropped, and the publishers are held until it is low again")
+    @Test("above the high-water mark, the oldest QoS 0 is dropped and backpressure lasts until the queue drains")
     func bounds() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 1_000_000, messagesMax: 100, batchBytes: 26))
         _ = try sender.onConnected(peerSequence: 0)
@@ -152,7 +152,7 @@ struct LinkQueueTests {
         #expect(sender.messages == 0 && sender.bytes == 0 && sender.counters.lost == 15)
     }
 
-    @Test("a record longer than the peer takes is dropped and counted, its neighbours are not")
+    @Test("a record above the peer's size limit is dropped and counted, and its neighbours are kept")
     func oversized() throws {
         var sender = LinkSender(stream: 1, limits: .init(recordBytesMax: 100))
         var records = TestRecord.batch([(1, 1)]).records
@@ -163,7 +163,7 @@ struct LinkQueueTests {
         #expect(sender.messages == 2)
     }
 
-    @Test("an acknowledgement of what was not sent, or a hello answer beyond it, is an error")
+    @Test("an acknowledgement or a hello response beyond the last record sent is an error")
     func impossibleAcknowledgements() throws {
         var sender = LinkSender(stream: 1)
         try sender.enqueue(TestRecord.batch([(1, 1), (2, 1)]).records)
@@ -177,7 +177,7 @@ struct LinkQueueTests {
         #expect(throws: LinkError.self) { try sender.onConnected(peerSequence: 3) }
     }
 
-    @Test("a new stream keeps what is held and counts from one")
+    @Test("a new stream keeps the queued records and numbers them from one")
     func restart() throws {
         var sender = LinkSender(stream: 1)
         var receiver = LinkReceiver()
@@ -191,13 +191,13 @@ struct LinkQueueTests {
         #expect(receiver.onHello(stream: 1) == nil)
     }
 
-    @Test("what is for share groups is taken out of the queue of a peer that is gone, and the peer still counts alike")
+    @Test("share group messages are removed from a gone peer's queue without changing the sequence numbers")
     func shares() throws {
         var sender = LinkSender(stream: 1)
         var receiver = LinkReceiver()
         _ = receiver.onHello(stream: 1)
         try receiver.onPosition(nextSequence: try sender.onConnected(peerSequence: 0))
-        /// Records of which a third names no share group. `taken` has those of the others with these QoS.
+        /// Creates records, two thirds of them for a share group. `taken` holds the group's records with these QoS.
         func records(_ numbers: ClosedRange<UInt8>, taken qos: Set<UInt8>) -> (all: ByteBuffer, taken: ByteBuffer) {
             var all = ByteBuffer()
             var taken = ByteBuffer()
@@ -230,7 +230,7 @@ struct LinkQueueTests {
         #expect(try forGood.takeShares(all: true) == records(1...9, taken: [2]).taken)
         #expect(forGood.onPeerGone() == 6)
         #expect(sender.messages == messages)
-        // The peer was only out of reach, and has the first batch.
+        // The peer was only unreachable, and has the first batch.
         #expect(receiver.onHello(stream: 1) == 9)
         try receiver.onPosition(nextSequence: try sender.onConnected(peerSequence: 9))
         let second = sender.next()
@@ -262,7 +262,7 @@ struct LinkQueueTests {
         #expect(receiver.highest == 5)
     }
 
-    @Test("a message alone goes at once; messages that come thick go sixteen at a time or after a millisecond")
+    @Test("a single message is flushed at once, and a burst after sixteen messages or a millisecond")
     func flushing() {
         var policy = FlushPolicy()
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
@@ -275,11 +275,11 @@ struct LinkQueueTests {
         #expect(policy.decide(pending: 1, now: start + .milliseconds(1)) == .now)
     }
 
-    @Test("a link is opened again at once, then after 50 to 500 ms with jitter, and tells when a peer is dead")
+    @Test("a link reconnects at once, then backs off with jitter, and a refused connection proves death")
     func reconnecting() {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()
-        // There was no link to it yet, so its listener may not be open.
+        // There has been no link to the peer yet, so its listener may not be open.
         let early = connector.onDown(.connectionRefused, wasConnected: false, now: .distantPast, using: &generator)
         #expect(!early.isProofOfDeath)
         connector.onUp(isDirect: true, now: .distantPast)
@@ -300,7 +300,7 @@ struct LinkQueueTests {
         #expect(delays[7] >= .milliseconds(250) && delays[7] <= .milliseconds(500))
     }
 
-    @Test("a peer that said goodbye is not taken for dead when it refuses to be connected to")
+    @Test("a refused connection is no proof of death after the peer has closed the link gracefully")
     func goodbye() {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()
@@ -311,7 +311,7 @@ struct LinkQueueTests {
         #expect(!refused.isProofOfDeath)
     }
 
-    @Test("sessions that move take nothing of the place of messages")
+    @Test("control messages do not count towards the queue's byte limit")
     func controlBytes() throws {
         var sender = LinkSender(stream: 1, limits: .init(bytesMax: 4_000))
         for _ in 0..<4 { sender.enqueue(control: ByteBuffer(repeating: 1, count: 10_000)) }
@@ -329,7 +329,7 @@ struct LinkQueueTests {
     }
 
     @Test(
-        "what lasts is said to a peer that was gone too; all else of what was under way is void, and keeps its number"
+        "when a peer is gone, lasting control messages are kept and others are voided but keep their numbers"
     )
     func lasts() throws {
         var sender = LinkSender(stream: 1)

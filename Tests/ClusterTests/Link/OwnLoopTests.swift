@@ -14,9 +14,9 @@ import Glibc
 import Darwin
 #endif
 
-@Suite("Gossip beside a broker that does not get on")
+@Suite("Gossip while the broker is blocked")
 struct OwnLoopTests {
-    @Test("while a shard and the links are held up, gossip answers")
+    @Test("gossip responds to pings while a shard and the links are blocked")
     func heldUp() async throws {
         let node = try await TestNode.start("a")
         let hold = Hold()
@@ -42,7 +42,7 @@ struct OwnLoopTests {
     }
 }
 
-/// Keeps a thread for as long as the test wants.
+/// Blocks a thread until the test releases it.
 private final class Hold: Sendable {
     private let state = Mutex((hasBegun: false, isOver: false))
 

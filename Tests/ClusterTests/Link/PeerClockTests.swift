@@ -23,7 +23,7 @@ struct PeerClockTests {
         return clock
     }
 
-    @Test("the difference is the least that was seen: what a peer says is late by its way")
+    @Test("the clock offset is the smallest one observed, because a peer's reading is delayed in transit")
     func least() {
         let ahead = LinkClocks(steady: Self.now.steady + Self.day, wall: Self.now.wall)
         #expect(Self.told(ahead, lateBy: [4_000, 300, 2, 900]).shift == 2 - Int64(Self.day) - PeerClock.delayMax)
@@ -31,14 +31,14 @@ struct PeerClockTests {
         #expect(Self.told(behind, lateBy: [700, 1]).shift == 15_001 - PeerClock.delayMax)
     }
 
-    @Test("clocks that are kept by NTP do not differ")
+    @Test("a small offset, as between NTP-synchronized clocks, is ignored")
     func small() {
         let near = LinkClocks(steady: Self.now.steady + 200, wall: Self.now.wall)
         #expect(Self.told(near, lateBy: [10]).shift == 0)
         #expect(PeerClock().shift == 0 && PeerClock().wallLead == nil && !PeerClock().isFarOff)
     }
 
-    @Test("clocks that drift apart are followed")
+    @Test("the offset follows clocks that drift apart")
     func drift() {
         var clock = PeerClock()
         for second in 0..<20_000 as Range<UInt64> {
@@ -52,7 +52,7 @@ struct PeerClockTests {
         #expect(abs(clock.shift - 2_000 + PeerClock.delayMax) < 30)
     }
 
-    @Test("a wall clock that is more than a minute off is wrong, and people are told by how much")
+    @Test("a wall clock that is off by more than a minute is flagged, with a readable difference")
     func wall() {
         let off = LinkClocks(steady: Self.now.steady, wall: Self.now.wall + 2 * Self.day)
         #expect(Self.told(off, lateBy: [0]).isFarOff)
@@ -87,7 +87,7 @@ struct LinkExpiryTests {
         return records
     }
 
-    /// The expiry with which a message arrives that expires at `expiry` by the other node's clock.
+    /// Sends a message that expires at `expiry` on the sender's clock, and returns its expiry at the receiver.
     private static func arrival(
         from sender: LinkClocks,
         to receiver: LinkClocks,
@@ -107,7 +107,7 @@ struct LinkExpiryTests {
         return try #require(arrived)
     }
 
-    @Test("a message has the time left to it that it had, however the clocks of both nodes stand")
+    @Test("a message keeps its remaining lifetime even if the two nodes' clocks differ")
     func current() async throws {
         let sender = LinkClocks(steady: 100 * Self.day, wall: 3 * Self.day)
         let receiver = LinkClocks(steady: 7 * Self.day, wall: 900 * Self.day)

@@ -5,8 +5,8 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// The stand-in `x` asks `b`, to which the session of client `s` moves.
-@Suite("Wills in sessions that move")
+/// The promoted replica `x` sends a barrier to `b`, the destination of the migration of client `s`.
+@Suite("Wills during session migration")
 struct BarrierTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let x = NodeID(name: "x", epoch: 7)
@@ -44,7 +44,7 @@ struct BarrierTests {
         return self.core.passBarriers()
     }
 
-    @Test("the answer waits for moves that are under way, and not for later ones")
+    @Test("a barrier waits for migrations in progress, but not for later ones")
     mutating func move() {
         let number = self.beginMove()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
@@ -53,7 +53,7 @@ struct BarrierTests {
         #expect(self.core.passBarriers().isEmpty)
     }
 
-    @Test("it waits for what the old owner passes on of the stand-in, and says so")
+    @Test("a barrier waits for the source to forward the promoted replica's backlog, and reports that")
     mutating func rest() {
         let number = self.beginMove()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
@@ -62,7 +62,7 @@ struct BarrierTests {
         #expect(self.receive(rest, from: "a") == [.send(.barrierPassed(1, wasStraggler: true), to: "x")])
     }
 
-    @Test("it does not wait for the stand-in's own sessions, which wait for it")
+    @Test("a barrier does not wait for the promoted replica's own sessions, which are waiting for it")
     mutating func ownSessions() {
         _ = self.core.onLinkUp("x", now: self.now)
         _ = self.beginMove(from: "x")
@@ -70,7 +70,7 @@ struct BarrierTests {
         #expect(self.receive(.barrier(1), from: "x") == [.send(.barrierPassed(1, wasStraggler: false), to: "x")])
     }
 
-    @Test("a stand-in that is gone gets no answer")
+    @Test("a promoted replica that is gone gets no response to its barrier")
     mutating func gone() {
         let number = self.beginMove()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)

@@ -14,14 +14,14 @@ struct ClaimBatchTests {
         TakeoverMessage.Claim(number: number, epoch: 7, discards: true, clientID: clientID, userName: nil)
     }
 
-    @Test("links recognize batches of claims and their answers")
+    @Test("links recognize batches of claims and of their responses")
     func kinds() {
         let messages: [TakeoverMessage] = [.claims([self.claim(1)]), .noSessions(claims: [1]), .claim(self.claim(1))]
         let areBatches = messages.map { RecordBatch(control: $0.encode()).isClaimBatch }
         #expect(areBatches == [true, true, false])
     }
 
-    @Test("a claim waits only during a burst, and not for a silent minority")
+    @Test("a claim is delayed only during a burst, and not by an unresponsive minority")
     func burst() {
         var pacer = ClaimPacer<Int>()
         var held = [
@@ -37,7 +37,7 @@ struct ClaimBatchTests {
         #expect(due == [[], [1, 2], [3]])
     }
 
-    @Test("the delay and the size of a batch are bounded even if no peer answers")
+    @Test("the delay and the size of a batch are bounded even if no peer responds")
     func bounds() {
         var pacer = ClaimPacer<Int>()
         for number in 0..<512 { _ = pacer.holds(number, of: "\(number)", load: self.busy, now: self.at(0)) }
@@ -90,7 +90,7 @@ struct ClaimBatchTests {
         }
     }
 
-    @Test("a batched answer has the same effect as single answers", arguments: [1, 20])
+    @Test("a batched response has the same effect as single responses", arguments: [1, 20])
     func answers(others: Int) {
         let now = self.at(0)
         let peers = ["b", "c", "d", "e", "f"]

@@ -8,7 +8,7 @@ import Testing
 struct ClaimQueueTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    /// Claims 1 and 2 to sessions at `a` are under way, and 3 to 6 wait.
+    /// Returns a queue in which claims 1 and 2 for sessions on `a` are in progress, and 3 to 6 are waiting.
     private func queue() -> ClaimQueue<UInt64> {
         var queue = ClaimQueue<UInt64>(runningMax: 2, stallMax: .seconds(10))
         for number in 1...6 as ClosedRange<UInt64> where !queue.holds(number, of: "c\(number)", owner: "a") {
@@ -17,7 +17,7 @@ struct ClaimQueueTests {
         return queue
     }
 
-    /// Returns the claims that start then.
+    /// Finishes a claim, and returns the claims that start as a result.
     private func finish(
         _ number: UInt64,
         in queue: inout ClaimQueue<UInt64>,
@@ -34,7 +34,7 @@ struct ClaimQueueTests {
         return started
     }
 
-    @Test("the oldest starts when one is finished, however long all take, and nothing is left")
+    @Test("each finished claim starts the oldest waiting one, however long they take, until none is left")
     func order() {
         var queue = self.queue()
         let started = (1...6).map { self.finish(UInt64($0), in: &queue, after: Int64(20 * $0)) }
@@ -42,7 +42,7 @@ struct ClaimQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("a new claim overtakes none, and does not wait for those to another node")
+    @Test("a new claim queues behind earlier claims to the same node, but not to another node")
     func newcomers() {
         var queue = self.queue()
         _ = queue.onFinished(1, hasSession: true, now: self.now)
@@ -50,7 +50,7 @@ struct ClaimQueueTests {
         #expect(areHeld == [true, false])
     }
 
-    @Test("one that is taken out of turn does not start again")
+    @Test("a claim that is removed from the queue is not started later")
     func taken() {
         var queue = self.queue()
         let taken = [queue.take("c3"), queue.take("c3"), queue["c3"], queue["c4"]]
@@ -58,7 +58,7 @@ struct ClaimQueueTests {
         #expect(self.finish(1, in: &queue) == [4])
     }
 
-    @Test("all start when no session has come for long")
+    @Test("all waiting claims start when no session has arrived for a long time")
     func stall() {
         var queue = self.queue()
         #expect(self.finish(1, in: &queue, hasSession: false, after: 5) == [3])

@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinClusterCore
 
 /// The session of client `s` moves from `a` to `b`, and `a` has sent it without the marker of node `x`.
-@Suite("Rests that are sent before a session is stored")
+@Suite("Residual backlogs that are sent before a session is stored")
 struct EarlyRestTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let x = NodeID(name: "x", epoch: 7)
@@ -21,7 +21,7 @@ struct EarlyRestTests {
         return core
     }
 
-    /// `b` has all of the session, and all markers but that of `x`.
+    /// Returns the core of `b` once it has the whole session and every marker except that of `x`.
     private func newOwner(
         meeting newcomer: String? = nil
     ) -> (core: TakeoverCore, key: ClaimKey) {
@@ -51,7 +51,9 @@ struct EarlyRestTests {
 
     private func finish(_ key: ClaimKey) -> TakeoverCore.Action { .finish(key.number, oldOwners: ["a"], nil) }
 
-    @Test("the client is connected when both marker and rest are here, and nothing is left", arguments: [false, true])
+    @Test(
+        "the client is connected once both the marker and the backlog have arrived, and no state remains",
+        arguments: [false, true])
     func waits(isRestFirst: Bool) {
         var (core, key) = self.newOwner()
         var actions = isRestFirst ? [] : self.mark(&core, key)
@@ -63,7 +65,7 @@ struct EarlyRestTests {
         #expect(core.stragglingCount == 0)
     }
 
-    @Test("it does not wait for dead nodes, or without end")
+    @Test("the destination stops waiting when the source or the lagging peer is gone, or after a timeout")
     func givesUp() throws {
         var (core, key) = self.newOwner()
         for peer in ["a", "x"] {
@@ -78,7 +80,7 @@ struct EarlyRestTests {
         #expect(core.onTime(deadline) == [.leaveOut(key.number, oldOwner: "a", ["x"]), .hold("x"), self.finish(key)])
     }
 
-    @Test("if the node has ended after its marker, nothing is left once the rest is here")
+    @Test("if the lagging peer fails after its marker, no state remains once its backlog has arrived")
     func ended() {
         var (core, key) = self.newOwner()
         _ = self.mark(&core, key)
@@ -88,7 +90,7 @@ struct EarlyRestTests {
         #expect(core.stragglingCount == 0)
     }
 
-    @Test("a node that has started meanwhile, and that the old owner does not name, has no rest and is not left out")
+    @Test("a newly started node that the source does not list as lagging is neither awaited nor excluded")
     func newcomer() {
         var (core, key) = self.newOwner(meeting: "y")
         _ = self.mark(&core, key)
@@ -96,7 +98,7 @@ struct EarlyRestTests {
         #expect(core.stragglingCount == 0)
     }
 
-    @Test("if the marker is late, the session takes the node's messages from there on and expects no other rest")
+    @Test("after a late marker, the session takes the peer's messages directly and expects no further backlog")
     func lateMarker() throws {
         var (core, key) = self.newOwner()
         _ = core.onMessage(self.rest(key), from: "a", now: self.now)
@@ -105,7 +107,7 @@ struct EarlyRestTests {
         #expect(core.stragglingCount == 0)
     }
 
-    @Test("the old owner sends the rest once, at the marker")
+    @Test("the source forwards the backlog once, when the marker arrives")
     func sends() {
         var core = self.core("a", peer: "b")
         let key = ClaimKey(newOwner: "b", number: 5)

@@ -16,7 +16,7 @@ struct OffloadedLinkTests {
         private let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
         private let gate = DispatchSemaphore(value: 0)
 
-        /// Returns when message 0 is acknowledged.
+        /// Starts both nodes, and returns when message 0 has been acknowledged.
         ///
         /// - Parameter stalled: the node whose worker is blocked.
         init(

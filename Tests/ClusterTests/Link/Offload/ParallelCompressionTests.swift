@@ -41,7 +41,7 @@ struct ParallelCompressionTests {
         }
     }
 
-    /// Receives the bytes in arbitrary cuts. Like a link, it advances only after new bytes or a wake-up.
+    /// Receives the bytes in pieces of random size. Like a link, it advances only after new bytes or a wake-up.
     private func decompress(
         _ wire: ByteBuffer,
         isParallel: Bool,
@@ -70,7 +70,7 @@ struct ParallelCompressionTests {
         }
     }
 
-    @Test("bytes survive any mix of segments and streams, any cuts and any order of completion", arguments: Self.seeds)
+    @Test("bytes survive any mix of segments and streams, any split and any order of completion", arguments: Self.seeds)
     func roundTrip(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let small = [0, 1, 30, 200, 999, 1_000, 5_000]
@@ -115,7 +115,7 @@ struct ParallelCompressionTests {
         #expect(throws: LinkError.self) { try self.decompress(wire, isParallel: isParallel, &generator) }
     }
 
-    @Test("a damaged byte causes neither a crash nor an endless loop", arguments: Self.seeds)
+    @Test("a corrupt byte causes neither a crash nor an endless loop", arguments: Self.seeds)
     func damaged(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let wire = try self.compress([20, 1_000, 1_000, 20, 1_000], &generator).wire

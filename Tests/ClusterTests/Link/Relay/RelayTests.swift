@@ -10,7 +10,7 @@ import Testing
 
 @Suite("Links through a third node", .serialized)
 struct RelayTests {
-    /// Nodes that all know each other. The address that `a` has for b leads nowhere until the proxy is started there.
+    /// Nodes that all know each other. The address that `a` has for `b` is unreachable until the proxy starts.
     private struct Cut {
         var a: RunningNode
         var b: RunningNode
@@ -61,7 +61,7 @@ struct RelayTests {
     }
 
     @Test(
-        "what is for a node out of reach goes through another one, and straight again once it can",
+        "messages for an unreachable node go through a relay, and directly again once it is reachable",
         arguments: [1, nil]
     )
     func wayAndBack(level: Int32?) async throws {
@@ -82,15 +82,15 @@ struct RelayTests {
         try await self.publish(100..<200, at: cut)
         #expect(try await cut.b.wait { seen, _ in seen.messages == 200 })
         #expect(try await cut.b.seen().numbers.map(\.number) == Array(0..<200))
-        // Nothing of it is left at the relay.
+        // No tunnel remains at the relay.
         #expect(try await cut.others[0].wait { _, _ in true })
         #expect(try await cut.others[0].run { _, hub in hub.tunnels.count } == 0)
         try await cut.stop()
     }
 
-    @Test("a network that is cut and healed again and again loses, doubles and reorders nothing of QoS 1 and 2")
+    @Test("repeated network partitions lose, duplicate and reorder no QoS 1 or 2 message")
     func changes() async throws {
-        // On a busy machine, the default timeouts can close the link to the relay or give up on its answer.
+        // On a busy machine, the default timeouts can close the link to the relay or give up on its response.
         let cut = try await self.cut {
             $0.doubtMax = .seconds(60)
             $0.silenceMax = .seconds(60)
@@ -104,7 +104,7 @@ struct RelayTests {
                 #expect(try await self.isLinked(cut, via: via))
                 try await self.publish((sent + 50)..<(sent + 500), at: cut)
                 sent += 500
-                // The next change comes while messages are on their way.
+                // The next change comes while messages are in flight.
                 let reached = Int(sent) - 400
                 #expect(try await cut.b.wait { seen, _ in seen.messages >= reached }, "round \(round)")
                 if via == nil { cut.cut() } else { try await cut.heal() }
@@ -120,7 +120,7 @@ struct RelayTests {
         try await cut.stop()
     }
 
-    @Test("a node that nobody reaches any more is called dead, and not before")
+    @Test("a node is declared dead only when no node can reach it")
     func death() async throws {
         let cut = try await self.cut(relays: [])
         let relay = try await RunningNode.start("c")
@@ -144,19 +144,19 @@ struct RelayTests {
         try await relay.stop()
     }
 
-    @Test("when the direct way is back nothing is lost on it, not even what nobody acknowledges")
+    @Test("switching back to the direct link loses nothing, not even QoS 0 messages")
     func changeOver() async throws {
         let cut = try await self.cut {
             $0.compressionLevel = nil
             $0.changeOverMax = .seconds(20)
-            // A busy machine must not end the relayed connection while b is held up.
+            // A busy machine must not end the relayed connection while b is blocked.
             $0.silenceMax = .seconds(30)
         }
         #expect(try await self.isLinked(cut, via: "c"))
-        // b is held up, so many messages are on their way when the direct connection is made.
+        // b is blocked, so many messages are in flight when the direct connection is made.
         let gate = DispatchSemaphore(value: 0)
         async let held: Void = cut.b.run { _, _ in gate.wait() }
-        // An error must end the test: the task above is waited for in any case.
+        // The task above is awaited even after an error, so it must be released for the test to end.
         defer { gate.signal() }
         let total: UInt64 = 50_000
         let batch = TestRecord.batch((0..<total).map { ($0, 0) })
@@ -176,23 +176,23 @@ struct RelayTests {
         try await cut.stop()
     }
 
-    @Test("a relay takes no more from one side than the other one takes")
+    @Test("a relay applies backpressure to the sender when the receiver stops reading")
     func backPressure() async throws {
         let cut = try await self.cut {
             $0.compressionLevel = nil
-            // A busy machine is not to end the relayed connection while b is held up.
+            // A busy machine must not end the relayed connection while b is blocked.
             $0.silenceMax = .seconds(90)
         }
         #expect(try await self.isLinked(cut, via: "c"))
         let gate = DispatchSemaphore(value: 0)
         async let held: Void = cut.b.run { _, _ in gate.wait() }
         defer { gate.signal() }
-        // More than the system buffers for two connections.
+        // These records exceed the socket buffers of both connections.
         var records = ByteBuffer()
         let count = 400
         for _ in 0..<count { TestRecord.append(qos: 1, payload: [UInt8](repeating: 7, count: 100_000), to: &records) }
         try await cut.a.publish(records, count: count, to: "b")
-        // The opener cannot send, and that stays so.
+        // The initiator's channel becomes unwritable and stays unwritable.
         let deadline = NIODeadline.now() + .seconds(60)
         var blocked = 0
         while blocked < 100, NIODeadline.now() < deadline {
@@ -207,10 +207,10 @@ struct RelayTests {
         try await cut.stop()
     }
 
-    @Test("when the relay goes another one takes its place, and none asks a third for what it was asked")
+    @Test("another node replaces a relay that stops, and relays are never chained")
     func nextRelay() async throws {
         var cut = try await self.cut(relays: ["c", "d"])
-        // Whichever had its links first.
+        // The relay is the node whose links came up first.
         #expect(try await cut.a.wait { _, statistics in statistics.contains { $0.via != nil } })
         let isFirst = try await cut.a.statistics().first { $0.peer == "b" }?.via == "c"
         try await self.publish(0..<10, at: cut)
@@ -227,7 +227,7 @@ struct RelayTests {
         try await cut.stop()
     }
 
-    @Test("the two ends of a carried link prove themselves to each other, and the relay has them prove who asks")
+    @Test("a relayed link works with a cluster key, and the relay rejects an initiator without the key")
     func protected() async throws {
         let key = try #require(KeyRing.Key(bytes: Array(1...32)))
         let credentials = try LinkCredentials(keys: KeyRing(key))
@@ -239,13 +239,13 @@ struct RelayTests {
         #expect(try await self.isLinked(cut, via: nil))
         try await self.publish(100..<200, at: cut)
         #expect(try await cut.b.wait { seen, _ in seen.messages == 200 })
-        // Without the key no opener is accepted, whatever its name.
+        // Without the key, no initiator is accepted, whatever its name.
         let call = RelayCall(origin: "a", originEpoch: 1, target: "b", targetEpoch: 1)
         #expect(try await Self.answer(of: cut.others[0], to: call) == [])
         try await cut.stop()
     }
 
-    @Test("a relay refuses strangers, other boot epochs, members it does not reach, and more than it may carry")
+    @Test("a relay refuses unknown nodes, wrong boot epochs, unreachable targets and tunnels over its limit")
     func refusals() async throws {
         let cut = try await self.cut { $0.tunnelsMax = 1 }
         #expect(try await self.isLinked(cut, via: "c"))
@@ -268,7 +268,7 @@ struct RelayTests {
         try await cut.stop()
     }
 
-    /// A node's answer to a call, before it closes the connection.
+    /// Sends a relay request, and returns the frames that the node sends before it closes the connection.
     private static func answer(of node: RunningNode, to call: RelayCall) async throws -> [LinkFrame] {
         let collector = AnswerCollector()
         let client = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -296,7 +296,7 @@ private final class AnswerCollector: ChannelInboundHandler, Sendable {
         var bytes = self.unwrapInboundIn(data)
         self.state.withLock { state in
             state.decoder.buffer.writeBuffer(&bytes)
-            // What cannot be read is no answer.
+            // Unreadable bytes count as no response.
             while let frame = try? state.decoder.next() { state.frames.append(frame) }
         }
     }
@@ -304,7 +304,7 @@ private final class AnswerCollector: ChannelInboundHandler, Sendable {
 
 @Suite("Which relay is asked")
 struct RelayChoiceTests {
-    @Test("the first by name is asked first, then the next ones, three at a time and round again")
+    @Test("relays are tried in name order, three at a time, wrapping around")
     func order() {
         var choice = RelayChoice()
         let names = ["b", "c", "d", "e"]
@@ -322,14 +322,14 @@ struct RelayChoiceTests {
         #expect(ask(names) == ["b", "c", "d"])
     }
 
-    @Test("after one was found a lost one is replaced without the member being called first")
+    @Test("a lost relay is replaced without trying the direct connection first")
     func lost() {
         var choice = RelayChoice()
         #expect(choice.next(of: ["c"]) == "c")
         #expect(choice.next(of: ["c"]) == nil)
         choice.onUp()
         #expect(choice.next(of: ["c", "d"]) == "c")
-        // By now it is known that this one is gone as well.
+        // By now, c is known to be gone as well.
         #expect(choice.next(of: ["d"]) == "d")
         #expect(choice.next(of: ["d"]) == nil)
     }

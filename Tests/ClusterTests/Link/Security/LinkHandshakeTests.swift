@@ -9,7 +9,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Links that are protected, over real sockets", .serialized)
+@Suite("Secured links over real sockets", .serialized)
 struct LinkHandshakeTests {
     private static let keys: [KeyRing.Key] = (1...3).compactMap {
         KeyRing.Key(bytes: [UInt8](repeating: UInt8($0), count: 32))
@@ -59,7 +59,7 @@ struct LinkHandshakeTests {
             try await self.a.publish(records, count: 1, to: "b")
         }
 
-        /// Waits until both logs have a text each.
+        /// Waits until a's log contains `first` and b's contains `second`, and checks that the link is down.
         func expectLogs(_ first: String, _ second: String) async throws {
             #expect(try await self.a.wait { _, _ in self.logs.a.contains(first) }, "\(self.logs.a.lines)")
             #expect(try await self.b.wait { _, _ in self.logs.b.contains(second) }, "\(self.logs.b.lines)")
@@ -68,7 +68,8 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("what crosses a link can be read on the way without a key, and not with one", arguments: [false, true])
+    @Test(
+        "link traffic is readable in transit without a cluster key, and unreadable with one", arguments: [false, true])
     func secrecy(hasKey: Bool) async throws {
         let credentials = hasKey ? try Self.credentials([0]) : .none
         try await Pair.run(credentials, credentials) { pair in
@@ -83,7 +84,7 @@ struct LinkHandshakeTests {
     }
 
     @Test(
-        "a link stands as long as both have a key in common",
+        "a link comes up if the two nodes have any key in common",
         arguments: [([0], [0]), ([1, 0], [0]), ([0], [1, 0]), ([1, 0], [2, 0]), ([2, 1, 0], [0])]
     )
     func keysInCommon(own: [Int], other: [Int]) async throws {
@@ -95,7 +96,7 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("keys that change leave a link that stands alone, and the next one has the new key")
+    @Test("key rotation leaves an open link alone, and the next link uses the new key")
     func rotation() async throws {
         try await Pair.run(Self.credentials([0]), Self.credentials([0])) { pair in
             #expect(try await pair.a.wait { _, statistics in statistics.first?.isUp == true })
@@ -121,7 +122,7 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("with another key there is no link, and both logs say so, once")
+    @Test("nodes with different keys do not link, and each logs the reason once")
     func wrongKey() async throws {
         try await Pair.run(Self.credentials([0, 1]), Self.credentials([2])) { pair in
             let names = [0, 1].map { "key \(Self.keys[$0].fingerprint)" }.joined(separator: ", ")
@@ -136,7 +137,7 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("a key on one side only is told on both", arguments: [true, false])
+    @Test("when only one node has a key, both log the reason for the failure", arguments: [true, false])
     func oneSide(isOpener: Bool) async throws {
         let (key, none) = (try Self.credentials([0]), LinkCredentials.none)
         try await Pair.run(isOpener ? key : none, isOpener ? none : key) { pair in
@@ -151,7 +152,7 @@ struct LinkHandshakeTests {
         }
     }
 
-    @Test("with certificates both ends are judged by the authority")
+    @Test("with certificates, each end verifies the other against its CA")
     func certificates() async throws {
         try await TestCertificates.run { certificates in
             let strangers = TestCertificates(
@@ -174,7 +175,7 @@ struct LinkHandshakeTests {
                     "rejected this node's certificate"
                 )
             }
-            // It accepts the node's certificate, but its own is from another authority.
+            // This initiator accepts the acceptor's certificate, but its own is from another CA.
             var half = try strangers.linkFiles("half")
             half.authority = first.authority
             try await Pair.run(LinkCredentials(certificates: half), second) { pair in
@@ -196,9 +197,9 @@ struct LinkHandshakeTests {
         }
     }
 
-    // MARK: Strangers
+    // MARK: Unauthenticated peers
 
-    @Test("a stranger that speaks the protocol perfectly gets no byte and changes nothing")
+    @Test("a peer that sends valid frames without the key gets no response and changes nothing")
     func perfectStranger() async throws {
         let log = LogLines()
         let credentials = try Self.credentials([0])
@@ -223,7 +224,7 @@ struct LinkHandshakeTests {
         try await node.stop()
     }
 
-    @Test("a stranger in TLS without the key gets no answer to its hello")
+    @Test("a peer that uses TLS without the key gets no response to its hello")
     func strangerInTLS() async throws {
         let credentials = try Self.credentials([0])
         let node = try await RunningNode.start("a") { $0.credentials = credentials }
@@ -232,7 +233,7 @@ struct LinkHandshakeTests {
         LinkFrame.hello(
             LinkHello(origin: "b", originEpoch: 1, target: "a", targetEpoch: 1, stream: 1)
         ).encode(into: &bytes)
-        // Every handshake has the key's name, which is no secret.
+        // The key's identity appears in every handshake, so it is not secret.
         var guessing = TLSConfiguration.makePreSharedKeyConfiguration()
         guessing.maximumTLSVersion = .tlsv12
         guessing.minimumTLSVersion = .tlsv12
@@ -254,7 +255,7 @@ struct LinkHandshakeTests {
         try await node.stop()
     }
 
-    @Test("connections that prove nothing are few")
+    @Test("the number of unauthenticated connections is limited")
     func manyStrangers() async throws {
         let credentials = try Self.credentials([0])
         let log = LogLines()
@@ -271,7 +272,7 @@ struct LinkHandshakeTests {
         #expect(log.contains("too many unauthenticated connections"))
         for stranger in strangers { try await stranger.channel.close() }
         #expect(try await node.reaches(strangers: 0))
-        // A member's link is no stranger's any more.
+        // A member's established link does not count as unauthenticated.
         let member = try await RunningNode.start("b") { $0.credentials = credentials }
         try await node.meet("b", at: member.address)
         try await member.meet("a", at: node.address)
@@ -281,7 +282,7 @@ struct LinkHandshakeTests {
         try await member.stop()
     }
 
-    @Test("a connection that proves nothing does not last, wherever it stops", arguments: [0, 1, 60])
+    @Test("a connection that stalls at any point of the handshake is closed", arguments: [0, 1, 60])
     func silentStranger(count: Int) async throws {
         let credentials = try Self.credentials([0])
         let node = try await RunningNode.start("a") {
@@ -297,26 +298,26 @@ struct LinkHandshakeTests {
         try await node.stop()
     }
 
-    @Test("only with credentials are links opened to public addresses", arguments: [false, true])
+    @Test("links to public addresses are opened only with credentials", arguments: [false, true])
     func publicAddress(hasKey: Bool) async throws {
         let credentials = hasKey ? try Self.credentials([0]) : .none
         let log = LogLines()
         let node = try await RunningNode.start("a", log: log) { $0.credentials = credentials }
-        // TEST-NET-3 (RFC 5737): nobody is there.
+        // This address is in TEST-NET-3 (RFC 5737), which is reserved for documentation.
         try await node.meet("b", at: SocketAddress(ipAddress: "203.0.113.9", port: 7_947))
         #expect(log.contains("peer has a public address") == !hasKey)
         try await node.stop()
     }
 }
 
-/// A connection of somebody who is no member.
+/// A connection from a process that is not a member.
 private final class Stranger: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
     private let bytes = Mutex(0)
     private let connected = Mutex<(any Channel)?>(nil)
 
-    /// The number of bytes that came, after decryption if there is TLS.
+    /// The number of bytes received, after decryption if TLS is used.
     var received: Int { self.bytes.withLock { $0 } }
 
     var channel: any Channel {
@@ -357,7 +358,7 @@ private final class Stranger: ChannelInboundHandler, Sendable {
 }
 
 extension RunningNode {
-    /// Waits until this many connections of unknown openers are open.
+    /// Waits until this many unauthenticated connections are open.
     fileprivate func reaches(strangers: Int) async throws -> Bool {
         try await self.waitForHub { $0.strangerCount == strangers }
     }

@@ -4,9 +4,9 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("What protects links")
+@Suite("Link security")
 struct LinkSecurityTests {
-    @Test("each key is tried once, the first one first")
+    @Test("each key is tried once, in order")
     func keyChoice() {
         var choice = LinkKeyChoice()
         var tried = [choice.index]
@@ -21,7 +21,7 @@ struct LinkSecurityTests {
         #expect(choice.index == 0)
     }
 
-    @Test("the first bytes tell a handshake from a hello and from anything else")
+    @Test("the first bytes distinguish a TLS handshake, a hello and other input")
     func opening() {
         let long = String(repeating: "n", count: 200)
         for name in ["a", long] {
@@ -42,7 +42,7 @@ struct LinkSecurityTests {
         StrangerLimit.Source(try SocketAddress(ipAddress: address, port: 1))
     }
 
-    @Test("one address, of IPv6 one network, has a share of the strangers only, and members have theirs")
+    @Test("unauthenticated connections are limited per address or IPv6 network, with extra room for members")
     func strangers() throws {
         var limit = StrangerLimit(most: 3, mostOfSource: 2)
         let (first, second, third) = (
@@ -64,7 +64,7 @@ struct LinkSecurityTests {
         #expect(try self.source("::ffff:203.0.113.1") == self.source("203.0.113.1"))
     }
 
-    @Test("failures of one address have a line a minute, which counts those since the last one")
+    @Test("failures are logged once a minute per address, with the count since the previous line")
     func failureLog() {
         var log = FailureLog()
         let start = NIODeadline.uptimeNanoseconds(1)

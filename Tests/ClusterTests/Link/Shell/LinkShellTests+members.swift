@@ -5,17 +5,17 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// What moving sessions need of the links: to have a peer's messages wait, and to hear of members from which nothing
-/// more will come.
+/// Tests the link features that session migration needs: holding a peer's messages, and reporting members that will
+/// send nothing more.
 extension LinkShellTests {
-    @Test("what a peer sends while it is held waits, for longer than a silence too, and comes once and in order")
+    @Test("a held peer's messages wait beyond the silence timeout, and then arrive once and in order")
     func holds() async throws {
         let (a, b, proxy) = try await self.pair()
         try await b.run { _, hub in hub.hold("a") }
         for number in 0..<5 as Range<UInt64> {
             try await a.publish(TestRecord.batch([(number, 1)]).records, count: 1, to: "b")
         }
-        // Its silence would have ended the link.
+        // Wait for twice the time after which an unresponsive link would be closed.
         let silence = try await b.run { _, hub in hub.configuration.silenceMax }
         let end = NIODeadline.now() + silence + silence
         #expect(try await b.wait { _, _ in NIODeadline.now() > end })
@@ -33,7 +33,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member that has left, or whose process is dead, is lost at once; one that is out of sight is not")
+    @Test("a member that has left or is proven dead is lost at once, but an unreachable one is not")
     func losesMembers() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
@@ -52,7 +52,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member that is heard keeps its link if it refutes its death in time, and is gone if it does not")
+    @Test("a responsive member that is declared dead keeps its link only if it refutes that in time")
     func defersVerdict() async throws {
         let (a, b, proxy) = try await self.pair {
             $0.heartbeatInterval = .seconds(30)
@@ -64,7 +64,7 @@ extension LinkShellTests {
             hub.memberFailed(name: "b", epoch: 1)
             hub.memberAlive(name: "b", epoch: 1, address: address)
         }
-        // Tasks run in the order of their times.
+        // Scheduled tasks run in the order of their deadlines.
         try await a.loop.scheduleTask(in: .milliseconds(60)) {}.futureResult.get()
         try await a.run { _, hub in
             #expect(hub.peers["b"]?.outgoing.connects == 1 && hub.peers["b"]?.outgoing.phase == .up)
@@ -97,7 +97,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a marker for a member that others have met earlier waits for it", arguments: [false, true])
+    @Test("a marker for a member that this node has not met yet is sent once the link is up", arguments: [false, true])
     func unmet(isStored: Bool) async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")

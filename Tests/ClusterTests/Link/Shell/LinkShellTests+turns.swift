@@ -4,7 +4,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// Much that comes at once.
+/// Tests bursts of input.
 extension LinkShellTests {
     /// Sends 100 long control messages in one write. Compressed, they fit into one read.
     private static func sendBurst(_ hub: LinkHub) {
@@ -12,7 +12,7 @@ extension LinkShellTests {
         for _ in 0..<100 { hub.send(control: body, to: "b", flushes: false) }
     }
 
-    @Test("many control messages are taken in by turns, and other work runs in between")
+    @Test("a burst of control messages is processed in turns, and other work runs in between")
     func intakeTurns() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
@@ -52,7 +52,7 @@ extension LinkShellTests {
         try await b.stop()
     }
 
-    @Test("what has arrived is taken in though the connection ends before its turn")
+    @Test("received frames are processed even if the connection closes before their turn")
     func restAtClose() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })

@@ -24,7 +24,7 @@ struct LinkShellTests {
     }
 
     @Test(
-        "records cross a link that is reset again and again: none lost, doubled or out of order",
+        "records arrive once and in order across repeated link resets",
         arguments: [1 as Int32, nil]
     )
     func resets(level: Int32?) async throws {
@@ -58,7 +58,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("what has to be stored is acknowledged when it is, also if the link broke meanwhile, and comes once")
+    @Test("messages arrive once and are acknowledged only when stored, even if the link breaks meanwhile")
     func storing() async throws {
         let (a, b, proxy) = try await self.pair()
         try await b.run { node, _ in node.storesLater = true }
@@ -80,7 +80,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("control messages come once each, at their place among the records, however often the link is reset")
+    @Test("control messages arrive once and keep their position among the records across link resets")
     func controls() async throws {
         let (a, b, proxy) = try await self.pair()
         let rounds = 400
@@ -109,7 +109,7 @@ struct LinkShellTests {
     }
 
     @Test(
-        "the next boot epoch of a peer gets what the last one had not stored, and nothing that it had",
+        "a restarted peer receives exactly the messages that it had not stored",
         arguments: [true, false]
     )
     func nextEpoch(wasStored: Bool) async throws {
@@ -140,7 +140,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("what is published while a peer is gone is kept for its kept sessions until it is back")
+    @Test("messages for a gone peer's persistent sessions are kept until it returns")
     func keptForThePeer() async throws {
         let a = try await RunningNode.start("a")
         let first = try await RunningNode.start("b")
@@ -160,7 +160,7 @@ struct LinkShellTests {
         for number in 1...3 {
             try await a.publish(TestRecord.batch([(UInt64(number), 1)]).records, count: 1, to: "b")
         }
-        // If the peer ends before its table has come, everything stays as it was.
+        // If the peer fails again before its table arrives, its routes are unchanged.
         try await a.meet("b", epoch: 2, at: first.address)
         try await a.run { _, hub in hub.memberGone(name: "b", epoch: 2) }
         #expect(try await a.seen().routes["b"] == ["kept": kept])
@@ -177,7 +177,7 @@ struct LinkShellTests {
         try await second.stop()
     }
 
-    @Test("what a peer that is gone has not taken and is for share groups is given back, at once")
+    @Test("share group messages that a gone peer has not received are redispatched at once")
     func sharesOfThePeer() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
@@ -196,7 +196,7 @@ struct LinkShellTests {
         try await a.stop()
     }
 
-    @Test("a link without compression and one with it carry the same, and the counters tell the difference")
+    @Test("both ends of a compressed link count the same raw and compressed bytes")
     func counters() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
@@ -207,7 +207,7 @@ struct LinkShellTests {
             try await a.publish(records, count: 32, to: "b")
         }
         #expect(try await b.wait { seen, _ in seen.messages == 3_200 })
-        // A heartbeat may come between the two looks.
+        // A heartbeat may be sent between the two readings.
         #expect(
             try await eventually {
                 let sent = try #require(try await a.statistics().first)
@@ -223,7 +223,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("what a link says of itself: open one way, both ways, and why not where it is not")
+    @Test("a link's status shows whether it is connected, and the reason if it is not")
     func states() async throws {
         let start = NIODeadline.now()
         let a = try await RunningNode.start("a")
@@ -317,7 +317,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("retained messages that one side lacks are found and sent, both ways")
+    @Test("two nodes find and exchange the retained messages that the other lacks")
     func retained() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
@@ -335,11 +335,11 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a node that dies is known to be dead when its port refuses; reborn it starts with a fresh state")
+    @Test("a node is proven dead when its port refuses connections, and starts afresh after a restart")
     func death() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
-        // A node that is stopped says goodbye; one that dies does not.
+        // A node that is stopped closes its links gracefully. Stopping the proxy simulates a crash instead.
         proxy.stop()
         #expect(try await a.wait { seen, _ in seen.dead.contains("b@1") })
         try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
@@ -354,7 +354,7 @@ struct LinkShellTests {
         try await reborn.stop()
     }
 
-    @Test("another boot epoch of the peer at the same address proves the old one dead")
+    @Test("a new boot epoch at a peer's address proves that the old process is dead")
     func rebirth() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b", epoch: 2)
@@ -365,7 +365,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member only out of sight for a while keeps its table and loses nothing that is published afterwards")
+    @Test("a member that was briefly considered gone gets its routes back, and none of its messages is lost")
     func outOfSight() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in hub.ownTableChanged([TableChange(filter: Array("t".utf8), interest: 2)]) }
@@ -381,7 +381,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a slow peer stops the publishers of QoS 1 and frees them when it has caught up")
+    @Test("a slow peer causes backpressure on QoS 1 publishers until it has caught up")
     func congestion() async throws {
         let a = try await RunningNode.start("a") { $0.sender.messagesMax = 1_000 }
         let b = try await RunningNode.start("b")
@@ -398,7 +398,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("a member that cannot be linked to holds publishers back for a bounded time only")
+    @Test("a member that cannot be linked to causes backpressure only for a bounded time")
     func unreachable() async throws {
         let a = try await RunningNode.start("a") {
             $0.sender.messagesMax = 1_000
@@ -412,7 +412,7 @@ struct LinkShellTests {
         try await a.publish(records, count: 600, to: "b")
         #expect(try await a.wait { seen, _ in seen.congested == [true, false] })
         #expect(try await a.statistics().first?.sender.lost == 600)
-        // Once it can be linked to, all is well.
+        // Once the link is up, new messages are delivered.
         try await a.publish(TestRecord.batch([(601, 1)]).records, count: 1, to: "b")
         try await b.meet("a", at: a.address)
         #expect(try await b.wait { seen, _ in seen.numbers.map(\.number) == [601] })
@@ -420,7 +420,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("what a stopping node has taken is sent before it goes")
+    @Test("a stopping node first sends the messages that it has accepted")
     func stopping() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
@@ -433,7 +433,7 @@ struct LinkShellTests {
         try await b.stop()
     }
 
-    @Test("an opener that only sends what takes no acknowledgement hears of the called node all the same")
+    @Test("the acceptor sends acknowledgements even if the initiator sends only unsequenced messages")
     func answersWithoutHeartbeat() async throws {
         let node = try await RunningNode.start("a")
         try await node.meet("b", at: try SocketAddress(ipAddress: "127.0.0.1", port: 1))
@@ -465,7 +465,7 @@ struct LinkShellTests {
     }
 
     @Test(
-        "a stranger's bytes end its connection",
+        "a connection that speaks another protocol is closed",
         arguments: ["GET / HTTP/1.1\r\n\r\n", "\u{10}\u{0C}\u{0}\u{4}MQTT\u{4}\u{2}\u{0}\u{3C}\u{0}\u{0}"]
     )
     func stranger(bytes: String) async throws {
@@ -478,7 +478,7 @@ struct LinkShellTests {
     }
 }
 
-/// Keeps the types of the frames that a called node sends.
+/// Collects the types of the frames that an acceptor sends.
 private final class FrameCollector: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
@@ -490,7 +490,7 @@ private final class FrameCollector: ChannelInboundHandler, Sendable {
         var bytes = self.unwrapInboundIn(data)
         self.state.withLock { state in
             state.decoder.buffer.writeBuffer(&bytes)
-            // Unreadable bytes are no answer. The test then runs into its deadline.
+            // Unreadable bytes count as no response, so the test times out.
             while let frame = try? state.decoder.next() { state.types.append(frame.type) }
         }
     }

@@ -26,7 +26,7 @@ struct ZstdTests {
         return (bytes, output)
     }
 
-    @Test("what goes in comes out after each flush, whatever its size", arguments: [1, 2, 5])
+    @Test("input of any size survives a round trip with flushes", arguments: [1, 2, 5])
     func roundTrips(flushEvery: Int) throws {
         var generator = SplitMix64(seed: 3)
         let pieces = [0, 1, 100, 70_000, 300_000, 5, 0, 131_072].map { size in
@@ -38,7 +38,7 @@ struct ZstdTests {
     }
 
     @Test(
-        "a 176-byte telemetry publish costs at most 40 bytes flushed each and 25 under load",
+        "a 176-byte telemetry message compresses to at most 40 bytes alone, and 25 in a batch",
         arguments: [1, 10, 100]
     )
     func telemetry(publishers: Int) throws {
@@ -58,7 +58,7 @@ struct ZstdTests {
         }
     }
 
-    @Test("output is made in bounded portions, however much a few bytes stand for")
+    @Test("highly compressed input is expanded in bounded portions")
     func bombs() throws {
         let compressor = try ZstdCompressor()
         let decompressor = try ZstdDecompressor()

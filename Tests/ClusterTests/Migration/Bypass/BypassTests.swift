@@ -4,7 +4,7 @@ import Testing
 
 @testable import DunlinClusterCore
 
-@Suite("Bypassing a silent peer")
+@Suite("Bypassing an unresponsive peer")
 struct BypassTests {
     /// Cores whose brokers have no sessions, joined by ordered links. The link from `a` to `b` is named "ab".
     private final class Nodes {
@@ -95,7 +95,7 @@ struct BypassTests {
         }
     }
 
-    @Test("a peer that lags but keeps answering is not bypassed")
+    @Test("a peer that lags but keeps responding is not bypassed")
     func laggingPeer() {
         let nodes = Nodes()
         nodes.freezeC()
@@ -120,7 +120,7 @@ struct BypassTests {
         #expect(nodes.isAcceptedSoon(number))
     }
 
-    @Test("the bypass outlasts the link")
+    @Test("a frozen peer can still be bypassed after its link has gone down")
     func linkTimeout() {
         let nodes = Nodes()
         nodes.freezeC()
@@ -128,7 +128,9 @@ struct BypassTests {
         #expect(nodes.isAcceptedSoon(nodes.connect("s")))
     }
 
-    @Test("clients that may be on the peer wait", arguments: ["s", "2abcdefghijkl-7", "$bridge/x"], [false, true])
+    @Test(
+        "a client whose session may be on the frozen peer waits",
+        arguments: ["s", "2abcdefghijkl-7", "$bridge/x"], [false, true])
     func related(client: String, discards: Bool) {
         let nodes = Nodes()
         #expect(nodes.isAccepted(nodes.connect("s", to: "c", epoch: 1)))
@@ -184,7 +186,7 @@ struct BypassTests {
         #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
     }
 
-    @Test("a directory that has evicted entries proves nothing")
+    @Test("there is no bypass once the table of client locations has evicted entries")
     func eviction() {
         let nodes = Nodes()
         nodes.cores["a"]?.directory = OwnerDirectory(countMin: 1)
