@@ -1,7 +1,7 @@
 /// Messages to gossip to everyone, each a limited number of times: memberlist's `TransmitLimitedQueue` (queue.go).
 ///
-/// A newer broadcast replaces the older one of its subject. Membership goes first, then what was sent least, then the
-/// longest, then the newest.
+/// A newer broadcast replaces an older one with the same subject. Membership messages are sent first. Within one kind,
+/// the least often sent comes first, then the longest, then the newest.
 struct BroadcastQueue: Sendable {
     enum Subject: Hashable, Sendable {
         case member(String)
@@ -43,8 +43,8 @@ struct BroadcastQueue: Sendable {
     /// Beyond this many, the last one in the queue is dropped.
     private let countMax: Int
     private var broadcasts: [Broadcast] = []
-    /// The sort key of each broadcast, to find it by binary search: in a large ring hundreds wait, and nearly every
-    /// packet replaces one.
+    /// The sort key of each broadcast, for finding it by binary search. In a large cluster, hundreds are queued and
+    /// nearly every packet replaces one.
     private var orders: [Subject: Order] = [:]
     private var lastNumber: UInt64 = 0
 
@@ -76,7 +76,7 @@ struct BroadcastQueue: Sendable {
     /// Takes the messages that fit, in order, and counts them as sent once more.
     ///
     /// - Parameters:
-    ///   - budget: Bytes left in the packet; each message costs its own and the two of its length.
+    ///   - budget: The bytes left in the packet. Each message costs its size plus two bytes for its length.
     ///   - countMax: Parts left in the compound.
     ///   - transmissionsMax: A broadcast that was sent this often is dropped from the queue.
     mutating func take(budget: Int, countMax: Int, transmissionsMax: Int) -> [[UInt8]] {
@@ -90,8 +90,8 @@ struct BroadcastQueue: Sendable {
             places.append(index)
         }
         let taken = places.map { self.broadcasts[$0] }
-        // The leading ones that fit are removed in one piece. Those further back are removed first, from the end, so
-        // that places stay valid.
+        // The leading run of taken messages is removed in one step. The others are removed before it, in reverse order,
+        // so that the indexes stay valid.
         let first = zip(places, 0...).prefix { $0 == $1 }.count
         for place in places[first...].reversed() { self.broadcasts.remove(at: place) }
         self.broadcasts.removeFirst(first)
@@ -99,14 +99,15 @@ struct BroadcastQueue: Sendable {
         return taken.map(\.bytes)
     }
 
-    /// Takes every broadcast once, cut into packets: one round of a small ring, in which every member gets all of them.
+    /// Takes every broadcast once and splits them into packets. This is one round in a small cluster, where every
+    /// member receives all broadcasts.
     ///
     /// - Returns: The parts of each packet.
     mutating func takeRound(packetBudget: Int, packetsMax: Int, transmissionsMax: Int) -> [[[UInt8]]] {
         var packets: [[[UInt8]]] = []
         var rest = self
         while packets.count < packetsMax {
-            // With a limit of one what is taken is gone, so no message comes twice within the round.
+            // With a limit of one, a taken message leaves the queue, so none is repeated within the round.
             let parts = rest.take(budget: packetBudget, countMax: PacketCodec.partsMax, transmissionsMax: 1)
             if parts.isEmpty { break }
             packets.append(parts)
@@ -135,7 +136,7 @@ struct BroadcastQueue: Sendable {
         self.broadcasts.insert(broadcast, at: self.place(of: broadcast.order))
     }
 
-    /// Where the broadcast of this order is, or belongs.
+    /// The index at which the broadcast with this sort key is, or would be inserted.
     private func place(of order: Order) -> Int {
         var low = 0
         var high = self.broadcasts.count

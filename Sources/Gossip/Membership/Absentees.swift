@@ -1,43 +1,43 @@
 internal import NIOCore
 
-/// Members that are gone and may be back at any moment, and which of them to call next. A call is a ping to the old
-/// address.
+/// The departed members that may return at any moment, and the schedule of their rejoin probes. A rejoin probe (`Call`)
+/// is a ping to the member's last address.
 ///
-/// A restarted node may know nobody, so the others must find it, and before it serves clients. They share the calls, so
-/// that the load on an address does not grow with the ring.
+/// A restarted node may know no other member, so the others must find it before it serves clients. They share the
+/// probing, so that the load on an address does not grow with the cluster.
 struct Absentees: Sendable {
     struct Absentee: Equatable, Sendable {
         let name: String
         let address: NodeAddress
-        /// When it went. For one remembered from before this node's own restart, when this node started.
+        /// When the member departed. For a member remembered from before this node's restart, when this node started.
         let since: NIODeadline
     }
 
-    /// Whom to call in one round.
+    /// The members to probe in one round.
     struct Round: Equatable, Sendable {
         var called: [Absentee] = []
-        /// Whether the calls use TCP: now and then, for networks that let nothing else through.
+        /// Whether the probes use TCP. Some rounds do, for networks that block UDP.
         var isOverStream = false
     }
 
     static let countMax = 64
-    /// A process restarts in moments, a host in minutes. After this time they are called less often.
+    /// A process restarts within seconds and a host within minutes. After this time, a member is probed less often.
     static let calledOftenFor = TimeAmount.minutes(10)
     static let calledFor = TimeAmount.hours(1)
     private static let rareInterval = TimeAmount.seconds(1)
-    /// Calls that each of them gets in an interval, from the whole ring together.
+    /// The number of probes that each departed member should receive per interval, from the whole cluster.
     private static let callsWanted = 2.0
     private static let callsOfRoundMax = 4
     private static let roundsPerStream = 10
 
-    /// The longest gone first.
+    /// In order of departure.
     private(set) var all: [Absentee] = []
     private(set) var nextRound = NIODeadline.distantFuture
     private let interval: TimeAmount
     private var rounds = 0
     private var generator: SeededGenerator
 
-    /// - Parameter interval: Between two rounds.
+    /// - Parameter interval: The time between two rounds.
     init(interval: TimeAmount, randomSeed: UInt64) {
         self.interval = interval
         self.generator = SeededGenerator(seed: randomSeed)
@@ -56,14 +56,15 @@ struct Absentees: Sendable {
         self.all.removeAll { $0.name == name }
     }
 
-    /// Removes a member that is back, and one whose address another member has: nobody would answer to its name there.
+    /// Removes a member that has returned, and any member whose address it now uses, since nothing would respond to the
+    /// old name there.
     mutating func remove(_ name: String, or address: NodeAddress) {
         self.all.removeAll { $0.name == name || $0.address == address }
     }
 
     /// Begins a round.
     ///
-    /// - Parameter callers: Members that call, this node included.
+    /// - Parameter callers: The number of members that send rejoin probes, including this node.
     mutating func takeRound(callers: Int, now: NIODeadline) -> Round {
         self.all.removeAll { now - $0.since >= Self.calledFor }
         guard let latest = self.all.last else {
@@ -82,7 +83,7 @@ struct Absentees: Sendable {
             if .random(in: 0..<1, using: &self.generator) < (isRare ? rareShare : share) { called.append(absentee) }
         }
         if called.count > Self.callsOfRoundMax {
-            // The one that went last is the likeliest to be back.
+            // The member that departed last is the most likely to have returned.
             let last = called.removeLast()
             called.shuffle(using: &self.generator)
             called = called.prefix(Self.callsOfRoundMax - 1) + [last]

@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// What the core wants done; the shell carries it out and decides nothing.
+/// An action that the core requests. The shell carries it out and makes no decisions.
 enum Directive: Equatable, Sendable {
     case send([UInt8], to: NodeAddress)
     /// Open a stream, write the bytes, read one message, close; the outcome goes to `Instance.onStream` under the same
@@ -11,7 +11,7 @@ enum Directive: Equatable, Sendable {
     case event(MembershipEvent)
     case notice(Notice)
     case serf(SerfDirective)
-    /// The others have been told of the leave, or the time for it is up.
+    /// The other members have been told of the leave, or the leave has timed out.
     case leaveFinished
 }
 
@@ -20,7 +20,7 @@ struct StreamID: Hashable, Sendable {
     let number: UInt64
 }
 
-/// Something an operator may want to read about; the core has no logger.
+/// An event for the log. The core has no logger.
 enum Notice: Equatable, Sendable {
     /// One attempt has failed.
     case seedFailed(seed: Int, reason: String)
@@ -35,7 +35,7 @@ enum Notice: Equatable, Sendable {
     case starved(milliseconds: Int64)
 }
 
-/// Why a stream brought no message.
+/// Why a stream ended without a message.
 enum StreamFailure: Error, Equatable, Sendable {
     case unreachable(String)
     case refused(String)
@@ -49,9 +49,9 @@ package struct GossipStatistics: Sendable, Equatable {
     package var bytesReceived = 0
     /// Packets and streams, or parts of packets, that were not understood.
     package var malformed = 0
-    /// Packets, streams and members that were dropped because their address is public and this node has no key.
+    /// Packets, streams and members that were dropped because their address is public and this node has no cluster key.
     package var strangersDropped = 0
-    /// Packets and streams that came unencrypted, where this node has keys.
+    /// Packets and streams that arrived unencrypted although this node has keys.
     package var plaintextDropped = 0
     /// Packets and streams that no key of this node decrypts; without keys, all encrypted ones.
     package var undecryptable = 0
@@ -61,10 +61,11 @@ package struct GossipStatistics: Sendable, Equatable {
     package var oversized = 0
     /// Encrypted packets that were received before.
     package var replayed = 0
-    /// Requests left unanswered so that forged ones cannot flood somebody else: the answer would be larger than the
-    /// packet or a second one to it, the target of an indirect ping is no member, or a rate limit is reached.
+    /// Requests that were not answered, so that forged requests cannot flood a third party. Either the response would
+    /// be larger than the packet or a second response to it, the target of an indirect ping is not a member, or a rate
+    /// limit was reached.
     package var unanswered = 0
-    /// Acks and nacks that nobody waits for, or no longer.
+    /// Acks and nacks that match no pending ping.
     package var unsolicited = 0
     /// Well-formed messages that were not accepted: for another node, with an impossible incarnation, or over a limit.
     package var ignored = 0
@@ -74,9 +75,9 @@ package struct GossipStatistics: Sendable, Equatable {
     package var exchanges = 0
     package var exchangesFailed = 0
     package var streamsAccepted = 0
-    /// Streams refused because too many were open, from one address or in all.
+    /// Streams that were refused because too many were open, from one address or in total.
     package var streamsRefused = 0
-    /// Times this process was stalled for so long that it put off its verdicts on others.
+    /// How often this process stalled for long enough to postpone its probes and suspicions.
     package var starvations = 0
     /// Lifeguard's local health; 0 is healthy.
     package var healthScore = 0

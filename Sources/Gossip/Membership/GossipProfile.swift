@@ -1,50 +1,52 @@
 package import NIOCore
 
-/// How fast membership moves. All members of a ring may differ: Serf agents in it keep their own timing.
+/// The timing of the membership protocol. Members of one cluster may use different profiles, and Serf agents keep their
+/// own timing.
 package struct GossipProfile: Sendable, Equatable {
     /// The time between two rounds of probes, and the time a member has to answer one, directly or through others.
     package var probeInterval: TimeAmount
     /// How long a direct ping may take before others are asked to try.
     package var probeTimeout: TimeAmount
-    /// Members probed in each round. memberlist probes one; with a few, the time until a death is noticed depends less
-    /// on luck.
+    /// The number of members probed in each round. memberlist probes one. Probing several makes the detection time less
+    /// dependent on chance.
     package var probesPerInterval: Int
-    /// Members asked to ping one that does not answer.
+    /// The number of members that are asked to ping an unresponsive one.
     package var indirectChecks: Int
-    /// The time between two rounds of gossip while there is something to tell.
+    /// The time between two rounds of gossip while broadcasts are queued.
     package var gossipInterval: TimeAmount
-    /// Members that each round of gossip goes to, in rings of more than `allPeersMax`.
+    /// The number of members that receive each round of gossip, in clusters of more than `allPeersMax`.
     package var gossipNodes: Int
-    /// How long gossip still goes to a dead member, so that one that was declared dead wrongly hears of it and refutes.
+    /// How long gossip is still sent to a dead member, so that a member that was wrongly declared dead can refute that.
     package var gossipToTheDead: TimeAmount
-    /// The time between two push/pull exchanges, in rings of up to 32 members.
+    /// The time between two push/pull exchanges, in clusters of up to 32 members.
     package var pushPullInterval: TimeAmount
-    /// The least time between suspicion and death, in probe intervals. Beyond ten members it grows with the logarithm
-    /// of the ring's size.
+    /// The minimum time from suspecting a member to declaring it dead, in probe intervals. Beyond ten members, it grows
+    /// with the logarithm of the cluster size.
     package var suspicionMultiplier: Int
-    /// The most time, as a multiple of the least. It applies while nobody else confirms the suspicion.
+    /// The maximum suspicion time, as a multiple of the minimum. It applies while no other member confirms the
+    /// suspicion.
     package var suspicionMaxMultiplier: Int
-    /// In rings of more than `allPeersMax` each node sends a broadcast `retransmitMultiplier * (log10(members) + 1)`
-    /// times.
+    /// In clusters of more than `allPeersMax`, each node sends a broadcast `retransmitMultiplier * (log10(members) +
+    /// 1)` times.
     package var retransmitMultiplier: Int
     /// The deadline of a stream.
     package var streamTimeout: TimeAmount
-    /// The time between two attempts to reach dead members, in rings of up to 32 members.
+    /// The time between two attempts to reach dead members, in clusters of up to 32 members.
     package var reconnectInterval: TimeAmount
 
-    /// Up to this many members, every broadcast goes to all of them, the first time at once. Gossip to a random few
-    /// does worst in rings of five to nine.
+    /// In clusters of up to this size, every broadcast goes to all members, and its first round starts immediately.
+    /// Gossip to a few random members performs worst in clusters of five to nine.
     static let allPeersMax = 16
-    /// How often a broadcast goes to everyone in such a ring.
+    /// How many times a broadcast is sent to all members of such a cluster.
     static let allPeersRounds = 3
-    /// The least time between two rounds that are started by news, not by the timer.
+    /// The minimum time between two rounds that are triggered by new broadcasts rather than by the timer.
     static let roundDistance = TimeAmount.milliseconds(10)
-    /// How long a node that leaves may take to tell everyone.
+    /// The maximum time that a leaving node takes to notify the other members.
     package static let leaveTimeMax = TimeAmount.seconds(1)
     /// The highest local health score; 0 is healthy.
     static let healthScoreMax = 7
 
-    /// A local network: a host that vanishes silently is declared dead within three seconds.
+    /// For a local network. An unresponsive host is declared dead within three seconds.
     package static let lan = GossipProfile(
         probeInterval: .milliseconds(500),
         probeTimeout: .milliseconds(250),
@@ -61,7 +63,7 @@ package struct GossipProfile: Sendable, Equatable {
         reconnectInterval: .seconds(1)
     )
 
-    /// Sites far apart, links that lose packets.
+    /// For distant sites and lossy links.
     package static let wan = GossipProfile(
         probeInterval: .seconds(3),
         probeTimeout: .milliseconds(1_500),
@@ -78,7 +80,7 @@ package struct GossipProfile: Sendable, Equatable {
         reconnectInterval: .seconds(10)
     )
 
-    /// One machine: tests and demonstrations.
+    /// For tests and demonstrations on one machine.
     package static let local = GossipProfile(
         probeInterval: .milliseconds(200),
         probeTimeout: .milliseconds(100),
@@ -95,11 +97,11 @@ package struct GossipProfile: Sendable, Equatable {
         reconnectInterval: .seconds(1)
     )
 
-    /// The time between two calls of members that are gone.
+    /// The time between two rounds of rejoin probes.
     var callInterval: TimeAmount { self.gossipInterval }
 
-    /// How long a node that knows nobody waits to be called before it serves clients. The members it knew before its
-    /// restart have found it by then, so that what its clients publish reaches them: see `Absentees`.
+    /// How long a node that knows no members waits for a rejoin probe before it serves clients. By then, the members
+    /// that it knew before its restart have found it, so its clients' messages reach them. See `Absentees`.
     package var callsAwaited: TimeAmount { self.callInterval.scaled(5) }
 
     /// How long a cluster member waits for a missing seed's response, and then before its next attempt.
@@ -109,11 +111,12 @@ package struct GossipProfile: Sendable, Equatable {
     /// A running cluster finds a replaced seed within this time.
     package var seedDiscoveryTime: TimeAmount { self.missingSeedTimeout + self.missingSeedInterval * 2 }
 
-    /// A silent member is declared dead within this time, in any ring of up to a thousand nodes
+    /// An unresponsive member is declared dead within this time, in any cluster of up to a thousand nodes
     /// (`docs/internals/gossip.md`).
     package var verdictTimeout: TimeAmount { self.probeInterval * 22 }
 
-    /// Members probed in one round: enough that in a ring of `allPeersMax` somebody probes each member in each round.
+    /// The number of members to probe in one round. It is high enough that, in a cluster of up to `allPeersMax`, each
+    /// member is probed by some node in each round.
     func probes(others: Int) -> Int {
         guard self.probesPerInterval > 1, others < Self.allPeersMax else { return self.probesPerInterval }
         return max(self.probesPerInterval, (others + 2) / 3)

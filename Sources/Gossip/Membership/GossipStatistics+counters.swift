@@ -1,6 +1,6 @@
-/// Every counter under the name that operators see, in two groups. The health score is no counter, so it is not here.
+/// The counters under the names that operators see, in two groups. The health score is not a counter, so it is omitted.
 extension GossipStatistics {
-    /// What the node does when all is well.
+    /// The counters of normal operation.
     package var activity: [(name: String, count: Int)] {
         [
             ("packets-sent", self.packetsSent),
@@ -17,7 +17,7 @@ extension GossipStatistics {
         ]
     }
 
-    /// What came and was dropped, or was not answered.
+    /// The counters of input that was dropped or not answered.
     package var dropped: [(name: String, count: Int)] {
         [
             ("malformed", self.malformed),

@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// A ping to the old address of a member that is gone, to see whether it is back.
+/// A rejoin probe: a ping to the last address of a departed member, to detect its return.
 struct Call: Sendable {
     let name: String
     let sentAt: NIODeadline
@@ -13,14 +13,13 @@ struct Acquaintance: Equatable, Sendable {
     var hasLeft: Bool = false
 }
 
-/// Calling members that are gone. The ping names its target, so that another node that has the address by now ignores
-/// it.
+/// Rejoin probes. The ping names its target, so a different node that now has the address ignores it.
 extension Instance {
-    /// Later answers are ignored.
+    /// Responses that take longer are ignored.
     private static let answerMax = TimeAmount.seconds(5)
     private static let acquaintancesMax = 64
-    /// The attempt number of a reconnect that follows an answer. Earlier attempts may still be waiting for the node
-    /// that was not there.
+    /// The attempt number of a reconnect that follows a response to a rejoin probe. It sets that reconnect apart from
+    /// earlier attempts, which may still be waiting to time out.
     private static let answeredCall = 0
 
     mutating func callAbsentees() {
@@ -45,7 +44,7 @@ extension Instance {
         }
     }
 
-    /// A member that was gone has answered. A push/pull exchange tells it who is in the ring.
+    /// Handles a departed member's response to a rejoin probe. A push/pull exchange then sends it the member list.
     mutating func onAbsenteeAnswered(_ name: String) {
         guard let absentee = self.absentees[name], !self.isExchanging(with: absentee) else { return }
         if let peer = self.peers[name] {
@@ -67,8 +66,8 @@ extension Instance {
         }
     }
 
-    /// Whom to call after the next start of this node: the members that are here, then those that went last. Serf
-    /// agents are left out: one that has left does not want to be called back.
+    /// The members to probe after this node's next start: the active ones, then the most recently departed. Serf agents
+    /// are omitted, because an agent that has left must not be brought back.
     var acquaintances: [Acquaintance] {
         let here = self.peers.values.filter { $0.isActive && $0.bootEpoch != nil }.sorted { $0.name < $1.name }
         var all: [Acquaintance] = here.map { Acquaintance(name: $0.name, address: $0.address) }

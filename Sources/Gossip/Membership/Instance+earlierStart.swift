@@ -1,9 +1,9 @@
 internal import NIOCore
 
-/// What the ring remembers of an earlier start of this node.
+/// What the cluster remembers of an earlier run of this node.
 struct EarlierStart: Equatable, Sendable {
     let incarnation: UInt32
-    /// nil if the tags do not have it.
+    /// nil if the tags contain no boot epoch.
     let bootEpoch: UInt64?
 
     init(_ alive: Alive) {
@@ -12,12 +12,12 @@ struct EarlierStart: Equatable, Sendable {
     }
 }
 
-/// Boot epoch and first incarnation come from the wall clock. That may have been set back, or begin at the same time
-/// whenever the host does. Others recognise a restart by higher numbers, so this node learns from the ring what its
-/// last ones were, and goes on above them.
+/// Handles restarts with a wrong clock. The boot epoch and the first incarnation come from the wall clock, which may
+/// have been set back, or may start from the same value at every boot. Other members recognise a restart by higher
+/// numbers, so this node learns its previous numbers from the cluster and continues above them.
 extension Instance {
-    /// Looks for an earlier start of this node in another node's table. To be called before the table is merged and
-    /// answered: the answer then tells that this node is back.
+    /// Looks for an earlier run of this node in another node's table. Call this before merging the table and
+    /// responding, so that the response announces this node's return.
     ///
     /// - Returns: Whether there was one.
     mutating func learnOfEarlierStart(_ exchange: PushPull) -> Bool {
@@ -26,7 +26,7 @@ extension Instance {
             let state = MemberState(rawValue: own.state)
         else { return false }
         let earlier = EarlierStart(own.alive)
-        // Once others know this start, the entry may be about it.
+        // Once other members know this run, the entry may describe it.
         guard !self.hasMetOthers || earlier.bootEpoch != self.bootEpoch else { return false }
         let address = NodeAddress(bytes: own.alive.address, port: own.alive.port)
         // At another address it may be another node with the same name.
@@ -35,7 +35,8 @@ extension Instance {
         return true
     }
 
-    /// Takes numbers above those of an earlier start, so that what this node says from now on counts as newer.
+    /// Raises the boot epoch and incarnation above those of an earlier run, so that this node's messages count as
+    /// newer.
     mutating func supersede(_ earlier: EarlierStart) {
         if let epoch = earlier.bootEpoch, epoch >= self.bootEpoch, epoch < .max { self.renumber(epoch + 1) }
         if earlier.incarnation >= self.incarnation, earlier.incarnation <= Self.incarnationMax {
@@ -43,8 +44,8 @@ extension Instance {
         }
     }
 
-    /// Changes the boot epoch, but only while nobody knows it: later that would look like a restart and end the links
-    /// to those who do.
+    /// Changes the boot epoch, but only while no other member knows it. A later change would look like a restart and
+    /// close the cluster links.
     private mutating func renumber(_ epoch: UInt64) {
         let meta = SerfTags.encode(self.tags, bootEpoch: epoch)
         guard !self.hasMetOthers, meta.count <= SerfTags.bytesMax else { return }

@@ -4,23 +4,24 @@ internal import NIOCore
 extension Instance {
     private static let packetsPerRound = 16
 
-    /// Room for messages in one packet, without the CRC and the head of a compound.
+    /// The space for messages in one packet, excluding the CRC and the compound header.
     private var packetBudget: Int {
         self.settings.packetBytesMax - PacketCodec.crcOverhead - PacketCodec.compoundOverhead
     }
 
     /// How many times each node sends a broadcast.
     ///
-    /// memberlist multiplies by the logarithm alone: 8 times in a ring of 99. Where a tenth of the packets is lost, one
-    /// leave in twenty then did not reach everybody.
+    /// memberlist multiplies by the logarithm alone, which gives 8 transmissions in a cluster of 99. With that formula
+    /// and 10% packet loss, one leave in twenty does not reach every member.
     private var transmissionsMax: Int {
         if self.isSmallRing { return GossipProfile.allPeersRounds }
         return self.profile.retransmitMultiplier * (self.log10Ceiling(self.ringSize + 1) + 1)
     }
 
-    /// Starts a round of gossip for new broadcasts, unless the last round was just before. A larger ring waits for a
-    /// whole interval, except when a node speaks for itself: one that seldom gets to run would refute too late. For the
-    /// same reason that does not wait for a round about others.
+    /// Starts a round of gossip for new broadcasts, or schedules one if the last round was too recent. A large cluster
+    /// waits a full gossip interval between rounds, except for broadcasts about this node, because a node that rarely
+    /// gets CPU time would refute too late. For the same reason, a recent round about other members does not delay such
+    /// broadcasts.
     mutating func scheduleGossip() {
         let isSoon = self.isSmallRing || self.hasOwnBroadcast
         let distance = isSoon ? GossipProfile.roundDistance : self.profile.gossipInterval
@@ -33,7 +34,7 @@ extension Instance {
         }
     }
 
-    /// One round: to everyone in a small ring, to a random few in a larger one.
+    /// Sends one round: to all members in a small cluster, and to a few random members in a large one.
     mutating func gossip() {
         self.lastRound = self.now
         let deadSince = self.now - self.profile.gossipToTheDead
@@ -61,8 +62,8 @@ extension Instance {
         self.nextGossip = self.queue.isEmpty ? nil : self.now + self.profile.gossipInterval
     }
 
-    /// Sends messages, with as many queued broadcasts as still fit. Only members get broadcasts: an answer to anyone
-    /// else must not be larger than the request.
+    /// Sends messages, and piggybacks as many queued broadcasts as fit. Only members receive broadcasts, because a
+    /// response to anyone else must not be larger than the request.
     ///
     /// - Parameter peer: The member at that address; nil if it is not known to be one, and then no CRC is sent.
     mutating func send(_ parts: [[UInt8]], to address: NodeAddress, peer: Peer?) {
@@ -84,9 +85,9 @@ extension Instance {
         self.transmit(isAgent ? self.messagesForAgents(news) : news, to: peer.address, withCRC: peer.versions.takesCRC)
     }
 
-    /// An agent that holds a member for dead refuses another address for its name until it has forgotten it, half a
-    /// minute later. If the member has left, it accepts one at once. So agents hear of a proven death as if it were a
-    /// leave. Serf still shows the member as failed, since no leave intent came before.
+    /// Rewrites proven deaths as leaves for Serf agents. An agent that considers a member dead refuses a new address
+    /// for its name until it forgets the member, half a minute later. If the member has left, it accepts one
+    /// immediately. Serf still shows the member as failed, since no leave intent preceded the message.
     private func messagesForAgents(_ news: [[UInt8]]) -> [[UInt8]] {
         let messages = news.map { part in
             guard var dead = Message.accusation(ofDead: part), self.peers[dead.node]?.isProvenDead == true else {
@@ -95,7 +96,7 @@ extension Instance {
             dead.from = dead.node
             return Message.dead(dead).encoded()
         }
-        // A long name may make the packet too large; then agents get what everyone gets.
+        // A long name may make the packet too large. Agents then receive the unchanged messages.
         let size = messages.reduce(0) { $0 + $1.count + PacketCodec.partOverhead }
         return size <= self.packetBudget ? messages : news
     }
@@ -119,8 +120,8 @@ extension Instance {
 
     // MARK: Leaving
 
-    /// Begins to leave: first Serf's leave intent, a round later memberlist's dead message. An agent that hears only
-    /// the latter shows the node as failed.
+    /// Begins a graceful leave: first Serf's leave intent, and a round later memberlist's dead message. An agent that
+    /// receives only the latter shows the node as failed.
     mutating func leave(now: NIODeadline) -> [Directive] {
         self.now = now
         guard self.phase == .running else { return [] }

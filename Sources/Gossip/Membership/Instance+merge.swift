@@ -1,8 +1,8 @@
 internal import NIOCore
 internal import Support
 
-/// How messages change the member table: the rules of memberlist's `aliveNode`, `suspectNode` and `deadNode`
-/// (state.go), and beyond them restarts, which are recognised by their boot epochs.
+/// Applies messages to the member table. The rules are those of memberlist's `aliveNode`, `suspectNode` and `deadNode`
+/// (state.go), extended to recognise restarts by their boot epochs.
 extension Instance {
     mutating func onMessage(_ message: Message, from source: NodeAddress) {
         switch message {
@@ -68,10 +68,10 @@ extension Instance {
 
     private mutating func merge(_ claim: Peer, over known: Peer) {
         if let old = known.bootEpoch, let new = claim.bootEpoch, old != new {
-            // The node has restarted. Normally both numbers are higher. After a clock was set back the boot epoch is
-            // lower, but the incarnation is higher, as the node has refuted what the ring remembered. So the
-            // incarnation decides, and the epoch where it is the same. If either were enough, two starts would each
-            // replace the other, and the echo of a dead one would go round for ever.
+            // The node has restarted. Normally both numbers are higher. If its clock was set back, the boot epoch is
+            // lower, but the incarnation is higher because the node has refuted what the cluster remembered. So the
+            // incarnation decides, and the epoch breaks ties. If either sufficed alone, two runs could keep replacing
+            // each other, and the alive message of a dead run would circulate forever.
             let isNewer = (claim.incarnation, new) > (known.incarnation, old)
             if known.isActive, claim.address != known.address {
                 return self.onClaim(claim, against: known, isNewer: isNewer)
@@ -124,12 +124,12 @@ extension Instance {
         self.broadcast(.member(peer.name), Message.alive(peer.alive).encoded())
     }
 
-    /// An alive message about this node's own name: an echo, an earlier start of this node, or another node with the
-    /// same name.
+    /// Handles an alive message with this node's name. It is an echo, or describes an earlier run of this node or
+    /// another node with the same name.
     private mutating func merge(aliveAboutMe alive: Alive, _ address: NodeAddress) {
         guard self.phase == .running else { return }
-        // Every start of this node has a boot epoch, so this is another node. It is reported here because a Serf agent,
-        // whose incarnations begin at 1, does not get past the next check.
+        // Every run of this node has a boot epoch, so this is another node. It is reported here because a Serf agent,
+        // whose incarnations begin at 1, does not pass the next check.
         if address != self.settings.address, EarlierStart(alive).bootEpoch == nil {
             self.emitConflict(self.name, holder: self.settings.address, claimant: address)
         }
@@ -148,7 +148,7 @@ extension Instance {
         self.raiseIncarnation(above: alive.incarnation)
     }
 
-    /// Reports two nodes with one name, but not each time: both keep talking until one of them gives way.
+    /// Reports two nodes with the same name. Reports are rate-limited, since both nodes keep sending until one yields.
     ///
     /// - Returns: whether it was reported now.
     @discardableResult
@@ -170,8 +170,8 @@ extension Instance {
 
     // MARK: Suspect and dead
 
-    /// Whether the accused can still refute what others say. At the highest incarnation it cannot, so a single forged
-    /// packet could bury a live member. What this node finds out by itself counts at any incarnation.
+    /// Whether an accusation at this incarnation can be refuted. At the highest incarnation it cannot, so a single
+    /// forged packet could have a live member declared dead. This node's own observations count at any incarnation.
     mutating func isRefutable(_ incarnation: UInt32) -> Bool {
         if incarnation < Self.incarnationMax { return true }
         self.statistics.ignored += 1
@@ -189,8 +189,8 @@ extension Instance {
             self.broadcast(.member(peer.name), Message.suspect(accusation).encoded())
             return
         }
-        // A higher incarnation makes it a new suspicion: the member has refuted the one before, which this node has not
-        // heard, and gets its full time again.
+        // A higher incarnation starts a new suspicion with a full timeout. The member has refuted the previous one,
+        // although this node missed the refutation.
         guard peer.isActive else { return }
         let wasAlive = peer.state == .alive
         let suspicion = Suspicion(
@@ -222,9 +222,9 @@ extension Instance {
         self.emit(accusation.isLeave ? .left(peer.member) : .failed(peer.member))
     }
 
-    /// Others take this node for suspect or dead: it refutes with a higher incarnation. Before it has met anybody they
-    /// mean an earlier start. The first push/pull tells the numbers of that one, and until then nobody must hear of
-    /// this start.
+    /// Refutes a report that this node is suspect or dead by raising its incarnation. Until this node has met another
+    /// member, such reports concern an earlier run and are ignored. The first push/pull supplies that run's numbers,
+    /// and no member may learn of this run before then.
     private mutating func refute(_ accusation: Accusation) {
         guard self.phase == .running, self.hasMetOthers else { return }
         if accusation.incarnation >= self.incarnation {
@@ -232,16 +232,16 @@ extension Instance {
             self.worsenHealth(by: 1)
             self.notice(.selfAccused(by: accusation.from, incarnation: accusation.incarnation))
             self.raiseIncarnation(above: accusation.incarnation)
-            // In a small ring the refutation goes to all at once, so the accuser gets it too.
+            // In a small cluster, the refutation goes to all members at once, including the accuser.
             if self.isSmallRing { return }
         }
-        // Gossip to a random few may miss the accuser. One that accuses an earlier incarnation has already missed a
-        // refutation, which nobody repeats. So it is told directly.
+        // Gossip to a few random members may miss the accuser. An accuser that names an earlier incarnation has already
+        // missed a refutation, which will not be repeated. So the accuser is told directly.
         self.correct(accusation.from, Message.alive(self.ownAlive))
     }
 
-    /// Somebody suspects a member that has left. It has missed the leave, nobody will confirm its suspicion, and the
-    /// suspect is not there to refute.
+    /// Notifies an accuser that the member it suspects has left. The accuser missed the leave, and its suspicion would
+    /// be neither confirmed nor refuted.
     private mutating func tellOfLeave(_ peer: Peer, _ accusation: Accusation) {
         // The leave is still being gossiped, and will reach the accuser too.
         guard accusation.incarnation <= peer.incarnation, !self.queue.contains(.member(peer.name)) else { return }
@@ -249,7 +249,7 @@ extension Instance {
         self.correct(accusation.from, Message.dead(leave))
     }
 
-    /// Sends an accuser what it has missed.
+    /// Sends an accuser the message that it missed.
     private mutating func correct(_ accuser: String, _ news: Message) {
         guard let peer = self.peers[accuser], peer.isActive, self.corrections.take(self.now) else { return }
         self.transmit([news.encoded()], to: peer)
@@ -261,11 +261,11 @@ extension Instance {
         self.suspicionsUntil = min(self.suspicionsUntil, suspicion.deadline(witnesses: suspicion.expected))
     }
 
-    /// When the next suspicion may run out. It can be too early, if that suspicion has been refuted, but never too
-    /// late. One stored time serves for all of them, because this is asked after each packet and a large ring may have
-    /// hundreds.
+    /// When the next suspicion may expire. This can be too early, if that suspicion has been refuted, but is never too
+    /// late. It normally uses one cached time, because it is read after every packet and a large cluster may have
+    /// hundreds of suspicions.
     var nextSuspicionEnd: NIODeadline {
-        // Where few are left who could confirm them, suspicions end sooner, so each has to be looked at.
+        // With few members left to confirm them, suspicions expire sooner, so each one must be checked.
         let accusersMax = max(0, self.profile.suspicionMultiplier - 2) + 1
         if self.aliveCount >= 2 * accusersMax { return self.suspicionsUntil }
         return self.suspicions.reduce(self.suspicionsUntil) { min($0, self.deadline(of: $1.key, $1.value)) }
@@ -287,7 +287,7 @@ extension Instance {
         }
     }
 
-    /// Members that are alive and could still confirm a suspicion.
+    /// The number of members that are alive and could still confirm a suspicion.
     private func witnesses(against suspect: String, _ suspicion: Suspicion) -> Int {
         // Nearly always there are enough, even if all accusers are still alive.
         let least = self.aliveCount - suspicion.accusers.count

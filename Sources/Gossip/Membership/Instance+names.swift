@@ -15,7 +15,8 @@ struct NameClaimant: Sendable {
     var state: State = .outranked
 }
 
-/// Tells a node that has moved from two live nodes with one name. `docs/internals/gossip.md` has the rules.
+/// Distinguishes a node that has changed its address from two live nodes with the same name. `docs/internals/gossip.md`
+/// has the rules.
 extension Instance {
     /// How many members are asked which holder of this node's name they know.
     private static let witnessesMax: Int = 64
@@ -51,13 +52,14 @@ extension Instance {
         }
     }
 
-    /// Accusations name no address, so those of a claimant may concern the namesakes in its own cluster.
+    /// Whether a packet comes from a name claimant. Its accusations name no address, so they may concern members with
+    /// the same names in its own cluster.
     func isClaimant(_ source: NodeAddress) -> Bool {
         self.claimants.values.contains { $0.claim.address == source }
             && !self.peers.values.contains { $0.isActive && $0.address == source }
     }
 
-    /// Whether an entry describes another process, at another address, than the member with its name.
+    /// Whether an entry has a known member's name, but describes a different process at a different address.
     func isNamesake(_ alive: Alive) -> Bool {
         guard let known = self.peers[alive.node] else { return false }
         return known.address != NodeAddress(bytes: alive.address, port: alive.port)
@@ -98,7 +100,7 @@ extension Instance {
         return true
     }
 
-    /// If both started at the same moment, the address decides, so that both reach the same result.
+    /// Whether this node started after the rival. The address breaks ties, so that both nodes reach the same result.
     func startedAfter(_ rival: EarlierStart, at address: NodeAddress) -> Bool {
         rival.bootEpoch.map { ($0, address.description) < (self.bootEpoch, self.settings.address.description) } ?? false
     }
@@ -116,8 +118,8 @@ extension Instance {
         for peer in self.randomPeers(Self.witnessesMax, where: \.isActive) { self.exchangeTables(with: peer) }
     }
 
-    /// Asks a member for its table, to see whether this node's name is taken. Sends an empty one, so that the ring does
-    /// not hear of this node yet.
+    /// Requests a member's table to check whether this node's name is taken. Sends an empty table, so that the cluster
+    /// does not learn of this node yet.
     mutating func lookUpName(at address: NodeAddress, seed: Int?) {
         self.open(
             .nameLookup(address, seed: seed),
@@ -149,8 +151,8 @@ extension Instance {
         }
     }
 
-    /// The ring knows this name at another address: either this node has moved, or two nodes have one name. A ping to
-    /// that address tells which.
+    /// Pings another address at which the cluster knows this node's name. The result shows whether this node has
+    /// changed its address or two nodes have the same name.
     ///
     /// - Parameter isEstablished: the other node keeps the name if it responds, whatever this node's peers believe.
     mutating func checkHolder(
@@ -171,7 +173,7 @@ extension Instance {
         )
     }
 
-    /// Nobody answers there: what the ring knows is an earlier start of this node.
+    /// The other address did not respond, so the cluster's entry describes an earlier run of this node.
     mutating func keepName(after earlier: EarlierStart, _ pending: Pending?) {
         self.conflictCheck = nil
         self.formerSelf = earlier

@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// A probe of one member that is under way.
+/// A probe of one member that is in progress.
 struct Probe: Sendable {
     let target: String
     private(set) var sentAt: NIODeadline
@@ -9,7 +9,7 @@ struct Probe: Sendable {
     private(set) var deadline: NIODeadline
     var nacksExpected = 0
     var nacks = 0
-    /// The target answered over TCP: it lives, and something is wrong with UDP.
+    /// The target responded over TCP, so it is alive and only UDP is failing.
     var answeredStream = false
 
     init(target: String, sentAt: NIODeadline, indirectAt: NIODeadline, deadline: NIODeadline) {
@@ -37,13 +37,13 @@ struct RelayedPing: Sendable {
     let deadline: NIODeadline
 }
 
-/// Failure detection: direct pings, indirect ones and pings over TCP, and the answers to those of others.
+/// Failure detection: direct, indirect and TCP pings, and the responses to other members' pings.
 extension Instance {
     private static let relayedPingsMax = 256
 
     /// Begins a round of probes.
     mutating func startProbes() {
-        // Alone, this node gets no acks, and only those improve the score.
+        // A node without peers receives no acks, and only acks improve the score.
         if self.activeCount == 0 { self.healthScore = 0 }
         let interval = self.profile.probeInterval.scaled(Double(self.healthScore + 1))
         self.nextProbe = self.now + interval
@@ -137,7 +137,7 @@ extension Instance {
         self.worsenHealth(by: probe.nacksExpected > 0 ? max(0, probe.nacksExpected - probe.nacks) : 1)
         let accusation = Accusation(incarnation: peer.incarnation, node: peer.name, from: self.name)
         self.merge(suspect: accusation)
-        // The suspect hears first, so that it can refute early. In a small ring all are told at once.
+        // The suspect is told first, so that it can refute early. In a small cluster, all members are told at once.
         if self.settings.usesLifeguard, peer.state == .alive, !self.isSmallRing {
             self.transmit([Message.suspect(accusation).encoded()], to: peer)
         }
@@ -171,7 +171,7 @@ extension Instance {
         self.probes[sequence]?.answeredStream = true
     }
 
-    // MARK: For others
+    // MARK: Other members' pings
 
     mutating func onPing(_ ping: Ping, from source: NodeAddress) {
         guard ping.target.isEmpty || ping.target == self.name, let asker = self.answerAddress(ping.source, source)
@@ -184,7 +184,8 @@ extension Instance {
         self.send([answer], to: asker, peer: nil)
     }
 
-    /// Whether an answer to the current packet may be sent: only one, and no larger than the packet.
+    /// Whether a response to the current packet may be sent. Only one is allowed, and it must not be larger than the
+    /// packet.
     private mutating func mayAnswer(_ count: Int) -> Bool {
         guard let most = self.answerBytesMax, count <= most else {
             self.statistics.unanswered += 1
@@ -202,8 +203,8 @@ extension Instance {
             self.statistics.ignored += 1
             return
         }
-        // Without a key anybody may ask, so only members are pinged for others. The asker gets an ack or a nack, either
-        // smaller than its request.
+        // Without a cluster key anyone can send a request, so only members are pinged on behalf of others. The
+        // requester receives an ack or a nack, both of which are smaller than its request.
         guard self.settings.allowsPublicAddresses || self.peers[ping.target]?.address == target else {
             self.statistics.unanswered += 1
             return
@@ -227,8 +228,8 @@ extension Instance {
         }
     }
 
-    /// Where an answer goes: the address that the asker names, else the source of its packet. nil if this node does not
-    /// talk to that address.
+    /// The address for a response: the one that the requester names, or else the packet's source. nil if this node may
+    /// not send to that address.
     private func answerAddress(_ claimed: PingSource, _ source: NodeAddress) -> NodeAddress? {
         let address = claimed.reply ?? source
         return self.isAllowed(address) && !address.isUnspecified ? address : nil
@@ -241,8 +242,8 @@ extension Instance {
         self.expireTombstones()
         guard self.activeCount < self.peers.count else { return }
         for peer in self.peers.values where !peer.isActive {
-            // A network may be partitioned for days, and then dead members are all that each half has to find the other
-            // by.
+            // A network partition may last for days, and the entries of dead members are then the only way for the two
+            // sides to find each other.
             let kept = peer.state == .left ? TimeAmount.hours(1) : .hours(7 * 24)
             if self.now - peer.since > kept { self.forget(peer.name) }
         }

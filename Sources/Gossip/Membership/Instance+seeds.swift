@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// A configured host to join the ring through.
+/// The state of a configured host through which this node joins the cluster.
 struct Seed: Sendable {
     /// When it is looked up again; nil while it is being tried.
     var nextAttempt: NIODeadline?
@@ -14,24 +14,23 @@ struct Seed: Sendable {
     var silentSince: NIODeadline?
     var lastNotice: NIODeadline?
     var lastReason = ""
-    /// At the last attempt, it stood only for this node; nil before the first attempt has ended.
+    /// Whether the seed resolved only to this node at the last attempt; nil until the first attempt has ended.
     var isSelf: Bool?
 }
 
-/// Joining through seeds. Every seed is tried for ever, at all its addresses, which are looked up anew each time.
+/// Joining through seeds. Every seed is tried indefinitely, at all its addresses, which are resolved for each attempt.
 extension Instance {
     private static let retryFirst = TimeAmount.milliseconds(500)
     private static let retryMost = TimeAmount.seconds(10)
-    /// Seeds that answered are tried again: a name may have more addresses by now, and two rings that started apart
-    /// merge this way.
+    /// Seeds that have responded are tried again, because a name may have gained addresses. This also merges two
+    /// clusters that started separately.
     private static let recheck = TimeAmount.seconds(30)
     private static let recheckAlone = TimeAmount.seconds(1)
-    /// A seed that is silent for longer is worth a notice. Nodes that are started together find each other before.
+    /// A seed that is unresponsive for longer is reported. Nodes that start together find each other within this time.
     private static let silenceMax = TimeAmount.seconds(1)
     /// How much later than this node a seed may start without causing a warning.
     private static let startupGrace: TimeAmount = .seconds(10)
-    /// The time between two notices about one seed: for a node that is alone and needs it, and for one that is in a
-    /// ring.
+    /// The time between two notices about one seed, for a node without peers and for a cluster member.
     private static let noticeDistance = TimeAmount.seconds(60)
     private static let noticeDistanceInRing = TimeAmount.hours(1)
     /// Addresses of one name that are tried at a time.
@@ -45,10 +44,11 @@ extension Instance {
         return self.finish()
     }
 
-    /// Whether this node is or has been in a cluster, which a replaced seed depends on to find it.
+    /// Whether this node is or has been in a cluster. A replaced seed depends on such nodes to contact it.
     private var hasCluster: Bool { self.hasMetOthers || !self.settings.acquaintances.isEmpty }
 
-    /// Whether only other nodes can bring this one into a cluster; nil while a seed has not been tried.
+    /// Whether this node is its own only seed, so that it must wait to be contacted; nil while a seed has not been
+    /// tried.
     var isOwnOnlySeed: Bool? {
         if self.seeds.isEmpty || self.seeds.contains(where: { $0.isSelf == false }) { return false }
         return self.seeds.allSatisfy { $0.isSelf == true } ? true : nil
@@ -68,7 +68,8 @@ extension Instance {
         return self.profile.missingSeedTimeout
     }
 
-    /// A member has stopped responding. It may be a seed, under any of its addresses.
+    /// Tries the seeds more often after a member has stopped responding, since it may be a seed under any of its
+    /// addresses.
     mutating func watchSeeds() {
         // A member that leaves still responds for a moment.
         self.seedsWatchedUntil = self.now + GossipProfile.leaveTimeMax + self.profile.seedDiscoveryTime
@@ -130,7 +131,8 @@ extension Instance {
         return self.finish()
     }
 
-    /// Whether a table is this node's own. An agent's may begin with this node too, but has the agent in it.
+    /// Whether a table came from this node itself. A Serf agent's table may also begin with this node, but lists the
+    /// agent.
     func isOwnTable(_ exchange: PushPull) -> Bool {
         exchange.entries.first?.alive == self.ownAlive
             && exchange.entries.dropFirst().allSatisfy {
@@ -138,7 +140,8 @@ extension Instance {
             }
     }
 
-    /// A seed is this node itself: many hosts resolve their own name to 127.0.1.1. The address is skipped from now on.
+    /// Handles a seed address that turned out to be this node, as when a host resolves its own name to 127.0.1.1. The
+    /// address is skipped from now on.
     mutating func onOwnAnswer(_ address: NodeAddress, seed: Int?) {
         if self.ownAddresses.count < Self.ownAddressesMax { self.ownAddresses.insert(address) }
         guard let seed else { return }
@@ -153,8 +156,8 @@ extension Instance {
         if !self.seeds[index].hasAnswered {
             self.seeds[index].hasAnswered = true
             self.notice(.seedAnswered(seed: index))
-            // Agents take the time of this intent as that of the join. So a leave that they remember from before this
-            // node's restart no longer counts.
+            // Agents use this intent's time as the time of the join, so it overrides a leave that they remember from
+            // before this node's restart.
             self.broadcastIntent(.join)
         }
         self.seeds[index].answeredNow = true
@@ -167,13 +170,13 @@ extension Instance {
         self.closeAttempt(index)
     }
 
-    /// Another check of this node's name is under way; the attempt is made again a little later.
+    /// Retries a seed shortly, because another check of this node's name is in progress.
     mutating func postpone(seed index: Int) {
         self.seeds[index].underway = max(0, self.seeds[index].underway - 1)
         if self.seeds[index].underway == 0 { self.plan(index, Self.retryFirst) }
     }
 
-    /// One address of a seed is done; after the last of them the next attempt is planned.
+    /// Records that the attempt at one of a seed's addresses has ended. After the last one, schedules the next attempt.
     private mutating func closeAttempt(_ index: Int) {
         self.seeds[index].underway = max(0, self.seeds[index].underway - 1)
         guard self.seeds[index].underway == 0, self.seeds[index].nextAttempt == nil else { return }
@@ -218,8 +221,8 @@ extension Instance {
         self.seeds[index].failures = 0
         self.seeds[index].silentSince = nil
         self.seeds[index].lastNotice = nil
-        // Alone, the name of the seed still means only this node: the others are about to start, so it looks again
-        // soon.
+        // If this node has no peers, the seed's name still resolves only to this node. The others are probably about to
+        // start, so the name is resolved again soon.
         let isAlone = self.activeCount == 0
         let inCluster = self.now < self.seedsWatchedUntil ? self.profile.missingSeedInterval : Self.recheck
         self.plan(index, isAlone ? Self.recheckAlone : inCluster)

@@ -2,29 +2,29 @@ internal import NIOCore
 
 /// Why a stream was opened; decides what its outcome means.
 enum StreamPurpose: Equatable, Sendable {
-    /// Before the join: is this node's name taken?
+    /// Checks whether this node's name is taken, before joining.
     case nameLookup(NodeAddress, seed: Int?)
-    /// The seed is nil if the address is that of a member that was gone and has answered.
+    /// The seed is nil if the address belongs to a departed member that responded to a rejoin probe.
     case join(NodeAddress, seed: Int?)
     case antiEntropy
     case reconnect(String, attempt: Int)
     case ping(UInt32)
-    /// Is a member back that was gone?
+    /// A rejoin probe of a departed member.
     case call(String)
-    /// Is the other holder of this node's name alive? With what the ring knows of it, and the join that goes on if it
-    /// is not.
+    /// Checks whether the other holder of this node's name is alive. Carries the cluster's entry for it, and the join
+    /// to continue if it is not.
     case holder(NodeAddress, EarlierStart, isEstablished: Bool, then: Pending?)
-    /// Is this member alive, whose name another process claims?
+    /// Checks whether a member is alive, because another process claims its name.
     case incumbent(String)
 
-    /// A join that waits for the answer.
+    /// A join that is waiting for a name check.
     struct Pending: Equatable, Sendable {
         let address: NodeAddress
         let seed: Int?
     }
 }
 
-/// Push/pull exchanges of whole member tables, and everything else that goes over streams.
+/// Push/pull exchanges of complete member tables, and all other uses of streams.
 extension Instance {
     mutating func open(_ purpose: StreamPurpose, to address: NodeAddress, _ bytes: [UInt8], timeout: TimeAmount? = nil)
     {
@@ -70,7 +70,7 @@ extension Instance {
 
     typealias Pending = StreamPurpose.Pending
 
-    /// A message came on a stream that somebody else opened.
+    /// Handles a message on a stream that another node opened.
     ///
     /// - Returns: What to write back before closing, if anything.
     mutating func onStreamMessage(
@@ -115,7 +115,8 @@ extension Instance {
         return Message.pushPull(exchange).encoded()
     }
 
-    /// Merges another node's table, or nothing of it if its protocol versions do not fit: the ring would split.
+    /// Merges another node's table. A table with incompatible protocol versions is rejected entirely, because the
+    /// cluster would split.
     private mutating func merge(_ exchange: PushPull) {
         self.witness(userState: exchange.userState)
         let theirs = exchange.entries.filter { $0.state == MemberState.alive.rawValue }
@@ -143,7 +144,8 @@ extension Instance {
                         from: entry.alive.node
                     )
                 )
-            // A death heard at second hand is only a suspicion, as in memberlist, so that a live member can refute it.
+            // As in memberlist, a death reported in a table counts only as a suspicion, so that a live member can
+            // refute it.
             case .suspect, .dead:
                 self.merge(
                     suspect: Accusation(
@@ -159,7 +161,7 @@ extension Instance {
 
     mutating func startPushPull() {
         self.reap()
-        // The interval grows with the ring, so that the load on each member stays the same.
+        // The interval grows with the cluster, so that the load on each member stays the same.
         var factor = 1
         var size = 32
         while size < self.ringSize {
@@ -177,10 +179,10 @@ extension Instance {
         self.open(.antiEntropy, to: peer.address, self.table(isJoin: false))
     }
 
-    /// Tries to reach dead members: they may have been cut off and never have died. It neither ends nor slows down, as
-    /// the other half of a partitioned ring does not come back by itself.
+    /// Tries to reach dead members, which may only be on the other side of a network partition. The attempts never stop
+    /// or back off, because a partitioned cluster does not merge without them.
     mutating func reconnectToDead() {
-        // In large rings many nodes try.
+        // Each node tries less often in a large cluster, where many nodes try.
         let factor = max(1, Double(self.ringSize) / 32)
         let interval = self.profile.reconnectInterval.scaled(factor * .random(in: 0.75...1.25, using: &self.generator))
         self.nextReconnect = self.now + interval
@@ -191,7 +193,7 @@ extension Instance {
         }
         let inUse = Set(self.peers.values.filter(\.isActive).map(\.address))
         func isTried(_ peer: Peer) -> Bool { peer.state == .dead && !inUse.contains(peer.address) }
-        // The one that died last is the likeliest to be back, however many others never will be.
+        // The member that died last is the most likely to return, so it is always tried, however many others are dead.
         let latest = self.peers.values.filter(isTried).max { ($0.since, $0.name) < ($1.since, $1.name) }
         let other = self.randomPeers(1) { isTried($0) && $0.name != latest?.name }.first
         for peer in [latest, other].compactMap(\.self) { self.reconnect(peer, attempt: 1) }
@@ -206,8 +208,8 @@ extension Instance {
         case .join(_, let seed?): self.seedAnswered(seed)
         case .join(_, nil): self.broadcastIntent(.join)
         case .reconnect(let name, let attempt):
-            // Both have just learnt that the other thinks them dead and have raised their incarnations; the next
-            // exchange tells them so.
+            // Both nodes have just learnt that the other considers them dead, and have raised their incarnations.
+            // Another exchange delivers the new incarnations.
             guard let peer = self.peers[name], peer.state == .dead, attempt < 3 else { return }
             self.reconnect(peer, attempt: attempt + 1)
         default: break

@@ -1,61 +1,99 @@
 internal import NIOCore
 internal import Support
 
-/// The membership of one node: SWIM with Lifeguard, in memberlist's messages.
+/// The membership state machine of one node: SWIM with the Lifeguard extensions, using memberlist's messages.
 ///
-/// A value without clock, socket or logger. Every entry point takes the time, changes the state and returns directives;
-/// `nextDeadline` says when to call `onTimer`. What the entry points share is at the end of this file, the rest in the
-/// extensions `Instance+…`.
+/// Every node needs to know which nodes belong to the cluster and which have failed, without a coordinator and
+/// despite lost packets. Each node keeps its own member table, probes a few members per interval, and gossips every
+/// change. `docs/internals/gossip.md` has the timings and the rules for name conflicts.
+///
+/// A member is *alive*, *suspect*, *dead* or *left*, and counts as *active* in the first two states. Its
+/// *incarnation* is a number that only the member itself raises. Its *boot epoch* identifies one run of its process.
+/// An *accusation* is a suspect or dead message. A member *refutes* one by announcing a higher incarnation. A
+/// *push/pull* is an exchange of complete member tables over a TCP *stream*.
+///
+/// The invariant is that a member's entry never returns to a lower incarnation. An accusation applies at the entry's
+/// incarnation or above, but an alive message needs a higher one. Stale or duplicated gossip therefore cannot revive
+/// a dead member or undo a refutation. There are two exceptions: a higher boot epoch at the same incarnation counts
+/// as a restart, and at `incarnationMax` an equal incarnation refutes.
+///
+/// Ordinarily a member acks a ping and nothing changes. If node B's host fails, node A detects it like this:
+///
+/// ```text
+/// A -> B    ping                       no ack within `probeTimeout`
+/// A -> C    indirect ping              C pings B and returns a nack; A also pings B over TCP
+/// A -> all  suspect B, incarnation 7   at the end of the probe interval
+/// C -> all  suspect B, incarnation 7   C's own probe failed too, which shortens the `Suspicion`
+/// A -> all  dead B, incarnation 7      the suspicion expired; each node emits `MembershipEvent.failed`
+/// ```
+///
+/// Other failures are handled as follows:
+///
+/// - B was only slow: it receives the accusation and announces incarnation 8, which makes it alive again.
+/// - A packet is lost: each broadcast is sent several times, and the periodic push/pull repairs remaining gaps.
+/// - This node stalls: a late timer postpones its probes and suspicions, and a worse `healthScore` slows its probing.
+/// - B's process crashes: the cluster layer can report that through `confirmDead`, which skips the suspicion.
+/// - B restarts: its new boot epoch marks the new run, even if B was never declared dead. If B knows no members, the
+///   others find it with rejoin probes (`Absentees`). If its clock is behind, it raises its numbers (`supersede`).
+/// - The network is partitioned: each side declares the other dead and keeps calling `reconnectToDead`. When a
+///   push/pull succeeds, the accused members refute and the sides merge. Gossip has no quorum, so both sides keep
+///   running meanwhile.
+/// - Two live nodes have the same name: the established node keeps it, and the other enters `Phase.refused`.
+///
+/// This type has no clock, socket or logger, so a simulation can replay it exactly. Every entry point takes the time,
+/// updates the state and returns directives for `GossipShell`. `nextDeadline` says when to call `onTimer`.
 struct Instance: Sendable {
     /// What does not change while the node runs.
     struct Settings: Sendable {
         var name: String
         /// Where others reach this node.
         var address: NodeAddress
-        /// Identifies this start of the node; sent in the tags. `Instance.bootEpoch` may become higher.
+        /// Identifies this run of the node; sent in the tags. `Instance.bootEpoch` may become higher.
         var bootEpoch: UInt64
         var tags: [String: String] = [:]
-        /// The first incarnation: the seconds since 1970, so that a restart is newer than anything told before it.
-        /// `Instance+earlierStart` handles a clock that was set back.
+        /// The first incarnation, in seconds since 1970, so that a restart supersedes all gossip about the previous
+        /// run. `Instance+earlierStart` handles a clock that was set back.
         var incarnation: UInt32
         var profile: GossipProfile = .lan
         var seedCount = 0
-        /// Members remembered from before this start, which are called at once.
+        /// Members remembered from the previous run, which are probed immediately.
         var acquaintances: [Acquaintance] = []
         /// The largest UDP payload sent.
         var packetBytesMax = 1_400
-        /// Compresses packets that get smaller by it.
+        /// Whether to compress packets when that makes them smaller.
         var compresses = false
-        /// True with a cluster key: strangers cannot speak then, so members may be anywhere.
+        /// True with a cluster key. All messages are then authenticated, so members may have any address.
         var allowsPublicAddresses = false
         var randomSeed: UInt64
-        /// The most members kept, in any state.
+        /// The maximum number of members in the table, in any state.
         var membersMax = 4_096
-        /// The most dead ones among them.
+        /// The maximum number of dead members in the table.
         var deadMax = 256
-        /// False for simulations that are not about members that come back.
+        /// Whether to send rejoin probes. False in simulations that do not involve returning members.
         var callsAbsentees = true
-        /// False for plain SWIM, so that simulations show what Lifeguard is worth.
+        /// False for plain SWIM, so that simulations can measure the effect of Lifeguard.
         var usesLifeguard = true
     }
 
-    /// Whether this node takes part in the ring.
+    /// Whether this node takes part in the cluster.
     enum Phase: Equatable, Sendable {
         case running
-        /// Telling the others. `deadAt` is when memberlist's dead message is due, which follows Serf's intent; nil once
-        /// it is sent.
+        /// The node is announcing its leave. `deadAt` is when memberlist's dead message, which follows Serf's intent,
+        /// is due; nil once it has been sent.
         case leaving(deadAt: NIODeadline?, until: NIODeadline)
         case left
-        /// Another node of this name was here first.
+        /// Another node already had this name.
         case refused
     }
 
     /// Higher incarnations are forged; accepting one would leave its owner no room to refute.
     static let incarnationMax: UInt32 = 0xf000_0000
-    /// The highest incarnation taken from the clock, which may be years ahead: the next start must get above it.
+    /// The limit for an incarnation taken from the clock. The clock may be years ahead, and the next run must be able
+    /// to exceed the value.
     private static let firstIncarnationMax: UInt32 = 0xe000_0000
     static let nameBytesMax = 255
-    /// The most name conflicts remembered; no more are reported, since names may be forged by the hundred.
+    /// The maximum number of remembered name conflicts. Further conflicts are not reported, since an attacker can forge
+    /// any number of names.
     static let conflictsMax = 32
 
     let settings: Settings
@@ -74,14 +112,14 @@ struct Instance: Sendable {
     var suspicions: [String: Suspicion] = [:]
     /// No suspicion ends before this, as long as there are enough members to confirm them.
     var suspicionsUntil = NIODeadline.distantFuture
-    /// Limits how often accusers are told what they have missed.
+    /// Limits how often accusers are sent the messages that they missed.
     var corrections = Allowance(most: 32, in: .seconds(1))
     var probeList = ProbeList()
     var probes: [UInt32: Probe] = [:]
     var relayedPings: [UInt32: RelayedPing] = [:]
     var sequence: UInt32
-    /// The most bytes that may answer the current packet; nil once it is answered. Its source may be forged, so it gets
-    /// no more than it brought, and one answer only, however many requests it holds.
+    /// The maximum size of a response to the current packet; nil once one has been sent. The source address may be
+    /// forged, so a packet gets one response of at most its own size, however many requests it contains.
     var answerBytesMax: Int?
     var healthScore = 0 {
         didSet { self.statistics.healthScore = self.healthScore }
@@ -93,14 +131,15 @@ struct Instance: Sendable {
     /// The current call has queued a broadcast about this node itself.
     var hasOwnBroadcast = false
     var lastRound = NIODeadline.uptimeNanoseconds(0)
-    /// When the last round began that had news of this node itself.
+    /// When the last round with a broadcast about this node began.
     var lastOwnRound = NIODeadline.uptimeNanoseconds(0)
 
-    /// Members that are gone and are called.
+    /// The departed members that receive rejoin probes.
     var absentees: Absentees
-    /// The members that have left, and have not returned or been removed by an operator. Unlike absentees, they do not expire.
+    /// The members that have left, and have not returned or been removed by an operator. Unlike `absentees`, they do
+    /// not expire.
     var stopped: [Acquaintance] = []
-    /// Calls that may still be answered, by their sequence numbers.
+    /// The rejoin probes that are awaiting a response, by sequence number.
     var calls: [UInt32: Call] = [:]
     /// Counts the changes that may have changed `acquaintances`.
     var acquaintancesChanges = 0
@@ -113,7 +152,7 @@ struct Instance: Sendable {
     var hasReachedSeed: Bool = false
     /// Until then, even seeds that respond are tried often.
     var seedsWatchedUntil: NIODeadline = .distantPast
-    /// Whether another node's table was merged, and so others know this start of the node.
+    /// Whether another node's table has been merged, which means that other members know this run.
     var hasMetOthers = false
     /// Addresses of seeds that turned out to be this node itself.
     var ownAddresses: Set<NodeAddress> = []
@@ -127,7 +166,7 @@ struct Instance: Sendable {
     var disowningPeers: Set<String> = []
     /// Processes that claim the name of a live member from another address, by that name.
     var claimants: [String: NameClaimant] = [:]
-    /// Names that two nodes have, and when that was reported.
+    /// The names with a conflict, and when each was reported.
     var conflicts: [String: NIODeadline] = [:]
     /// Serf's Lamport clock of member events.
     var lamportTime: UInt64 = 0
@@ -158,7 +197,7 @@ struct Instance: Sendable {
         self.sequence = UInt32.random(in: 1...UInt32.max / 2, using: &generator)
         self.seeds = (0..<settings.seedCount).map { _ in Seed(nextAttempt: now) }
         self.isAnnounced = settings.seedCount == 0 && settings.acquaintances.isEmpty
-        // They have their own generator, so that members that are gone change no other random choice.
+        // Rejoin probes use their own generator, so that departed members do not affect other random choices.
         self.absentees = Absentees(interval: settings.profile.callInterval, randomSeed: ~settings.randomSeed)
         for acquaintance in settings.acquaintances where acquaintance.name != settings.name {
             self.absentees.add(acquaintance.name, at: acquaintance.address, now: now)
@@ -246,10 +285,10 @@ struct Instance: Sendable {
         return self.finish()
     }
 
-    /// Declares a member dead on proof from outside, like a refused connection to its link port, and tells everyone. A
-    /// node that lives after all refutes it like any other accusation.
+    /// Declares a member dead on external evidence, such as a refused connection to its link port, and broadcasts that.
+    /// A member that is still alive refutes it like any other accusation.
     ///
-    /// - Parameter bootEpoch: The start of the node that the proof is about; a later one is not touched. nil for any.
+    /// - Parameter bootEpoch: The run that the evidence concerns; other runs are unaffected. nil matches any run.
     mutating func confirmDead(_ name: String, bootEpoch: UInt64?, now: NIODeadline) -> [Directive] {
         self.now = now
         guard let peer = self.peers[name], peer.isActive, bootEpoch == nil || peer.bootEpoch == bootEpoch else {
@@ -263,7 +302,7 @@ struct Instance: Sendable {
         return self.finish()
     }
 
-    /// All members that are known, this node first, the others by name.
+    /// All known members: this node first, then the others sorted by name.
     var members: [Member] {
         [self.localMember] + self.peers.values.map(\.member).sorted { $0.name < $1.name }
     }
@@ -281,9 +320,9 @@ struct Instance: Sendable {
         )
     }
 
-    // MARK: What all concerns share
+    // MARK: Shared helpers
 
-    /// Ends an entry point: all broadcasts that one input brought are gossiped together.
+    /// Completes an entry point and returns its directives. All broadcasts caused by one input are gossiped together.
     mutating func finish() -> [Directive] {
         if self.hasFreshBroadcast {
             self.scheduleGossip()
@@ -307,7 +346,7 @@ struct Instance: Sendable {
         if peer.state == .dead { self.deadCount += 1 }
     }
 
-    /// A member has come, gone, or come back elsewhere.
+    /// Handles a member that has joined, departed or changed its address.
     private mutating func onMoved(_ peer: Peer) {
         self.acquaintancesChanges += 1
         if peer.isActive {
@@ -366,8 +405,8 @@ struct Instance: Sendable {
         self.hasFreshBroadcast = true
     }
 
-    /// Something went wrong that may be this node's own fault. With a worse score it probes less often and waits for
-    /// longer.
+    /// Records a failure that may be this node's own fault. With a worse score, the node probes less often and waits
+    /// longer for acks.
     mutating func worsenHealth(by amount: Int) {
         guard self.settings.usesLifeguard else { return }
         self.healthScore = min(self.healthScore + amount, GossipProfile.healthScoreMax)
@@ -381,8 +420,8 @@ struct Instance: Sendable {
         self.directives.append(.notice(notice))
     }
 
-    /// A late timer means that this process did not run. It could not hear the others meanwhile, so their probes and
-    /// suspicions are put off by as much. Those that began after the timer was due are put off only by the time since.
+    /// Handles a late timer, which means that this process was stalled. It could not receive meanwhile, so probes and
+    /// suspicions are postponed by the delay. Those that began after the timer was due are postponed only by their age.
     private mutating func noticeLateness(since due: NIODeadline) {
         let lateness = self.now - due
         guard self.settings.usesLifeguard, lateness >= self.profile.probeTimeout.scaled(0.5) else { return }

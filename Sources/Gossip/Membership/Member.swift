@@ -1,15 +1,15 @@
 /// The state of a member, with memberlist's numbers.
 package enum MemberState: UInt8, Sendable, Equatable, CaseIterable {
     case alive = 0
-    /// Does not answer; counts as a member until it is declared dead.
+    /// The member is unresponsive. It counts as a member until it is declared dead.
     case suspect = 1
-    /// Declared dead, by silence or by proof.
+    /// The member was declared dead, after a suspicion or on external evidence.
     case dead = 2
-    /// Has left the ring on purpose.
+    /// The member has left the cluster gracefully.
     case left = 3
 }
 
-/// One node of the ring as this node sees it.
+/// One node of the cluster as this node sees it.
 package struct Member: Sendable, Equatable {
     package var name: String
     /// An address literal.
@@ -19,7 +19,8 @@ package struct Member: Sendable, Equatable {
     /// Raised by the member itself whenever it says something new about itself.
     package var incarnation: UInt32
     package var tags: [String: String]
-    /// Identifies this start of the node: the tag `epoch`. nil for members that are not ours, like Serf agents.
+    /// Identifies this run of the node, from the tag `epoch`. nil for members that are not Dunlin nodes, such as Serf
+    /// agents.
     package var bootEpoch: UInt64?
     package var isLocal: Bool
     /// The smoothed round trip of direct probes; nil before the first.
@@ -53,22 +54,22 @@ package struct Member: Sendable, Equatable {
     package var isReachable: Bool { self.state == .alive || self.state == .suspect }
 }
 
-/// What changed in the ring; delivered in order.
+/// A change in the cluster membership. Events are delivered in order.
 package enum MembershipEvent: Sendable, Equatable {
     /// A member that was unknown, dead or left is alive.
     case joined(Member)
     /// Tags changed, or a suspicion turned out to be wrong.
     case updated(Member)
     case suspected(Member)
-    /// Declared dead, by silence or by proof.
+    /// A member was declared dead, after a suspicion or on external evidence.
     case failed(Member)
     case left(Member)
-    /// A member has restarted before it was declared dead; what the old process held is gone.
+    /// A member restarted before it was declared dead. The old process's state is lost.
     case replaced(old: Member, new: Member)
-    /// The ring remembers an earlier start of this node with the same or a higher boot epoch, so this node takes this
-    /// one from now on. Comes before others know of this start.
+    /// The cluster remembers an earlier run of this node with the same or a higher boot epoch, so this node now uses
+    /// the given one. The event occurs before other members learn of this run.
     case renumbered(bootEpoch: UInt64)
-    /// Two live nodes have one name. If `localIsRefused`, this node has lost: it has fallen silent and must be
-    /// started under another name.
+    /// Two live nodes have the same name. If `localIsRefused`, this node has yielded: it sends nothing more and must be
+    /// restarted under another name.
     case nameConflict(name: String, holder: String, claimant: String, localIsRefused: Bool)
 }

@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// What the core keeps of another member.
+/// The core's record of another member.
 struct Peer: Sendable {
     let name: String
     var address: NodeAddress
@@ -10,12 +10,12 @@ struct Peer: Sendable {
     var meta: [UInt8] {
         didSet { self.readMeta() }
     }
-    /// When the state became what it is.
+    /// When the member entered its current state.
     var since: NIODeadline
-    /// The Lamport time of the last Serf intent about it that was passed on.
+    /// The Lamport time of the last forwarded Serf intent about this member.
     var intentTime: UInt64 = 0
     var roundTrip: TimeAmount?
-    /// Declared dead on proof, not only by silence.
+    /// Whether the member was declared dead on external evidence, rather than after a suspicion.
     var isProvenDead = false
 
     private(set) var tags: [String: String] = [:]
@@ -37,13 +37,13 @@ struct Peer: Sendable {
         self.bootEpoch = self.tags[Member.epochTag].flatMap(UInt64.init)
     }
 
-    /// Records the round trip of a direct ping. Smoothed as TCP does it, so that one slow answer does not show as much.
+    /// Records the round-trip time of a direct ping. It is smoothed as in TCP, so that one slow ack has little effect.
     mutating func tookRoundTrip(_ time: TimeAmount) {
         let last = self.roundTrip ?? time
         self.roundTrip = .nanoseconds(last.nanoseconds + (time.nanoseconds - last.nanoseconds) / 8)
     }
 
-    /// Alive or suspect: a member, as far as anyone can tell.
+    /// Whether the peer is alive or suspect, and so counts as a member.
     var isActive: Bool { self.state == .alive || self.state == .suspect }
 
     var alive: Alive {

@@ -31,7 +31,7 @@ struct ProbeList: Sendable {
             }
             let name = self.names[self.position]
             self.position += 1
-            // After a shuffle within this call a name may come by twice.
+            // After a shuffle within this call, a name may occur twice.
             if isWanted(name), !chosen.contains(name) { chosen.append(name) }
         }
         return chosen

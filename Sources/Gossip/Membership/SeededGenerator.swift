@@ -1,4 +1,4 @@
-/// SplitMix64: the randomness of the core. The seed is handed in, so a simulated cluster replays exactly.
+/// The core's random number generator, SplitMix64. The caller supplies the seed, so a simulation replays exactly.
 struct SeededGenerator: RandomNumberGenerator, Sendable {
     private var state: UInt64
 

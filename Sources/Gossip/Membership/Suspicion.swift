@@ -10,21 +10,22 @@ internal import Darwin
 
 /// A member under suspicion, and how long it still has to refute.
 ///
-/// Lifeguard's dynamic timeout: long while only one member accuses, because that one may be deaf. Every independent
-/// confirmation brings it closer to the least. Unlike in Lifeguard, confirmations are expected only from members that
-/// could still give one: a survivor does not wait for the dead.
+/// This is Lifeguard's dynamic timeout. It is long while only one member accuses, because that member may itself be
+/// failing to receive. Every independent confirmation brings it closer to the minimum. Unlike in Lifeguard,
+/// confirmations are expected only from members that could still send one, so a survivor does not wait for dead
+/// members.
 struct Suspicion: Sendable {
     private(set) var start: NIODeadline
     private let least: TimeAmount
     private let most: TimeAmount
-    /// How many confirmations bring the timeout down to the least.
+    /// How many confirmations bring the timeout down to the minimum.
     let expected: Int
-    /// Those who accuse, the first one included.
+    /// The members that accuse the suspect, including the first.
     private(set) var accusers: Set<String>
 
     /// - Parameters:
-    ///   - members: The active members of the ring, this node and the suspect included.
-    ///   - isDynamic: If false, the timeout is the least from the start, as in plain SWIM.
+    ///   - members: The active members of the cluster, this node and the suspect included.
+    ///   - isDynamic: If false, the timeout is the minimum from the start, as in plain SWIM.
     init(from accuser: String, members: Int, profile: GossipProfile, isDynamic: Bool = true, now: NIODeadline) {
         let scale = max(1, log10(Double(max(1, members))))
         let least = Double(profile.suspicionMultiplier) * scale * Double(profile.probeInterval.nanoseconds)
@@ -38,13 +39,13 @@ struct Suspicion: Sendable {
 
     var confirmations: Int { self.accusers.count - 1 }
 
-    /// - Returns: Whether this is news that should be passed on.
+    /// - Returns: Whether the confirmation is new and should be gossiped.
     mutating func confirm(from accuser: String) -> Bool {
         guard self.confirmations < self.expected else { return false }
         return self.accusers.insert(accuser).inserted
     }
 
-    /// - Parameter witnesses: Members that are well and have not accused yet.
+    /// - Parameter witnesses: The number of live members that have not accused the suspect yet.
     func deadline(witnesses: Int) -> NIODeadline {
         let expected = min(self.expected, self.confirmations + witnesses)
         guard self.confirmations < expected else { return self.start + self.least }

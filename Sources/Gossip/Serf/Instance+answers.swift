@@ -1,7 +1,7 @@
 internal import NIOCore
 internal import Support
 
-/// This node's answers to queries: acknowledgements, its keys, and which member has a name.
+/// This node's responses to queries: acknowledgements, key operations and name conflicts.
 extension Instance {
     mutating func onQuery(_ query: SerfQuery, _ payload: [UInt8]) {
         guard !self.serf.queriesTaken.isSpent(self.now) else {
@@ -36,8 +36,8 @@ extension Instance {
         self.isAllowed(asker) && !asker.isUnspecified && asker.port != 0 && asker != self.settings.address
     }
 
-    /// The address in a query may be forged. Without a key anybody can send one, so only members get answers, and
-    /// nobody can aim them at somebody else.
+    /// The address in a query may be forged. Without a cluster key anyone can send a query, so only members receive
+    /// responses. This keeps an attacker from directing them at a third party.
     private func isTrusted(_ asker: NodeAddress) -> Bool {
         self.settings.allowsPublicAddresses || self.peers.values.contains { $0.address == asker }
     }
@@ -65,7 +65,7 @@ extension Instance {
 
     private var responseBytesMax: Int { min(SerfQuery.bytesMax, self.serfBytesMax) }
 
-    /// Another member asks this node to hand its answer on to the node that sent the query.
+    /// Forwards another member's response to the node that sent the query.
     mutating func onRelay(_ relay: SerfRelay) {
         guard relay.payload.first == SerfMessageType.queryResponse.rawValue, relay.payload.count <= SerfQuery.bytesMax,
             let asker = relay.target, self.canAnswer(asker), self.isTrusted(asker)
@@ -78,8 +78,9 @@ extension Instance {
 
     // MARK: Names
 
-    /// An agent has found another node of its name, and asks everyone where they know that name. It shuts down if most
-    /// of them mean the other node, which may be asking too.
+    /// Handles the query of an agent that has found another node with its name. The agent asks all members which
+    /// address they have for the name, and shuts down if most of them give the other node's. The other node may be
+    /// asking too.
     private mutating func onConflict(_ query: SerfQuery, _ asker: NodeAddress) {
         let name = String(decoding: query.payload, as: UTF8.self)
         if name == self.name {
@@ -90,8 +91,7 @@ extension Instance {
         if holder.isActive, holder.address != asker {
             self.emitConflict(name, holder: holder.address, claimant: asker)
         }
-        // Those who know one of the two do not know the other as a member; it gets an answer all the same, within a
-        // limit.
+        // A member knows only one of the two nodes. The other still receives a response, subject to a rate limit.
         guard self.isTrusted(asker) || self.serf.answersToStrangers.take(self.now) else {
             self.statistics.unanswered += 1
             return
@@ -107,7 +107,7 @@ extension Instance {
 
     // MARK: Keys
 
-    /// Answers a query about keys, once they were read or changed, or that was refused.
+    /// Responds to a key query after the operation has completed or been refused.
     mutating func onKeys(
         _ operation: KeyOperation,
         _ outcome: Result<KeyRing, KeyRefusal>,

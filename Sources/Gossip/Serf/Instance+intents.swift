@@ -35,8 +35,8 @@ extension Instance {
         return self.serf.intents.insert(.init(time: intent.time, id: id)) && self.serf.intentsTaken.take(self.now)
     }
 
-    /// Somebody says that this node is leaving, like `serf force-leave`. Agents show it as leaving, and would take its
-    /// death for a leave, until it answers with a join intent.
+    /// Refutes a claim that this node is leaving, such as one from `serf force-leave`. Until this node sends a join
+    /// intent, agents show it as leaving and would treat its failure as a leave.
     private mutating func refute(_ intent: SerfIntent) {
         guard intent.kind == .leave, self.phase == .running, self.hasMetOthers, intent.time > self.ownIntentTime else {
             return
@@ -51,8 +51,8 @@ extension Instance {
         self.broadcast(.intent(self.name), Message.user(intent.encoded()).encoded())
     }
 
-    /// Tells messages of one time apart. A cryptographic hash, so that nobody can make a message that passes for
-    /// another one.
+    /// Distinguishes messages with the same Lamport time. The hash is cryptographic, so that collisions cannot be
+    /// forged.
     static func identifier(of payload: [UInt8]) -> UInt64 {
         SHA256.hash(data: payload).prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
     }

@@ -25,7 +25,7 @@ extension Instance {
         }
     }
 
-    /// Raises the Lamport clocks to those of another node, out of a push/pull with it.
+    /// Raises the Lamport clocks to those in another node's push/pull.
     mutating func witness(userState: [UInt8]) {
         let clocks = SerfClocks(userState: userState)
         if clocks.members <= SerfClocks.timeMax { self.lamportTime = max(self.lamportTime, clocks.members) }
@@ -42,11 +42,12 @@ extension Instance {
         ).userState
     }
 
-    // MARK: Passing on
+    // MARK: Forwarding
 
-    /// This node has no use for user events. It passes them on because agents may hear of them only through our nodes.
+    /// This node does not use user events. It forwards them because agents may be reachable only through Dunlin nodes.
     private mutating func onUserEvent(_ payload: [UInt8]) throws(WireError) {
-        // Checked first, to save the work of telling whether the event is new. A later copy may still be taken in.
+        // The rate limit is checked first, to avoid decoding and hashing the event. A retransmission may still be
+        // accepted.
         guard !self.serf.eventsTaken.isSpent(self.now) else {
             self.statistics.ignored += 1
             return
@@ -71,7 +72,7 @@ extension Instance {
         self.broadcast(subject, Message.user(payload).encoded())
     }
 
-    // MARK: Asking
+    // MARK: This node's queries
 
     /// Sends a query about keys to all members; the directive `answered` brings the outcome. Must not be called while
     /// another query runs.

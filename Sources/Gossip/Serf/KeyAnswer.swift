@@ -1,11 +1,11 @@
-/// What a member says about its keys.
+/// A member's response to a key operation.
 package struct KeyAnswer: Equatable, Sendable {
-    /// nil if it did what it was asked to do.
+    /// nil if the operation succeeded.
     package var refusal: String?
     /// Its keys in base64, if it was asked for them. Secret.
     package var keys: [String] = []
     package var primaryKey = ""
-    /// What it says beside that.
+    /// An additional message in a successful response.
     package var remark = ""
 
     init(refusal: String) {

@@ -28,7 +28,7 @@ package enum KeyOperation: Equatable, Sendable {
     }
 
     /// - Returns: nil for a query of another name.
-    /// - Throws: why the request is invalid, in words for the node that asked.
+    /// - Throws: The reason that the request is invalid, as a message for the requester.
     init?(query: SerfQuery) throws(KeyRefusal) {
         let make: (KeyRing.Key) -> KeyOperation
         switch query.name {
@@ -72,8 +72,8 @@ package struct KeyRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension KeyRing {
-    /// Applies an operation. Adding a key that is there or removing one that is not is no error, so that a change can
-    /// be repeated where only some members have made it.
+    /// Applies an operation. Adding an existing key or removing a missing one is not an error, so that a change can be
+    /// repeated after only some members have applied it.
     package mutating func apply(_ operation: KeyOperation) throws(KeyRingError) {
         switch operation {
         case .list: break

@@ -3,12 +3,12 @@
 struct SeenMessages: Sendable {
     struct Entry: Hashable, Sendable {
         let time: UInt64
-        /// Tells messages of one time apart.
+        /// Distinguishes messages with the same time.
         let id: UInt64
     }
 
     private static let timesMax: UInt64 = 512
-    /// Messages remembered for one time; more of them count as seen.
+    /// The maximum number of messages remembered for one time. Further messages count as seen.
     private static let idsMax = 32
 
     private struct Slot {
@@ -20,7 +20,7 @@ struct SeenMessages: Sendable {
     /// The time of the next message: above all that were seen.
     private(set) var clock: UInt64 = 0
 
-    /// Takes in another node's clock: times below it are used.
+    /// Advances to another node's clock, below which all times have been used.
     mutating func witness(clock: UInt64) {
         if clock <= SerfClocks.timeMax { self.clock = max(self.clock, clock) }
     }
@@ -37,6 +37,6 @@ struct SeenMessages: Sendable {
         return true
     }
 
-    /// What is kept, for tests.
+    /// The number of remembered messages, for tests.
     var count: Int { self.slots.values.reduce(0) { $0 + $1.ids.count } }
 }

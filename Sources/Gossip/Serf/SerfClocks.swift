@@ -1,10 +1,10 @@
 /// Serf's Lamport clocks, sent as the user state of a push/pull: `messagePushPull` in Serf's serf/messages.go. `events`
 /// and `queries` are the next time to be given, `members` is the last one seen.
 ///
-/// They keep the clocks of our nodes in step with those of agents. So agents take the intents and queries of a
-/// restarted node for new.
+/// They keep the clocks of Dunlin nodes in sync with those of agents, so that agents treat the intents and queries of a
+/// restarted node as new.
 struct SerfClocks: Equatable, Sendable {
-    /// Higher times are forged; the clock of an agent that took one in would overflow.
+    /// Higher times are forged; the clock of an agent that accepted one would overflow.
     static let timeMax = UInt64.max / 2
 
     var members: UInt64 = 0

@@ -1,5 +1,5 @@
-/// The filters of a query choose who answers, by name or by the value of a tag. The other members only pass the query
-/// on.
+/// The filters of a query select the members that respond, by name or by the value of a tag. Other members only forward
+/// the query.
 enum SerfFilter {
     private static let names: UInt8 = 0
     private static let tag: UInt8 = 1

@@ -10,7 +10,7 @@ struct SerfQuery: Equatable, Sendable {
     var time: UInt64 = 0
     /// Tells queries of the same time apart.
     var id: UInt32 = 0
-    /// Who asks, and where answers go.
+    /// The sender's address, to which responses are sent.
     var address: [UInt8] = []
     var port: UInt16 = 0
     var sourceNode = ""

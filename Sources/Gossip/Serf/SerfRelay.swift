@@ -1,13 +1,13 @@
-/// An answer that one member asks another to hand on. A query may ask for each answer on several ways, since packets
-/// get lost.
+/// A response that one member asks another to forward. A query may request each response over several paths, since
+/// packets can be lost.
 struct SerfRelay: Equatable, Sendable {
-    /// The most ways taken, whatever a query says.
+    /// The maximum number of relays, regardless of the query.
     static let waysMax = 5
 
     /// The node that sent the query; nil if the message has no valid address.
     var target: NodeAddress?
     var targetName = ""
-    /// The whole answer, which is handed on unchanged.
+    /// The complete response, which is forwarded unchanged.
     var payload: [UInt8] = []
 
     init(to target: NodeAddress, named name: String, _ payload: [UInt8]) {

@@ -1,30 +1,32 @@
 internal import NIOCore
 internal import Support
 
-/// What a node keeps of Serf's queries, user events and intents.
+/// A node's state for Serf's queries, user events and intents.
 struct SerfState: Sendable {
     var queries = SeenMessages()
     var events = SeenMessages()
     /// Intents about nodes that this one does not know.
     var intents = SeenMessages()
-    /// Limits the new messages taken in. Each goes to the whole ring, so a flood of forged ones would leave no room for
-    /// membership.
+    /// Limits the rate of new messages. Each is gossiped to the whole cluster, so a flood of forged ones would crowd
+    /// out membership messages.
     var queriesTaken = Allowance(most: 64, in: .seconds(1))
     var eventsTaken = Allowance(most: 64, in: .seconds(1))
     var intentsTaken = Allowance(most: 64, in: .seconds(1))
-    /// Limits the answers of a node without a key: one forged packet makes the whole ring answer to a single member.
+    /// Limits the responses of a node without a cluster key, because one forged packet makes the whole cluster respond
+    /// to a single member.
     var answers = Allowance(most: 8, in: .seconds(1))
-    /// Limits the answers among them that go to no member.
+    /// A further limit for responses to non-members.
     var answersToStrangers = Allowance(most: 2, in: .seconds(1))
     /// This node's own query, while members answer it; one at a time.
     var running: RunningQuery?
 }
 
-/// What the shell is to do for queries.
+/// The actions that the core requests for queries.
 enum SerfDirective: Equatable, Sendable {
     /// Look at this node's keys or change them; the outcome goes to `Instance.onKeys`.
     case keys(KeyOperation, for: KeyQuery)
-    /// A query of this node's own is over: what members answered by name, and the names of those that did not.
+    /// This node's query has ended, with the responses by member name and the names of the members that did not
+    /// respond.
     case answered([String: KeyAnswer], silent: [String])
 }
 
@@ -32,21 +34,20 @@ enum SerfDirective: Equatable, Sendable {
 struct KeyQuery: Equatable, Sendable {
     let query: SerfQuery
     let asker: NodeAddress
-    /// After this the asker no longer listens.
+    /// The requester ignores responses after this time.
     let deadline: NIODeadline
 }
 
 /// A query of this node's own.
 struct RunningQuery: Sendable {
-    /// How long members have to answer, and how often those that have not are asked again: the query or the answer may
-    /// have been lost.
+    /// How long members have to respond, and the retry interval in case the query or the response was lost.
     static let timeout = TimeAmount.seconds(6)
     static let attemptInterval = TimeAmount.milliseconds(600)
 
     let operation: KeyOperation
     let deadline: NIODeadline
     var nextAttempt: NIODeadline
-    /// All copies of the query that were sent; an answer belongs to one of them.
+    /// Every transmission of the query. A response must match one of them.
     var sent: Set<SeenMessages.Entry> = []
     /// Members that have yet to answer.
     var waiting: Set<String>

@@ -18,7 +18,7 @@ enum SerfTags {
         return writer.bytes
     }
 
-    /// The meta of a node of ours: its tags and its boot epoch.
+    /// The meta of a Dunlin node: its tags and its boot epoch.
     static func encode(_ tags: [String: String], bootEpoch: UInt64) -> [UInt8] {
         self.encode(tags.merging([Member.epochTag: String(bootEpoch)]) { $1 })
     }

@@ -1,9 +1,9 @@
 package import Logging
 package import NIOCore
 
-/// Everything a node needs to know to take part in a ring.
+/// The settings with which a node takes part in cluster membership.
 package struct GossipConfiguration: Sendable {
-    /// A host to join the ring through.
+    /// A host to join the cluster through.
     package struct Seed: Sendable, Equatable {
         /// A name or an address literal; a name is looked up anew for every attempt, and all its addresses are used.
         package var host: String
@@ -52,39 +52,39 @@ package struct GossipConfiguration: Sendable {
     /// The largest payload of UDP over IPv4.
     package static let packetBytesMost = 65_507
 
-    /// Unique in the ring.
+    /// The node's name, which must be unique in the cluster.
     package var name: String
     /// The address to listen on, UDP and TCP; `0.0.0.0` for all.
     package var bindAddress: String
-    /// One number for UDP and TCP; 0 takes a free one.
+    /// The port for both UDP and TCP; 0 chooses a free one.
     package var port: Int
-    /// nil to find out: the bind address if it is one, else the source address of the route to a seed, else a private
-    /// address of this host, else a public one.
+    /// If nil, the address is detected: the bind address if it is specific, else the source address of the route to a
+    /// seed, else a private address of this host, else a public one.
     package var advertise: Advertised?
     package var seeds: [Seed]
-    /// Members remembered from before this start: they are called at once, for an hour. One whose host is no address is
-    /// left out.
+    /// Members remembered from the previous run. They are probed for an hour from the start. Entries whose host is not
+    /// an address literal are ignored.
     package var acquaintances: [Acquaintance] = []
     /// Stores the members to be remembered at the next start, at most 64. Called on the gossip event loop soon after
     /// they have changed; must not block.
     package var keepAcquaintances: (@Sendable ([Acquaintance]) -> Void)?
-    /// This node's tags; the key `epoch` is taken. All of them must fit into 512 bytes.
+    /// This node's tags, which must fit into 512 bytes in total. The key `epoch` is reserved.
     package var tags: [String: String]
     package var profile: GossipProfile
-    /// Identifies this start of the node: a later start has a higher number. The time of the start does well.
+    /// Identifies this run of the node. A later run has a higher number, so the start time is a good choice.
     package var bootEpoch: UInt64
     /// The largest UDP payload sent; smaller for tunnels and mobile networks.
     package var packetBytesMax: Int
-    /// Compresses what gets smaller by it. Every member can read that, and none needs it.
+    /// Whether to compress messages when that makes them smaller. Every member can read both forms.
     package var compresses: Bool
     /// Encrypts everything. If nil, plaintext is sent and accepted, with loopback and private addresses only.
     package var keyRing: KeyRing?
-    /// Applies an operation to the stored keys and returns those to use from now on; nil to change only the keys in
-    /// use. The node that asked is told what it throws, so nothing secret may be in that. Called on a thread that may
-    /// block, one call after the other.
+    /// Applies an operation to the stored keys and returns the keys to use from now on. If nil, only the keys in memory
+    /// change. A thrown error is sent to the requesting node, so it must contain no secrets. Calls are made serially,
+    /// on a thread that may block.
     package var changeKeys: (@Sendable (KeyOperation) throws -> KeyRing)?
-    /// Keeps rings apart that can reach each other: what comes with another label is dropped. Empty for none, which
-    /// agents of Debian's Serf need.
+    /// Separates clusters that can reach each other: messages with a different label are dropped. Empty for no label,
+    /// which Debian's Serf agents require.
     package var label: String
     /// Adds handlers to the listener for streams before it is opened, on its event loop.
     package var prepareListener: @Sendable (any Channel) throws -> Void = { _ in }
@@ -141,7 +141,7 @@ package struct GossipConfiguration: Sendable {
         if SerfTags.encode(tags, bootEpoch: self.bootEpoch).count <= SerfTags.bytesMax - 64 { self.tags = tags }
     }
 
-    /// The packet size that leaves room for the largest message, with all that is put around it.
+    /// The smallest packet size that fits the largest message with its label and encryption.
     package static func packetBytesLeast(isEncrypted: Bool, label: String) -> Int {
         1_000 + (isEncrypted ? KeyRing.overhead : 0) + (label.isEmpty ? 0 : 2 + label.utf8.count)
     }
@@ -153,13 +153,13 @@ package struct GossipConfiguration: Sendable {
     }
 }
 
-/// Why gossip could not be started or did not take a value.
+/// Why gossip could not start or rejected a value.
 package enum GossipError: Error, Equatable, Sendable, CustomStringConvertible {
     case invalidName(String)
     case invalidPort(Int)
     case invalidPacketSize(Int, least: Int)
     case invalidLabel(String)
-    /// Keys cannot be given to a node that was started without.
+    /// A node that was started without keys cannot be given any.
     case startedWithoutKeys
     case tagsTooLarge(bytes: Int)
     case unresolvable(host: String, reason: String)

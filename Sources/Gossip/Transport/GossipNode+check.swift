@@ -3,7 +3,7 @@ internal import NIOPosix
 
 /// The checks of `start`, without starting.
 extension GossipNode {
-    /// Checks a configuration, and logs what is doubtful.
+    /// Validates a configuration, and logs a warning if other nodes may be unable to reach this one.
     ///
     /// - Throws: `GossipError`.
     package static func check(_ configuration: GossipConfiguration) async throws {

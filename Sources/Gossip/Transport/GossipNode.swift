@@ -11,7 +11,7 @@ internal import Musl
 internal import Darwin
 #endif
 
-/// A member of a ring: the one public face of the module.
+/// A cluster member. This is the module's only entry point.
 ///
 /// It has an event loop of its own, so that no other work of the process makes it look dead.
 package final class GossipNode: Sendable {
@@ -20,7 +20,7 @@ package final class GossipNode: Sendable {
     private let shell: NIOLoopBound<GossipShell>
     private let bootEpoch: UInt64
     private let isEncrypted: Bool
-    /// Set before the loop ends, because what is handed to an ended loop is never answered.
+    /// Set before the event loop ends, because a task submitted to a stopped loop never completes.
     private let isShutDown = Atomic(false)
     /// The port of UDP and TCP that is bound.
     package let boundPort: Int
@@ -44,7 +44,7 @@ package final class GossipNode: Sendable {
         self.advertisedAddress = advertisedAddress
     }
 
-    /// Opens the sockets and begins to look for the ring; does not wait for it.
+    /// Opens the sockets and begins to join the cluster, without waiting for the join.
     ///
     /// - Parameter onEvent: Called on the gossip event loop, in order; must not block.
     package static func start(
@@ -109,7 +109,7 @@ package final class GossipNode: Sendable {
         )
     }
 
-    // MARK: The ring
+    // MARK: Membership
 
     /// All members that are known, this node first; empty after `shutdown`.
     package func members() async -> [Member] {
@@ -180,20 +180,20 @@ package final class GossipNode: Sendable {
         if let refused { throw .tagsTooLarge(bytes: SerfTags.encode(refused, bootEpoch: self.bootEpoch).count) }
     }
 
-    /// Replaces the keys for all that is sent and received from now on.
+    /// Replaces the keys for all further traffic.
     ///
-    /// Members without the primary key drop what this node sends. So add a new key at every member before any makes it
-    /// the primary one, and remove the old one when it is nobody's primary key any more.
+    /// Members that lack the primary key drop this node's messages. So add a new key to every member before making it
+    /// primary anywhere, and remove the old key once no member uses it as its primary key.
     ///
-    /// - Throws: `startedWithoutKeys`; encrypting members and others do not understand each other.
+    /// - Throws: `startedWithoutKeys`, because members with and without encryption cannot communicate.
     package func setKeyRing(_ ring: KeyRing) throws(GossipError) {
         guard self.isEncrypted else { throw .startedWithoutKeys }
         guard !self.isShutDown.load(ordering: .acquiring) else { throw .closed }
         self.loop.execute { self.shell.value.setKeyRing(ring) }
     }
 
-    /// Applies an operation to the keys of all members, agents of Serf included. This node comes first: if it fails,
-    /// nobody else is asked.
+    /// Applies an operation to the keys of all members, including Serf agents. This node goes first. If it fails, no
+    /// other member is asked.
     ///
     /// - Returns: what each member answered, after a few seconds at most.
     /// - Throws: `KeyRefusal` if this node refuses, `startedWithoutKeys`, `closed`.
@@ -203,10 +203,10 @@ package final class GossipNode: Sendable {
         return try await self.loop.flatSubmit { self.shell.value.performEverywhere(operation) }.get()
     }
 
-    /// Declares a member dead on proof, like a link that broke and a port that refuses: at once, everywhere, without a
-    /// suspicion. If it lives after all, it refutes and is back.
+    /// Declares a member dead on external evidence, such as a broken link followed by a refused connection. The
+    /// declaration is broadcast immediately, without a suspicion. A member that is still alive refutes it and rejoins.
     ///
-    /// - Parameter bootEpoch: The start of the node that is meant; nothing happens to a later one. nil for any.
+    /// - Parameter bootEpoch: The run that the evidence concerns; other runs are unaffected. nil matches any run.
     package func confirmDead(name: String, bootEpoch: UInt64?) {
         guard !self.isShutDown.load(ordering: .acquiring) else { return }
         self.loop.execute {

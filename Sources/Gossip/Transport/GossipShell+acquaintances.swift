@@ -9,10 +9,10 @@ struct AcquaintanceKeeping {
 }
 
 extension GossipShell {
-    /// Many changes come together when a node joins or a network breaks.
+    /// Coalesces the many changes that occur when a node joins or the network is partitioned.
     private static let keepingDelay = TimeAmount.milliseconds(100)
 
-    /// Has the acquaintances stored soon, if they may have changed.
+    /// Schedules storing the remembered members, if they may have changed.
     func keepAcquaintances() {
         guard self.configuration.keepAcquaintances != nil, let changes = self.instance?.acquaintancesChanges,
             changes != self.keeping.changes, !self.keeping.isScheduled
@@ -25,7 +25,7 @@ extension GossipShell {
         }
     }
 
-    /// The same at once, for a node that is about to end.
+    /// Stores the remembered members immediately, if they have changed.
     func keepAcquaintancesNow() {
         guard let keep = self.configuration.keepAcquaintances, let instance = self.instance else { return }
         self.keeping.changes = instance.acquaintancesChanges

@@ -30,7 +30,7 @@ extension GossipShell {
     ) -> EventLoopFuture<Result<KeyRing, KeyRefusal>> {
         guard let ring = self.sealing.ring else {
             let words = operation == .list ? "Keyring is empty" : "No keyring to modify"
-            // The messages of Serf agents, which operators know.
+            // These are the messages of Serf agents, which operators recognise.
             return self.loop.makeSucceededFuture(.failure(KeyRefusal("\(words) (encryption not enabled)")))
         }
         guard operation != .list else { return self.loop.makeSucceededFuture(.success(ring)) }
@@ -42,7 +42,7 @@ extension GossipShell {
         let promise = self.loop.makePromise(of: Result<KeyRing, KeyRefusal>.self)
         self.lastKeyOperation = promise.futureResult.map { _ in }
         before.assumeIsolated().whenComplete { _ in
-            // Read only now, since those before may have changed the keys.
+            // The keys are read only now, since earlier operations may have changed them.
             self.changed(by: operation, self.sealing.ring ?? ring).assumeIsolated().whenComplete { result in
                 promise.succeed(self.finish(operation, for: asker, result))
             }
@@ -110,7 +110,7 @@ extension GossipShell {
     }
 }
 
-/// A query of this node's own and who waits for its outcome.
+/// A query sent by this node, and the promise for its outcome.
 struct PendingKeyQuery {
     let promise: EventLoopPromise<KeyReport>
     /// This node's own answer, by its name.

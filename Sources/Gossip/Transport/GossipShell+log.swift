@@ -31,7 +31,7 @@ extension GossipShell {
         }
     }
 
-    /// Logs a notice. What a hostile or broken peer can cause without end is logged only now and then.
+    /// Logs a notice. Notices that a hostile or faulty peer could cause repeatedly are rate-limited.
     func log(_ notice: Notice) {
         guard self.mayLog(notice) else { return }
         switch notice {
@@ -84,7 +84,7 @@ extension GossipShell {
         return seeds.indices.contains(index) ? "\(seeds[index].host):\(seeds[index].port)" : "\(index)"
     }
 
-    /// Something from outside was dropped, which may be an attack or a mistake in the settings of either side.
+    /// Logs dropped input, which may indicate an attack or a misconfiguration on either side.
     func logDropped(_ error: WireError, from source: String) {
         guard self.mayLog(kind: "\(error)") else { return }
         self.logger.warning(
@@ -116,7 +116,7 @@ extension GossipShell {
         return self.mayLog(kind: kind)
     }
 
-    /// Every change of a member is logged, unless somebody forges members by the hundred.
+    /// Every membership change is logged, up to a rate limit that guards against floods of forged members.
     private func mayLog(_ event: MembershipEvent) -> Bool {
         // The core itself limits how often these come.
         switch event {

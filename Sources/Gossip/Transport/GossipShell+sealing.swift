@@ -2,7 +2,7 @@ internal import Logging
 internal import NIOCore
 import Support
 
-/// Adds label and encryption to everything that is sent, and removes them from everything that comes.
+/// Adds the label and encryption to outgoing traffic, and removes them from incoming traffic.
 extension GossipShell {
     func setKeyRing(_ ring: KeyRing) {
         guard self.sealing.ring != ring else { return }
@@ -27,7 +27,8 @@ extension GossipShell {
             let nonce = self.sealing.nonce(ofPacket: packet)
             if let nonce, self.nonces.contains(nonce) { throw WireError.replayed }
             let opened = try self.sealing.open(packet: packet)
-            // Only nonces of packets that a key opens are kept, so that strangers cannot fill the window.
+            // Only nonces of successfully decrypted packets are recorded, so that unauthenticated senders cannot fill
+            // the window.
             if let nonce { self.nonces.insert(nonce) }
             self.counted.bytesReceived += packet.count - opened.count
             return opened
@@ -50,7 +51,7 @@ extension GossipShell {
         case .encrypted, .wrongKey: self.counted.undecryptable += 1
         case .labelled, .wrongLabel: self.counted.wronglyLabelled += 1
         case .replayed:
-            // The network makes copies too, so this is not logged.
+            // The network can also duplicate packets, so this is not logged.
             self.counted.replayed += 1
             return
         case .limitExceeded: self.counted.oversized += 1
@@ -67,7 +68,7 @@ extension GossipShell {
 }
 
 extension WireError {
-    /// The reason in words, for whoever sets up the nodes.
+    /// The reason, as a message for the operator.
     var reason: String {
         switch self {
         case .encrypted: "it is encrypted, but this node has no cluster key"
@@ -92,7 +93,7 @@ extension WireError {
         }
     }
 
-    /// What the peer that opened the stream is told, in the words of memberlist, which operators know; nil for nothing.
+    /// The error response for the peer that opened the stream, in memberlist's familiar wording; nil if none is sent.
     var answer: Message? {
         switch self {
         case .encrypted: .error("Remote state is encrypted and encryption is not configured")

@@ -3,7 +3,7 @@ internal import NIOCore
 internal import NIOPosix
 internal import Support
 
-/// Carries out what the core says: sockets, timers, names, log lines. Owned by the gossip event loop.
+/// Carries out the core's directives with sockets, timers, DNS lookups and logging. Owned by the gossip event loop.
 final class GossipShell {
     let loop: any EventLoop
     let configuration: GossipConfiguration
@@ -22,22 +22,22 @@ final class GossipShell {
     var keeping = AcquaintanceKeeping()
     private var inbound = StreamAdmission()
     private var hasLoggedStranger = false
-    /// Log lines, by kind of notice.
+    /// The rate limits for log lines, by kind of notice.
     var noticeLines: [String: Allowance] = [:]
-    /// Log lines about members.
+    /// The rate limit for log lines about members.
     var memberLines = Allowance(most: 500, in: .seconds(10))
-    /// What the shell itself counts, beside the core.
+    /// The shell's counters, which supplement the core's.
     var counted = GossipStatistics()
     /// The label and the keys that are in force.
     var sealing: Sealing
     var keyMismatches: KeyMismatches = KeyMismatches(now: .now())
-    /// The nonces of received packets, to recognise copies.
+    /// The nonces of received packets, to recognise duplicates.
     var nonces = NonceWindow()
     var generator = SystemRandomNumberGenerator()
-    /// The number of operations on keys that are queued or running, and the end of the last of them.
+    /// The number of queued or running key operations, and the completion of the last one.
     var keyOperations = 0
     var lastKeyOperation: EventLoopFuture<Void>?
-    /// Who waits for the answers to a query of this node's own.
+    /// This node's query, while it awaits responses.
     var keyQuery: PendingKeyQuery?
 
     init(
@@ -72,7 +72,7 @@ final class GossipShell {
         self.failKeyQuery()
     }
 
-    /// Completes when the leave has been told.
+    /// Completes when the leave has been announced.
     func leave() -> EventLoopFuture<Void> {
         let promise = self.loop.makePromise(of: Void.self)
         guard !self.isClosed, let phase = self.instance?.phase, phase != .left, phase != .refused else {
@@ -195,7 +195,7 @@ final class GossipShell {
         self.datagrams?.close(promise: nil)
     }
 
-    /// Some errors of sending, like a network that is down, close the channel, so another one is opened.
+    /// Reopens the UDP socket. Some send errors, such as a network that is down, close the channel.
     func datagramsClosed(_ channel: any Channel) {
         guard !self.isClosed, let current = self.datagrams, current === channel, let port = self.listener?.port else {
             return
@@ -219,7 +219,7 @@ final class GossipShell {
             }
     }
 
-    /// Without a key anybody can pass for a member, so only loopback and private addresses are listened to.
+    /// Without a cluster key anyone can impersonate a member, so only loopback and private addresses are accepted.
     private func isAllowed(_ source: NodeAddress) -> Bool {
         if self.instance?.isAllowed(source) ?? source.isPrivate { return true }
         self.counted.strangersDropped += 1
@@ -280,7 +280,7 @@ final class GossipShell {
             self.drive { $0.onStream(id, outcome, now: $1) }
         }
         guard let target = self.reachable(address) else {
-            // Put off, since the core must not be called while its directives are being carried out.
+            // Deferred, since the core must not be called while its directives are being carried out.
             self.loop.assumeIsolated().execute {
                 handler.end(.failure(.unreachable("no route to this address family")))
             }

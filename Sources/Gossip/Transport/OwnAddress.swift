@@ -1,15 +1,15 @@
 internal import Logging
 internal import NIOCore
 
-/// The address that a node tells the others.
+/// The address that a node advertises to other members.
 struct OwnAddress: Equatable, Sendable {
     /// Why others may not reach it there.
     enum Doubt: Equatable, Sendable {
         /// This host has no other address.
         case loopback
-        /// Without a key other nodes talk to private addresses only.
+        /// Without a cluster key, other nodes accept only private addresses.
         case publicWithoutKey
-        /// The socket does not speak this family of addresses.
+        /// The socket does not support this address family.
         case family
     }
 
@@ -19,12 +19,12 @@ struct OwnAddress: Equatable, Sendable {
     // MARK: Choosing
 
     /// Chooses an address if none is configured: the source of a route to a seed, else a private address, else a public
-    /// one, else loopback. Addresses that the socket cannot speak from are no choice.
+    /// one, else loopback. Addresses that the socket cannot use are skipped.
     ///
     /// - Parameters:
-    ///   - bind: What is bound; unspecified for all addresses, `::` for those of both families.
+    ///   - bind: The bound address. It is unspecified for all addresses, and `::` covers both families.
     ///   - routes: The source addresses of the routes to the seeds.
-    ///   - interfaces: All that this host has, in the system's order.
+    ///   - interfaces: All addresses of this host, in the system's order.
     static func choose(
         bind: NodeAddress,
         routes: [NodeAddress],
@@ -47,7 +47,7 @@ struct OwnAddress: Equatable, Sendable {
         return OwnAddress(address: .loopback(ipv4: bind.isIPv4), doubt: .loopback)
     }
 
-    /// Judges an address that was configured or chosen.
+    /// Checks whether other nodes may be unable to reach a configured or chosen address.
     static func judge(_ address: NodeAddress, bind: NodeAddress, isEncrypted: Bool) -> OwnAddress {
         if !bind.speaks(address) { return OwnAddress(address: address, doubt: .family) }
         return OwnAddress(address: address, doubt: address.isPrivate || isEncrypted ? nil : .publicWithoutKey)
@@ -55,7 +55,7 @@ struct OwnAddress: Equatable, Sendable {
 
     // MARK: Finding
 
-    /// Asks settings, name service, routing table and interfaces.
+    /// Determines the address from the settings, DNS, the routing table and the network interfaces.
     static func find(
         _ configuration: GossipConfiguration,
         bind: NodeAddress,
@@ -79,7 +79,7 @@ struct OwnAddress: Equatable, Sendable {
     }
 
     /// The source addresses of the routes to the seeds, which are all looked up at the same time. A seed that has no
-    /// address yet is passed over here; joining tries it again.
+    /// address yet is skipped here; joining tries it again.
     private static func routes(
         to seeds: [GossipConfiguration.Seed],
         bind: NodeAddress,
@@ -97,14 +97,14 @@ struct OwnAddress: Equatable, Sendable {
         return routes
     }
 
-    /// Whether the route to a seed's address shows how others see this node. That of a host to itself does not, and
-    /// many hosts resolve their own name to 127.0.1.1.
+    /// Whether the route to a seed's address shows how other nodes see this one. A loopback route does not, unless the
+    /// seed names loopback explicitly, because many hosts resolve their own name to 127.0.1.1.
     static func isRoute(_ address: NodeAddress, of host: String, bind: NodeAddress) -> Bool {
         guard bind.speaks(address) else { return false }
         return !address.isLoopback || host == "localhost" || NodeAddress(literal: host, port: 0) != nil
     }
 
-    // MARK: Telling
+    // MARK: Logging
 
     func warn(_ logger: Logger) {
         let metadata: Logger.Metadata = ["address": "\(self.address)"]
@@ -136,13 +136,13 @@ struct OwnAddress: Equatable, Sendable {
 }
 
 extension NodeAddress {
-    /// Whether a socket that is bound to this address can speak with the other one.
+    /// Whether a socket that is bound to this address can reach the other one.
     func speaks(_ other: NodeAddress) -> Bool {
-        // A socket that is bound to `::` speaks IPv4 too, in mapped form.
+        // A socket that is bound to `::` supports IPv4 too, in mapped form.
         self.isIPv4 == other.isIPv4 || !self.isIPv4 && self.isUnspecified
     }
 
-    /// The addresses of a name that a socket bound to this address can speak with.
+    /// The resolved addresses that a socket bound to this address can reach.
     func usable(of outcome: Result<[NodeAddress], StreamFailure>) -> Result<[NodeAddress], StreamFailure> {
         outcome.flatMap { addresses in
             let usable = addresses.filter(self.speaks)

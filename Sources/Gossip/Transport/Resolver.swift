@@ -24,7 +24,7 @@ enum Resolver {
         if let literal = NodeAddress(literal: host, port: port) {
             return loop.makeSucceededFuture(.success([literal]))
         }
-        // The first of answer and deadline counts; a promise ignores what comes after.
+        // The result or the timeout wins, whichever comes first. A promise ignores later completions.
         let promise = loop.makePromise(of: Result<[NodeAddress], StreamFailure>.self)
         let deadline = loop.scheduleTask(in: timeout) {
             promise.succeed(.failure(.unreachable("DNS lookup timed out")))

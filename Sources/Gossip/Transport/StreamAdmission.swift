@@ -1,5 +1,5 @@
-/// Limits the streams that others open, and the memory these hold. One source gets only a share, with a key as without,
-/// so that it cannot keep the others out.
+/// Limits the number and memory of inbound streams. Each source gets only a share, with or without a cluster key, so
+/// that it cannot starve the others.
 struct StreamAdmission: Sendable {
     private struct Usage {
         var streams = 0
@@ -9,7 +9,7 @@ struct StreamAdmission: Sendable {
     static let streamsMax = 64
     static let streamsOfSourceMax = 16
     static let bytesMax = 64 << 20
-    /// More than the largest stream has.
+    /// This exceeds the size of the largest stream.
     static let bytesOfSourceMax = 32 << 20
 
     private var streams = 0

@@ -1,8 +1,7 @@
 internal import NIOCore
 import Support
 
-/// A stream that somebody else opened: reads one message, writes at most one answer, closes. Owned by the gossip event
-/// loop.
+/// An inbound stream, which reads one message, writes at most one response and closes. Owned by the gossip event loop.
 final class InboundStreamHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -82,7 +81,7 @@ final class InboundStreamHandler: ChannelInboundHandler {
 @available(*, unavailable)
 extension InboundStreamHandler: Sendable {}
 
-/// A stream that this node opened: writes its message when it is up, reads one answer. Owned by the gossip event loop.
+/// An outbound stream, which writes its message once connected and reads one response. Owned by the gossip event loop.
 final class OutboundStreamHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -94,7 +93,7 @@ final class OutboundStreamHandler: ChannelInboundHandler {
     private var decoder: StreamDecoder
     private var isDone = false
 
-    /// - Parameter bytes: The message; label and encryption are put around it when the stream is up.
+    /// - Parameter bytes: The message. The label and encryption are added once the stream is connected.
     init(
         shell: GossipShell,
         address: NodeAddress,

@@ -11,7 +11,7 @@ extension KeyRing {
     static let nonceBytes = 12
     private static let tagBytes = 16
     private static let blockBytes = 16
-    /// What sealing adds.
+    /// The number of bytes that encryption adds.
     static let overhead = 1 + Self.nonceBytes + Self.tagBytes
 
     /// memberlist's encryption versions. The older one pads its content to whole blocks, and is only read here.
@@ -23,7 +23,7 @@ extension KeyRing {
     /// Encrypts with the first key.
     ///
     /// - Parameters:
-    ///   - additional: What is authenticated with the content but is not part of the result.
+    ///   - additional: Data that is authenticated with the content but not included in the result.
     ///   - nonce: 12 bytes that were never used with this key. Random ones are good for 2³² packets.
     func seal(_ content: [UInt8], additional: [UInt8], nonce: [UInt8]) -> [UInt8] {
         guard let key = self.keys.first, nonce.count == Self.nonceBytes,

@@ -18,8 +18,8 @@ extension KeyRing {
         for key in keys.dropFirst() { try self.add(key) }
     }
 
-    /// The content of a file with these keys, in the form of the old one. A JSON array stays one; in a file of lines,
-    /// comments and empty lines stay where they are.
+    /// Formats these keys like the old file content. A JSON array remains an array. In a file of lines, comments and
+    /// empty lines are preserved.
     package func text(inTheFormOf old: String) -> String {
         var rest = self.keys[...]
         guard !Self.isArray(old) else {

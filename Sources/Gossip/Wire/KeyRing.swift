@@ -1,9 +1,9 @@
 internal import Crypto
 
-/// The keys of a ring. The first is the primary key, which encrypts; all of them decrypt.
+/// The cluster keys. The first is the primary key, which encrypts; all of them decrypt.
 ///
-/// So a key is changed without a gap: add the new one everywhere, then make it the primary one everywhere, then remove
-/// the old one everywhere. A key never shows in a description.
+/// This allows rotation without interruption: add the new key everywhere, then make it primary everywhere, then remove
+/// the old key everywhere. Keys never appear in a description.
 package struct KeyRing: Sendable, Equatable {
     /// A key of AES-128, AES-192 or AES-256.
     package struct Key: Sendable, Equatable {
@@ -25,7 +25,7 @@ package struct KeyRing: Sendable, Equatable {
         }
     }
 
-    /// The most keys. Each costs an attempt to decrypt a packet that none of them opens.
+    /// The maximum number of keys. Each key costs one decryption attempt for a packet that none of them decrypts.
     package static let countMax = 16
 
     /// At least one; the primary key comes first.

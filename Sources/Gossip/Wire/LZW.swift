@@ -42,7 +42,7 @@ enum LZW {
         return bits.finished
     }
 
-    /// Goes on to the next code.
+    /// Advances to the next code.
     ///
     /// - Returns: Whether the table is full; the last code is never assigned.
     private static func isLast(_ highest: inout Int, _ width: inout Int) -> Bool {
@@ -59,8 +59,8 @@ enum LZW {
         var expansion: [UInt8] = []
         var bits = BitReader(input)
         var width = 9
-        // The code whose entry the next one read completes. Every code below it is defined, and once the table is full
-        // so is this one.
+        // The code whose table entry is completed by the next code read. Every lower code is defined, and so is this
+        // one once the table is full.
         var highest = Self.end
         var isFull = false
         var last: Int?
@@ -129,7 +129,7 @@ private struct BitWriter {
         }
     }
 
-    /// All of it, filled up to whole bytes.
+    /// The output, padded to whole bytes.
     var finished: [UInt8] { self.filled > 0 ? self.output + [UInt8(truncatingIfNeeded: self.window)] : self.output }
 }
 

@@ -14,7 +14,7 @@ enum Message: Equatable, Sendable {
     case error(String)
 }
 
-/// Who asked, and where the answer goes. It may be left out; then the source of the packet counts.
+/// The sender of a ping, to which the response goes. If it is omitted, the packet's source address is used.
 struct PingSource: Equatable, Sendable {
     var name = ""
     var address: [UInt8] = []
@@ -37,7 +37,8 @@ struct IndirectPing: Equatable, Sendable {
     var target = ""
     var targetAddress: [UInt8] = []
     var targetPort: UInt16 = 0
-    /// The asker also wants to hear if the target does not answer: that shows that its own receiving works.
+    /// The requester also wants a nack if the target does not respond, which shows that the requester can still
+    /// receive.
     var wantsNack = false
     var source = PingSource()
 }
@@ -52,7 +53,7 @@ struct Accusation: Equatable, Sendable {
     var isLeave: Bool { self.node == self.from }
 }
 
-/// What a member says of itself.
+/// A member's announcement about itself.
 struct Alive: Equatable, Sendable {
     var incarnation: UInt32 = 0
     var node = ""
@@ -101,7 +102,7 @@ struct VersionVector: Equatable, Sendable {
     var takesCRC: Bool { self.bytes[1] >= 5 }
 
     /// The check before a push/pull, memberlist's `verifyProtocol` (state.go): every current version must lie in the
-    /// range that all have in common. Otherwise the ring would split, so the whole exchange is refused.
+    /// range that all have in common. Otherwise the cluster would split, so the whole exchange is refused.
     static func areCompatible(_ versions: some Collection<VersionVector>) -> Bool {
         for base in [0, 3] {
             let least = versions.map { $0.bytes[base] }.max() ?? 0

@@ -154,7 +154,7 @@ struct MessagePackReader {
     // MARK: Bytes
 
     private mutating func skipValues(_ count: Int, depth: Int) throws(WireError) {
-        // A value is at least one byte long, so a count above the rest is known to be too much at once.
+        // Every value takes at least one byte, so a count above the remaining bytes can be rejected immediately.
         guard count <= self.end - self.offset else { throw .truncated(needed: self.offset + count) }
         for _ in 0..<count { try self.skip(depth: depth) }
     }

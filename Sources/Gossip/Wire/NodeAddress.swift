@@ -22,7 +22,7 @@ struct NodeAddress: Hashable, Sendable {
         self.init(bytes: address.withIPBytes { Array($0) }, port: port)
     }
 
-    /// Reads an address literal; names are the resolver's business.
+    /// Parses an address literal. `Resolver` handles host names.
     init?(literal host: String, port: UInt16) {
         guard let address = try? SocketAddress(ipAddress: host, port: Int(port)) else { return nil }
         self.init(address)
@@ -45,7 +45,7 @@ struct NodeAddress: Hashable, Sendable {
     /// Self-assigned and valid on its own network only.
     var isLinkLocal: Bool { self.scope == .linkLocal }
 
-    /// Without a cluster key a node talks to no others, as anybody could pass for a member.
+    /// Without a cluster key, a node communicates only with private addresses, since anyone could impersonate a member.
     var isPrivate: Bool { self.scope.isPrivate }
 
     /// 127.0.0.1 or ::1, without a port.

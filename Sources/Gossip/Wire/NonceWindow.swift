@@ -1,5 +1,5 @@
-/// The nonces of packets that were opened lately. Every sender draws them at random, so one that comes again marks a
-/// copy, made by the network or by somebody who recorded it.
+/// The nonces of recently decrypted packets. Senders choose them at random, so a repeated nonce marks a packet that the
+/// network duplicated or an attacker replayed.
 ///
 /// There are two generations: when the younger one is full, the older is forgotten. So at least the last
 /// `generationMax` are known, and at most twice as many.
@@ -26,7 +26,7 @@ struct NonceWindow: Sendable {
 
     mutating func insert(_ nonce: ArraySlice<UInt8>) {
         if self.younger.count >= self.generationMax {
-            // Reusing the table keeps the memory level.
+            // Reusing the set keeps memory use constant.
             swap(&self.older, &self.younger)
             self.younger.removeAll(keepingCapacity: true)
         }

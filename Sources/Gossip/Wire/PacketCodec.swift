@@ -1,9 +1,9 @@
 import Support
 
-/// What a UDP payload holds once its layers are off.
+/// The content of a UDP payload after its layers have been removed.
 struct DecodedPacket: Equatable, Sendable {
     var messages: [Message] = []
-    /// Parts of compounds that were not understood; the others count all the same.
+    /// The number of compound parts that could not be decoded. The other parts are still used.
     var malformedParts = 0
 }
 

@@ -1,15 +1,14 @@
-/// The outer layers of packets and streams: the label of the ring and the encryption, as in memberlist's label.go and
-/// security.go.
+/// The outer layers of packets and streams: the label of the cluster and the encryption, as in memberlist's label.go
+/// and security.go.
 struct Sealing: Sendable, Equatable {
     /// The length of a label is sent as one byte.
     static let labelBytesMax = 255
     /// The type byte of an encrypted stream and the length of what follows.
     static let frameHeaderBytes = 5
 
-    /// Stands in front of everything that is sent, and is expected there; empty for none. It is no secret: it keeps
-    /// rings apart.
+    /// The prefix of all sent and received traffic; empty for none. It only separates clusters and is not secret.
     let label: [UInt8]
-    /// nil for plaintext. With keys plaintext is refused, without them what is encrypted.
+    /// nil for plaintext. A node with keys refuses plaintext, and a node without keys refuses encrypted traffic.
     var ring: KeyRing?
 
     init(label: [UInt8] = [], ring: KeyRing? = nil) {
@@ -49,7 +48,8 @@ struct Sealing: Sendable, Equatable {
         throw Self.looksSealed(content) ? .wrongKey : .notEncrypted
     }
 
-    /// The nonce of a sealed packet, by which copies are recognised; nil without keys, or if the packet is too short.
+    /// The nonce of a sealed packet, by which duplicates are recognised; nil without keys, or if the packet is too
+    /// short.
     func nonce(ofPacket packet: [UInt8]) -> ArraySlice<UInt8>? {
         let start = self.prefix.count + 1
         guard self.ring != nil, packet.count >= start + KeyRing.nonceBytes else { return nil }

@@ -25,7 +25,7 @@ struct StreamDecoder {
     private var needed = 1
     private var state: State
     private var depth: Int
-    /// The buffer is the content of a layer that came whole, so there is no use in waiting for more.
+    /// Whether the buffer holds the complete content of a layer, so that waiting for more bytes is pointless.
     private var isLayerContent = false
 
     /// - Parameter isAnswer: Whether the message comes from the side that did not open the stream; that one sends no
@@ -42,7 +42,7 @@ struct StreamDecoder {
     /// The bytes held, for a budget over all streams.
     var bufferedBytes: Int { self.buffer.count }
 
-    /// Adds what was read and returns the message once it is whole; nil while more is needed.
+    /// Adds what was read and returns the message once it is complete; nil while more is needed.
     mutating func receive(_ bytes: some Collection<UInt8>) throws(WireError) -> Message? {
         guard self.buffer.count + bytes.count <= self.limits.streamBytes else {
             throw .limitExceeded(.streamBytes)
@@ -66,7 +66,7 @@ struct StreamDecoder {
     }
 
     /// Reads one element: the type byte, a map, or a run of raw bytes. Throws `.truncated` and changes nothing if it is
-    /// not whole.
+    /// incomplete.
     private mutating func step() throws(WireError) -> Message? {
         var reader = MessagePackReader(self.buffer, range: self.position..<self.buffer.count)
         switch self.state {
@@ -123,7 +123,7 @@ struct StreamDecoder {
         case .pushPull: return .pushPullHeader
         case .user: return .userHeader
         case .ping, .ack, .error, .compress: return .body(MessageType(rawValue: byte) ?? .error)
-        // These two stand outside all other layers; further in they are unknown types.
+        // These two are valid only as the outermost layers. Inside another layer, they are unknown types.
         case .encrypt where !self.isLayerContent: throw .encrypted
         case .hasLabel where !self.isLayerContent: throw .labelled
         default: throw .unknownMessageType(byte)
@@ -182,7 +182,7 @@ struct StreamDecoder {
         try reader.advance(Sealing.frameHeaderBytes - 1)
         let header = Array(self.buffer[start..<reader.offset])
         let length = header.dropFirst().reduce(0) { $0 << 8 | Int($1) }
-        // The buffer holds the label and this header beside it.
+        // The buffer also holds the label and this header.
         guard length <= self.limits.streamBytes - reader.offset else { throw .limitExceeded(.streamBytes) }
         self.state = .sealed(header: header, length: length)
     }

@@ -3,14 +3,14 @@
 /// A packet or stream that raises one of these is dropped and counted; nothing of it has been acted upon, except the
 /// parts of a compound that came before the bad one.
 package enum WireError: Error, Equatable, Sendable {
-    /// The bytes end before the value does; `needed` is the least number of bytes that would let the parser go on.
-    /// A stream waits for them, a packet is dropped.
+    /// The bytes end before the value does; `needed` is the least number of bytes that would let the parser continue. A
+    /// stream waits for them, a packet is dropped.
     case truncated(needed: Int)
-    /// A msgpack format byte that cannot stand here.
+    /// A msgpack format byte that is invalid at this position.
     case unexpectedFormat(UInt8, offset: Int)
     /// A number does not fit the field it is for.
     case outOfRange(offset: Int)
-    /// A size or count is above what this implementation takes.
+    /// A size or count is above what this implementation accepts.
     case limitExceeded(Limit)
     /// A message type that does not exist or does not belong on this transport.
     case unknownMessageType(UInt8)
@@ -22,7 +22,7 @@ package enum WireError: Error, Equatable, Sendable {
     case encrypted
     /// The peer does not encrypt and this node has keys.
     case notEncrypted
-    /// The peer encrypts with a key that this node does not have, or what it sent was changed on the way.
+    /// The peer encrypts with a key that this node does not have, or the message was modified in transit.
     case wrongKey
     /// The peer uses a label and this node has none.
     case labelled
