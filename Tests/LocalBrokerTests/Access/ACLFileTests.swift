@@ -23,7 +23,7 @@ struct ACLFileTests {
     }
 
     @Test(
-        "a subscription is covered whole, in part or not at all; a shared one never in part",
+        "the ACL covers a filter fully, partly or not at all, and never covers a shared subscription partly",
         arguments: [
             ("plant/a/+", TopicRules.Coverage.whole), ("#", .part), ("+/a", .part), ("plant/#", .part),
             ("plant/safe/+", .nothing), ("office/#", .nothing), ("$SYS/#", .nothing), ("$share/g/plant/a", .whole),
@@ -42,7 +42,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "a"))
     }
 
-    @Test("read is to subscribe, write to publish, and without a word it is both")
+    @Test("read permits subscribing, write permits publishing, and a rule without either permits both")
     func rights() throws {
         let rules = try self.rules("topic read r/#\ntopic write w/#\ntopic readwrite b/#\ntopic c/#\n")
         #expect([("r/a"), ("w/a"), ("b/a"), ("c/a")].map { self.publishes(rules, $0) } == [false, true, true, true])
@@ -64,7 +64,7 @@ struct ACLFileTests {
         #expect(try topics("eve", "c9") == [])
     }
 
-    @Test("what a rule denies is denied, before or after a rule that allows it")
+    @Test("a deny rule wins whether it comes before or after an allow rule")
     func deny() throws {
         for text in ["topic a/#\ntopic deny a/b/#\n", "topic deny a/b/#\ntopic a/#\n"] {
             let rules = try self.rules(text)
@@ -78,7 +78,7 @@ struct ACLFileTests {
         }
     }
 
-    @Test("a subscription must be covered wholly")
+    @Test("a filter is fully covered only if the ACL allows every topic that it matches")
     func covered() throws {
         let rules = try self.rules("topic read a/+\n")
         #expect(self.subscribes(rules, "a/b"))
@@ -88,7 +88,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "+/b"))
     }
 
-    @Test("of a shared subscription the filter behind the group counts")
+    @Test("a shared subscription is authorized by the filter after the group name")
     func shared() throws {
         let rules = try self.rules("topic read a/#\n")
         #expect(self.subscribes(rules, "$share/g/a/b"))
@@ -96,7 +96,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "$share/a/b"))
     }
 
-    @Test("a pattern is for every client, with its own names")
+    @Test("a pattern applies to every client, with its user name and client ID substituted")
     func patterns() throws {
         let text = "user alice\npattern write %u/%c/x%c\npattern read all/#\n"
         let rules = try self.rules(text, client: "c1", user: "alice")
@@ -107,7 +107,9 @@ struct ACLFileTests {
         #expect(self.subscribes(bob, "all/a"))
     }
 
-    @Test("a name that could reach beyond its level makes no rule", arguments: ["+", "#", "a/b", "a+", "/", ""])
+    @Test(
+        "a pattern grants nothing if the substituted name is empty or contains a wildcard or slash",
+        arguments: ["+", "#", "a/b", "a+", "/", ""])
     func reaching(name: String) throws {
         let rules = try self.rules("pattern d/%c/#\npattern u/%u\n", client: name, user: name)
         for topic in ["d/a/b", "d/a", "d//x", "d/+/b", "u/a", "u/a/b", "d/\(name)", "u/\(name)"] {
@@ -117,7 +119,7 @@ struct ACLFileTests {
         #expect(!self.subscribes(rules, "d/\(name)/#"))
     }
 
-    @Test("a name that begins with $ does not lead to a topic of the broker's own")
+    @Test("a client ID that begins with $ gains no access to $SYS through a pattern")
     func dollar() throws {
         let rules = try self.rules("pattern %c/#\npattern a/%c\n", client: "$SYS")
         #expect(!self.subscribes(rules, "$SYS/#"))
@@ -131,7 +133,7 @@ struct ACLFileTests {
         #expect(!self.publishes(rules, "x/a"))
     }
 
-    @Test("a pattern that denies is for every name where the client's own could reach beyond")
+    @Test("a deny pattern applies to every name if the client's own name cannot be substituted safely")
     func denyingPattern() throws {
         let text = "pattern a/#\npattern deny a/%c/secret\n"
         let rules = try self.rules(text, client: "c1")
@@ -143,7 +145,7 @@ struct ACLFileTests {
         #expect(self.publishes(other, "a/c2/open"))
     }
 
-    @Test("a wildcard reaches no topic that begins with $")
+    @Test("a rule that begins with a wildcard does not match topics that begin with $")
     func system() throws {
         let rules = try self.rules("topic #\n")
         #expect(!self.subscribes(rules, "$SYS/#"))
@@ -151,7 +153,7 @@ struct ACLFileTests {
         #expect(try self.subscribes(self.rules("topic read $SYS/#\n"), "$SYS/broker/+"))
     }
 
-    @Test("a filter may have spaces, and a name")
+    @Test("filters and user names may contain spaces")
     func spaces() throws {
         for blank in [" ", "\t", "\u{A0}"] {
             let text = "user two words\(blank)\n  topic\tread \(blank)living room/+\(blank)\n"
@@ -159,12 +161,12 @@ struct ACLFileTests {
         }
     }
 
-    @Test("a blank that is none for a keyboard may be a part of a filter")
+    @Test("a filter may contain a non-breaking space")
     func blankInFilter() throws {
         #expect(self.subscribes(try self.rules("topic Raum\u{A0}1/#\n"), "Raum\u{A0}1/lamp"))
     }
 
-    @Test("a right that is misspelt is told, with those that there are")
+    @Test("a misspelled permission is reported with its line and the valid permissions")
     func misspelt() {
         #expect {
             try ACLFile("topic #\ntopic dney secret/#\n")
@@ -173,14 +175,14 @@ struct ACLFileTests {
         }
     }
 
-    @Test("a filter that is a right's name needs its right written out")
+    @Test("a filter named like a permission is accepted after an explicit permission")
     func rightAsFilter() throws {
         let rules = try self.rules("topic write read\n")
         #expect(self.publishes(rules, "read"))
         #expect(!self.subscribes(rules, "read"))
     }
 
-    @Test("rights that come with the client replace what is allowed, not what is denied")
+    @Test("a client's own grant replaces the file's allow rules but not its deny rules")
     func grant() throws {
         let text = "topic a/#\npattern deny d/#\n"
         let grant = TopicGrant(publish: ["d/#", "p/%c/#"], subscribe: ["s/%u"])
@@ -193,7 +195,7 @@ struct ACLFileTests {
     }
 
     @Test(
-        "what is wrong is told with its line",
+        "an invalid line is reported with its line number",
         arguments: [
             "topik a", "topic", "topic read a/#/b", "pattern", "pattern %c/#/a", "user", "clientid", "topic $share/g/a",
             "pattern a+/%c", "topic dney a/#", "topic living room/+", "topic deny", "topic read", "pattern dney a/%c",

@@ -8,7 +8,7 @@ import Testing
 @testable import LocalBroker
 
 extension TestFiles {
-    /// A password file of users whose password is their name and "pw".
+    /// Writes a password file in which each user's password is its name followed by "pw".
     @discardableResult
     func writePasswords(_ users: String...) throws -> String {
         try self.write("passwords", users.map { "\($0):\(Self.hash("\($0)pw"))\n" }.joined())
@@ -17,7 +17,7 @@ extension TestFiles {
     static func hash(_ password: String) -> PasswordHash { PasswordHash.make(password: password, iterations: 4096) }
 }
 
-/// Lets the time for decisions be over when the test says so.
+/// Makes access decisions time out when the test says so.
 final class DecisionClock: Sendable {
     private struct Wait {
         var loop: any EventLoop
@@ -30,18 +30,18 @@ final class DecisionClock: Sendable {
     var timer: DecisionTimer {
         DecisionTimer { loop, time, onOver in
             self.waits.withLock { $0.append(Wait(loop: loop, time: time, onOver: onOver)) }
-            // Something to be cancelled.
+            // The caller needs a task that it can cancel.
             return loop.scheduleTask(in: .hours(1)) {}
         }
     }
 
-    /// Decisions that have been waited for, made or not.
+    /// The number of timers started so far, including those of completed decisions.
     var count: Int { self.waits.withLock { $0.count } }
 
-    /// The time of all that are waited for is over.
+    /// Fires every timer started so far.
     ///
     /// - Parameter isDone: checked on each timer's loop just before it fires.
-    /// - Returns: the times they had.
+    /// - Returns: the timeout of each timer.
     func end(unless isDone: @escaping @Sendable () -> Bool = { false }) -> [TimeAmount] {
         self.waits.withLock { waits in
             for wait in waits { wait.loop.execute { if !isDone() { wait.onOver() } } }
@@ -66,7 +66,7 @@ extension BrokerConfiguration {
 }
 
 extension TestBroker {
-    /// Sends a CONNECT and returns the answer.
+    /// Sends a CONNECT and returns the client with its CONNACK.
     func answer(_ connect: Connect) async throws -> (TestClient, ConnAck) {
         let client = try await self.client(connect.version)
         try await client.send(.connect(connect))
@@ -74,7 +74,7 @@ extension TestBroker {
         return (client, answer)
     }
 
-    /// A client of a user whose password is its name and "pw".
+    /// Connects as a user whose password is its name followed by "pw".
     func user(
         _ name: String,
         id: String? = nil,
@@ -88,7 +88,7 @@ extension TestBroker {
         return try await self.connected(connect).0
     }
 
-    /// CONNECT with credentials is refused, and the connection closed.
+    /// Expects the CONNECT to be refused with this reason and the connection to be closed.
     func expectRefused(
         _ connect: Connect,
         _ reason: ReasonCode,
@@ -103,19 +103,19 @@ extension TestBroker {
 }
 
 extension TestClient {
-    /// CONNECT was accepted.
+    /// Expects a successful CONNACK.
     func expectAccepted(sourceLocation: SourceLocation = #_sourceLocation) async throws {
         guard case .connAck(let answer) = try await self.next() else { throw Failure.closed }
         #expect(answer.reason == .success, sourceLocation: sourceLocation)
     }
 
-    /// The next packet refuses a message in MQTT 5, and acknowledges it before.
+    /// Expects the acknowledgement of a denied message: "not authorized" in MQTT 5, and an ordinary one in MQTT 3.
     func expectDenied(
         _ kind: AckKind,
         _ packetID: UInt16,
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
-        // The reason string is for people.
+        // The reason string is meant for humans, so it is not compared.
         guard case .ack(let ack)? = try await self.next() else { throw Failure.closed }
         let reason: ReasonCode = self.version == .v5 ? .notAuthorized : .success
         #expect(

@@ -6,12 +6,12 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("The embedder's judge of messages and subscriptions")
+@Suite("The application's authorizer")
 struct AuthorizerTests {
-    /// Allows topics that begin with "ok", and has no answer for those that begin with "never".
+    /// Allows topics that begin with "ok", and never responds for topics that begin with "never".
     private final class Judge: Authorizer {
         private let state = Mutex<(asked: [AuthorizationRequest], denied: Set<String>)>(([], []))
-        /// The topic that is not answered for now, and who waits.
+        /// The topic whose decisions are blocked, and the calls that are waiting for it.
         private let blocked = Mutex<(topic: String?, waiters: [CheckedContinuation<Void, Never>])>((nil, []))
 
         var asked: [AuthorizationRequest] { self.state.withLock { $0.asked } }
@@ -70,7 +70,7 @@ struct AuthorizerTests {
         try await TestBroker.run(configuration) { try await body($0, judge) }
     }
 
-    @Test("messages and subscriptions are allowed and denied, in order with what comes behind them")
+    @Test("the authorizer allows and denies messages and subscriptions, and responses keep the packet order")
     func verdicts() async throws {
         try await self.run { broker, judge in
             let client = try await broker.connect("c1")
@@ -113,7 +113,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a steady publisher is asked about once, of each kind of message")
+    @Test("decisions are cached per topic, QoS and retain flag")
     func cached() async throws {
         try await self.run { broker, judge in
             let client = try await broker.connect("c1")
@@ -129,7 +129,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("with no time for which answers hold it is asked each time")
+    @Test("with a cache time of 0, the authorizer is called for every message")
     func uncached() async throws {
         try await self.run(\.access.decisionCacheSeconds, 0) { broker, judge in
             let client = try await broker.connect("c1")
@@ -141,7 +141,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("what a client published before it closed is judged and delivered")
+    @Test("messages published just before the connection closes are authorized and delivered")
     func closed() async throws {
         try await self.run { broker, _ in
             let subscriber = try await broker.connect("s")
@@ -157,7 +157,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a judge that never answers denies after a bounded time, and others are served meanwhile")
+    @Test("an unresponsive authorizer causes a denial after the timeout and does not block other clients")
     func silent() async throws {
         let clock = DecisionClock()
         try await self.run(\.access.decisionTimer, clock.timer) { broker, _ in
@@ -176,7 +176,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("when too many questions are open the next ones are answered with no")
+    @Test("when too many decisions are pending, further messages and subscriptions are denied")
     func busy() async throws {
         try await self.run(\.access.maximumPendingDecisions, 0) { broker, judge in
             let client = try await broker.connect("c1")
@@ -224,7 +224,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("it is not asked about what the rules deny")
+    @Test("the authorizer is not called for topics that the ACL denies")
     func rulesFirst() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", "topic ok/a/#\n")
@@ -239,7 +239,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a will is judged when its client connects")
+    @Test("a will is authorized when its client connects")
     func will() async throws {
         try await self.run { broker, _ in
             var connect = Connect.test("c1", will: Will(topic: "no", payload: []))
@@ -250,7 +250,7 @@ struct AuthorizerTests {
     }
 
     @Test(
-        "a client whose subscriptions are not judged in time is told that the server is busy, and loses none",
+        "if authorizing a resumed session times out, the client is refused as busy and loses no subscription",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func notJudged(version: ProtocolVersion) async throws {
@@ -279,7 +279,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("a will that the rules deny while its client's session is awaited is not published")
+    @Test("a will is not published if an ACL reload denies it while its session is being resumed")
     func willWhileConnecting() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", "topic ok/#\n")
@@ -307,7 +307,7 @@ struct AuthorizerTests {
         }
     }
 
-    @Test("the subscriptions of a session are judged when its client comes back")
+    @Test("a session's subscriptions are authorized again when its client reconnects")
     func comesBack() async throws {
         try await self.run { broker, judge in
             let client = try await broker.connect("c1", keeps: true)

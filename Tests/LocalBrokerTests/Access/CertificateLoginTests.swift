@@ -42,7 +42,7 @@ struct CertificateLoginTests {
         return (client, answer.reason)
     }
 
-    @Test("the certificate's name has the rules of the user, whatever CONNECT says, and needs no password")
+    @Test("the certificate's name overrides the user name in CONNECT and needs no password")
     func name() async throws {
         for passwords in [false, true] {
             try await self.run(.required, passwords: passwords) { certificates, broker in
@@ -66,7 +66,7 @@ struct CertificateLoginTests {
         }
     }
 
-    /// What a client that proves its password by SCRAM is answered at the end.
+    /// Authenticates with SCRAM and returns the reason code of the CONNACK.
     private func scram(
         _ broker: TestBroker,
         _ certificate: TestCertificates.Signed?,
@@ -96,7 +96,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("who authenticates by SCRAM must be the user of the certificate, whatever CONNECT says")
+    @Test("the SCRAM user must match the certificate, regardless of the user name in CONNECT")
     func scramUser() async throws {
         for mode in [ClientCertificates.required, .optional] {
             try await self.run(mode, passwords: true) { certificates, broker in
@@ -112,7 +112,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("where a listener requires certificates, one without serves nobody unless it is told to")
+    @Test("if one listener requires certificates, the others refuse anonymous clients unless they opt in")
     func otherListener() async throws {
         try await TestCertificates.run { certificates in
             for policy in [nil, BrokerConfiguration.AnonymousPolicy.privateAddresses] {
@@ -136,7 +136,7 @@ struct CertificateLoginTests {
         }
     }
 
-    @Test("where a certificate is optional a client without one is judged by what else it brings")
+    @Test("with optional certificates, a client without one must log in with a password")
     func optional() async throws {
         try await self.run(.optional, passwords: true) { certificates, broker in
             #expect(try await self.answer(broker, nil, .test("a")).1 == .notAuthorized)

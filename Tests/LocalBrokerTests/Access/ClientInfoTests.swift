@@ -7,9 +7,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What an application knows of a client")
+@Suite("Client information for the application")
 struct ClientInfoTests {
-    /// Accepts everybody with an attachment, and remembers what it was asked.
+    /// Accepts every client with an attachment, and records the requests.
     private final class Judge: Authenticator {
         let asked = Mutex<[AuthenticationRequest]>([])
 
@@ -35,7 +35,7 @@ struct ClientInfoTests {
         }
     }
 
-    @Test("a client to whom no rule applies is known as well, and has nothing of it until somebody asks")
+    @Test("without access control, a client's information is created on first use")
     func plain() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.connected(.test("c", .v311, keepAlive: 9))
@@ -49,7 +49,7 @@ struct ClientInfoTests {
         }
     }
 
-    @Test("after that the client goes on as before")
+    @Test("a client can still publish and receive after its information has been created")
     func unchanged() async throws {
         try await TestBroker.run { broker in
             let (client, reader) = (try await broker.connect("c"), try await broker.connect("d"))
@@ -63,9 +63,9 @@ struct ClientInfoTests {
         }
     }
 
-    /// Has the connection that waits for CONNECT take this one.
+    /// Passes `connect` directly to the connection that is waiting for its CONNECT.
     ///
-    /// - Returns: false if there is none yet.
+    /// - Returns: false if no such connection exists yet.
     private func take(_ connect: Connect, _ broker: TestBroker) async throws -> Bool {
         for shard in broker.broker.shards {
             let isTaken = try await shard.eventLoop.submit {
@@ -80,7 +80,7 @@ struct ClientInfoTests {
     }
 
     @Test(
-        "all that CONNECT says reaches the authenticator, and what is kept for hooks, but the password",
+        "the authenticator and hooks see the whole CONNECT packet except its password",
         arguments: [true, false]
     )
     func connect(isJudged: Bool) async throws {
@@ -133,7 +133,7 @@ struct ClientInfoTests {
         }
     }
 
-    @Test("who authenticates again is another object, with the attachment of before if there is no new one")
+    @Test("re-authentication creates a new ClientInfo, which keeps the attachment unless it is replaced")
     func again() async throws {
         try await TestBroker.run(.test { $0.access.enhancedAuthenticators = [Labels()] }) { broker in
             let connect = Connect.test("c") {

@@ -6,7 +6,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// What happened, in order.
+/// Records events in order.
 private final class Events: Sendable {
     private let events = Mutex<[String]>([])
 
@@ -19,12 +19,12 @@ private let one = AddressOrigin(family: 4, bits: 1)
 private let two = AddressOrigin(family: 4, bits: 2)
 private let three = AddressOrigin(family: 4, bits: 3)
 
-@Suite("Places for those who are judged")
+@Suite("The limit on pending access decisions")
 struct DecisionPoolTests {
     private let loop = MultiThreadedEventLoopGroup.singleton.any()
     private let events = Events()
 
-    /// Asks for a decision that is made only when its task is cancelled.
+    /// Requests a decision that completes only when its task is cancelled.
     private func ask(_ pool: DecisionPool, _ name: String, _ origin: AddressOrigin?) async throws {
         try await self.decide(pool, name, origin) {
             // It ends early only when the task is cancelled.
@@ -52,13 +52,13 @@ struct DecisionPoolTests {
         }.get()
     }
 
-    /// What has been answered by now.
+    /// The decisions completed so far.
     private func answers() async throws -> [String] {
         try await self.loop.submit {}.get()
         return self.events.all
     }
 
-    @Test("one address may have all places until another needs some; then its latest give way")
+    @Test("one address may fill the pool, but its newest requests are evicted when other addresses need room")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
         for index in 1...4 { try await self.ask(pool, "one-\(index)", one) }
@@ -69,7 +69,7 @@ struct DecisionPoolTests {
         #expect(try await self.answers() == ["one-5 busy", "one-4 busy"])
         try await self.ask(pool, "two-2", two)
         #expect(try await self.answers() == ["one-5 busy", "one-4 busy", "one-3 busy"])
-        // Both have two.
+        // Each address now has two pending decisions.
         try await self.ask(pool, "two-3", two)
         #expect(try await self.answers().last == "two-3 busy")
         try await self.ask(pool, "three-1", three)
@@ -78,7 +78,7 @@ struct DecisionPoolTests {
         #expect(pool.pendingCount == 4)
     }
 
-    @Test("judges that do not end when they gave way are bounded too")
+    @Test("evicted decisions that ignore cancellation are limited too")
     func boundedGivenUp() async throws {
         let pool = DecisionPool(pendingMax: 2, timeout: .hours(1))
         for index in 1...6 {
@@ -91,7 +91,7 @@ struct DecisionPoolTests {
         #expect(try await self.answers() == ["2 busy", "4 busy", "5 busy", "6 busy"])
     }
 
-    @Test("a place is free again when the decision is made")
+    @Test("a completed decision frees its place in the pool")
     func freed() async throws {
         let pool = DecisionPool(pendingMax: 1, timeout: .hours(1))
         for index in 1...3 {
@@ -102,15 +102,15 @@ struct DecisionPoolTests {
     }
 }
 
-@Suite("Turns for what is dear")
+@Suite("Fair scheduling of expensive work")
 struct FairTurnsTests {
-    /// Work that is done when it is told to.
+    /// Blocks work until the test opens it.
     private final class Gate: Sendable {
         private let waiter = Mutex<CheckedContinuation<Void, Never>?>(nil)
 
         func wait() async { await withCheckedContinuation { next in self.waiter.withLock { $0 = next } } }
 
-        /// False if nobody waits.
+        /// Returns false if nothing is waiting.
         func open() -> Bool {
             let waiter = self.waiter.withLock { $0.take() }
             waiter?.resume()
@@ -122,7 +122,7 @@ struct FairTurnsTests {
     private let events = Events()
     private let gate = Gate()
 
-    /// Asks for a turn and waits until it has been taken note of.
+    /// Submits work and waits until it is queued or running.
     private func ask(_ name: String, _ origin: AddressOrigin) async throws -> Task<Void, Never> {
         let count = self.turns.waitingCount + self.events.all.count
         let task = Task {
@@ -136,7 +136,7 @@ struct FairTurnsTests {
         return task
     }
 
-    @Test("addresses take turns, however many one of them has waiting")
+    @Test("addresses take turns, regardless of how much work each has queued")
     func turns() async throws {
         for name in ["a1", "a2", "a3", "a4"] { _ = try await self.ask(name, one) }
         for name in ["b1", "b2"] { _ = try await self.ask(name, two) }
@@ -145,7 +145,7 @@ struct FairTurnsTests {
         #expect(self.events.all == ["a1", "a2", "b1", "c1", "a3", "b2", "a4"])
     }
 
-    @Test("who is cancelled while it waits has no turn, and the turn is there for the next")
+    @Test("a task that is cancelled while waiting is skipped, and the next one runs")
     func cancelled() async throws {
         _ = try await self.ask("a1", one)
         let waiting = try await self.ask("b1", two)
@@ -158,7 +158,7 @@ struct FairTurnsTests {
         #expect(try await eventually { self.gate.open() })
     }
 
-    @Test("on a machine of more than two cores one is left to the clients that are in")
+    @Test("with more than two cores, password hashing leaves one core to connected clients")
     func threads() {
         #expect([1, 2, 3, 4, 8].map { AccessControl.passwordThreads(cores: $0) } == [1, 2, 2, 3, 7])
     }

@@ -205,7 +205,9 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("deletion ends sessions and discards wills, even if the name is back at once", arguments: [false, true])
+    @Test(
+        "deleting a user ends its sessions and discards its wills, even if it is added again at once",
+        arguments: [false, true])
     func deletion(isAddedAgain: Bool) async throws {
         try await self.run { broker in
             let bob = try await broker.user("bob")
@@ -224,7 +226,7 @@ struct DirectoryAccessTests {
         }
     }
 
-    @Test("a session moves only between nodes that know of the same deletions of its user", arguments: [-1, 0, 1])
+    @Test("a session migrates only between nodes that know of the same deletions of its user", arguments: [-1, 0, 1])
     func claimAfterDeletion(difference: Int64) async throws {
         try await self.run { test in
             try await test.change(.deleteUser(name: "alice"), .user("alice"), at: 1000)

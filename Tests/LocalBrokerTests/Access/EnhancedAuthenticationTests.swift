@@ -50,7 +50,7 @@ struct EnhancedAuthenticationTests {
         return auth.properties.authenticationData ?? []
     }
 
-    /// A client that has proved its password.
+    /// Returns a client that has authenticated with SCRAM.
     private func connected(_ broker: TestBroker, _ scram: SCRAMClient) async throws -> TestClient {
         let client = try await broker.client()
         try await client.send(.connect(Self.connect(scram.first)))
@@ -65,7 +65,7 @@ struct EnhancedAuthenticationTests {
 
     private let alice = SCRAMClient(user: "alice", password: "alicepw")
 
-    @Test("a client proves its password, and the server that it knows it")
+    @Test("SCRAM authenticates the client and the server to each other")
     func scram() async throws {
         try await self.run { broker, _ in
             let client = try await self.connected(broker, self.alice)
@@ -74,7 +74,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("a client may leave its first message for AUTH")
+    @Test("a client may send its first SCRAM message in AUTH instead of CONNECT")
     func lateFirst() async throws {
         try await self.run { broker, _ in
             let client = try await broker.client()
@@ -88,7 +88,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("a wrong password, an unknown user and one whose name is not CONNECT's are refused after the same exchange")
+    @Test("a wrong password, an unknown user and a mismatch with CONNECT's user are refused after a full exchange")
     func wrong() async throws {
         try await self.run { broker, _ in
             let cases: [(SCRAMClient, String?)] = [
@@ -107,7 +107,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("the log names the user who has failed to prove its password")
+    @Test("the log names the user of a failed SCRAM exchange")
     func refusedUser() async throws {
         let log = LogLines()
         try await self.run(\.logger, log.logger) { broker, _ in
@@ -121,7 +121,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("a method that is not known, or switched off, gets 0x8C")
+    @Test("an unknown or disabled method is refused with 0x8C")
     func unknownMethod() async throws {
         try await self.run { broker, _ in
             try await broker.expectRefused(Self.connect(nil, method: "GS2-KRB5"), .badAuthenticationMethod)
@@ -131,7 +131,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("before CONNACK nothing but AUTH of the same method and reason, and DISCONNECT, is taken")
+    @Test("before CONNACK, only DISCONNECT or an AUTH that continues the same method is accepted")
     func order() async throws {
         try await self.run { broker, _ in
             for packet in [
@@ -153,7 +153,8 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    /// Refuses one method, accepts a client by its identifier, and passes on all else.
+    /// Refuses clients that do not use SCRAM and the user "banned", accepts the user "friend", and passes on the
+    /// others.
     private struct Gatekeeper: Authenticator {
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
             guard request.authenticationMethod == EnhancedAuthenticationTests.method else { return .refuse(.banned) }
@@ -165,7 +166,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("the embedder's authenticator is asked before the exchange, and may end it")
+    @Test("the application's authenticator runs before the exchange and may accept or refuse without it")
     func authenticator() async throws {
         try await self.run(\.access.authenticator, Gatekeeper()) { broker, _ in
             try await self.connected(broker, self.alice).disconnect()
@@ -176,7 +177,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("the time for CONNECT covers the exchange")
+    @Test("the connect timeout includes the authentication exchange")
     func timeout() async throws {
         try await TestFiles.run { files in
             let configuration = try BrokerConfiguration.access(passwords: files.writePasswords("alice")) {
@@ -186,7 +187,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    /// A client comes, connects late, and does not answer the challenge.
+    /// A client opens a connection, sends CONNECT late, and does not respond to the challenge.
     private func expectTimeout(_ configuration: BrokerConfiguration) throws -> AccessControl {
         let broker = try VirtualBroker(configuration, shardCount: 1)
         let client = try broker.open("c")
@@ -199,9 +200,9 @@ struct EnhancedAuthenticationTests {
         return broker.shared.access
     }
 
-    // MARK: Again
+    // MARK: Re-authentication
 
-    @Test("a client authenticates again while its messages go on")
+    @Test("a client can keep publishing while it re-authenticates")
     func again() async throws {
         try await self.run { broker, _ in
             let client = try await self.connected(broker, self.alice)
@@ -216,7 +217,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("a client that fails to authenticate again, or does so as somebody else, is disconnected with 0x87")
+    @Test("a client that fails to re-authenticate, or does so as another user, is disconnected with 0x87")
     func againWrong() async throws {
         try await self.run { broker, _ in
             for scram in [
@@ -252,7 +253,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("a client that proved its password is disconnected when it changes")
+    @Test("a SCRAM client is disconnected when its password changes")
     func passwordChange() async throws {
         try await self.run { broker, files in
             let client = try await self.connected(broker, self.alice)
@@ -262,7 +263,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    // MARK: The embedder's own method
+    // MARK: Custom methods
 
     private struct Echo: EnhancedAuthenticator, EnhancedAuthentication {
         let method = "ECHO"
@@ -282,7 +283,7 @@ struct EnhancedAuthenticationTests {
         }
     }
 
-    @Test("an embedder's own method accepts, refuses, and has a bounded time")
+    @Test("a custom authentication method can accept, refuse and time out")
     func own() async throws {
         let clock = DecisionClock()
         let configuration = BrokerConfiguration.test {
@@ -307,7 +308,7 @@ struct EnhancedAuthenticationTests {
             #expect(try await eventually { clock.count > before })
             #expect(clock.end().allSatisfy { $0 == .seconds(1000) })
             try await refused
-            // What no packet can hold ends the client and nothing else.
+            // Data that is too large for a packet only causes this client to be refused.
             try await broker.expectRefused(Self.connect([7], method: "ECHO"), .implementationSpecificError)
             try await broker.expectRefused(Self.connect([8], method: "ECHO"), .implementationSpecificError)
         }

@@ -6,10 +6,10 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Who may connect")
+@Suite("Client authentication")
 struct LoginTests {
     @Test(
-        "the right password connects, a wrong one, none, or another user's does not",
+        "the correct password is accepted, and a wrong, missing or other user's password is refused",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func passwords(version: ProtocolVersion) async throws {
@@ -35,7 +35,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a listener's own policy lets anonymous clients in; wrong credentials are refused all the same")
+    @Test("a listener that allows anonymous clients still refuses wrong credentials")
     func policy() async throws {
         try await TestFiles.run { files in
             for policy in [BrokerConfiguration.AnonymousPolicy.everyone, .privateAddresses] {
@@ -51,7 +51,7 @@ struct LoginTests {
     }
 
     @Test(
-        "an empty user name, and an empty password with it, are no credentials",
+        "a client with an empty user name and an empty password is treated as anonymous",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func emptyCredentials(version: ProtocolVersion) async throws {
@@ -61,7 +61,7 @@ struct LoginTests {
             try await TestBroker.run(.access(passwords: path) { $0.listeners[0].anonymous = .privateAddresses }) {
                 broker in
                 for (user, password) in none { _ = try await broker.connected(.credentials(user, password, version)) }
-                // What is there in part is wrong.
+                // Incomplete credentials count as wrong.
                 for (user, password) in [("alice", nil), ("alice", ""), ("", "alicepw")] {
                     try await broker.expectRefused(.credentials(user, password, version), .badUserNameOrPassword)
                 }
@@ -74,7 +74,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a listener that serves nobody without credentials serves nobody where there are none")
+    @Test("a listener that forbids anonymous clients refuses every client if no authentication is configured")
     func nobody() async throws {
         try await TestBroker.run(.test { $0.listeners[0].anonymous = .nobody }) { broker in
             try await broker.expectRefused(.test("a"), .notAuthorized)
@@ -82,7 +82,7 @@ struct LoginTests {
         }
     }
 
-    @Test("without authentication credentials are not looked at")
+    @Test("without authentication, credentials are ignored")
     func open() async throws {
         try await TestBroker.run { broker in
             let (_, answer) = try await broker.answer(.credentials("alice", "x"))
@@ -91,7 +91,7 @@ struct LoginTests {
     }
 
     @Test(
-        "when too many clients are being judged the next is told that the server is busy",
+        "when too many logins are pending, the next client is refused as busy",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func busy(version: ProtocolVersion) async throws {
@@ -106,11 +106,11 @@ struct LoginTests {
         }
     }
 
-    @Test("hundreds of clients behind one address get in when all come at once")
+    @Test("hundreds of clients from one address can log in at the same time")
     func oneAddress() async throws {
         let count = 300
         try await TestFiles.run { files in
-            // What a hash costs does not matter here.
+            // The cost of the hash does not matter here.
             let hash = TestFiles.hash("pw")
             let path = try files.write("passwords", (0..<count).map { "u\($0):\(hash)\n" }.joined())
             try await TestBroker.run(.access(passwords: path) { $0.access.decisionTimeoutSeconds = 60 }) { broker in
@@ -127,7 +127,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a password that was right is known at once, also after the file was read again")
+    @Test("a verified password is cached, even across a reload of the file")
     func known() async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(.access(passwords: files.writePasswords("alice", "bob"))) { broker in
@@ -144,7 +144,7 @@ struct LoginTests {
         }
     }
 
-    @Test("what a client sends behind CONNECT waits until its password is judged")
+    @Test("packets sent after CONNECT wait until the password is verified")
     func early() async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(.access(passwords: files.writePasswords("alice"))) { broker in
@@ -157,7 +157,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a file that is wrong or missing does not let the broker start, and is named")
+    @Test("an invalid or missing access file prevents startup, and the error names it")
     func wrongFile() async throws {
         try await TestFiles.run { files in
             let wrong = try files.write("wrong", "alice\n")
@@ -184,7 +184,7 @@ struct LoginTests {
         }
     }
 
-    // MARK: The embedder's judge
+    // MARK: The application's authenticator
 
     private final class Judge: Authenticator {
         let body: @Sendable (AuthenticationRequest) async -> AuthenticationDecision
@@ -232,7 +232,7 @@ struct LoginTests {
         }
     }
 
-    @Test("an authenticator that never answers is waited for a bounded time, and others are served meanwhile")
+    @Test("an unresponsive authenticator times out and does not block other clients")
     func silentAuthenticator() async throws {
         let judge = Judge { request in
             guard request.userName == "slow" else { return .accept(AcceptedClient(userName: nil)) }
@@ -256,7 +256,7 @@ struct LoginTests {
         }
     }
 
-    @Test("the time for CONNECT does not run out on a client that is being judged")
+    @Test("the connect timeout does not close a client whose authentication is pending")
     func slowerThanConnect() async throws {
         let judge = Judge { _ in
             await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }
@@ -279,7 +279,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a client whose credentials are revoked while the verdict is on its way is refused")
+    @Test("a client whose credentials are revoked during authentication is refused")
     func revoked() async throws {
         try await TestFiles.run { files in
             let judge = Judge { _ in
@@ -307,7 +307,7 @@ struct LoginTests {
         }
     }
 
-    @Test("a client that goes away while it is judged leaves nothing behind")
+    @Test("a client that disconnects during authentication cancels it and leaves no session")
     func abandoned() async throws {
         let isAsked = Mutex(false)
         let isCancelled = Mutex(false)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Passwords")
 struct PasswordTests {
-    @Test("a password is known by its hash, another one is not, and two hashes of one password differ")
+    @Test("a hash matches only its password, and two hashes of one password differ")
     func matches() throws {
         let hash = PasswordHash.make(password: "secret", iterations: 4096)
         #expect(hash.matches(password: Array("secret".utf8)))
@@ -17,7 +17,7 @@ struct PasswordTests {
         #expect(try PasswordHash("\(hash)") == hash)
     }
 
-    @Test("the hash is the one that PostgreSQL and RFC 5803 describe")
+    @Test("the hash has the format of PostgreSQL and RFC 5803")
     func form() throws {
         // The keys of RFC 7677's example: user "user", password "pencil".
         let salt = try #require(Base64.decode("W22ZaJ0SNY7soEsUEjb6gQ=="))
@@ -29,13 +29,13 @@ struct PasswordTests {
         )
     }
 
-    @Test("too few rounds are raised to the least that is taken")
+    @Test("too few iterations are raised to the minimum")
     func iterations() {
         #expect(PasswordHash.make(password: "a", iterations: 1).effort.sha256Rounds == 4096)
         #expect(PasswordHash.defaultIterations >= 210_000)
     }
 
-    @Test("mosquitto's hash is known")
+    @Test("a mosquitto hash can be verified")
     func mosquitto() throws {
         let salt: [UInt8] = Array(1...12)
         let key = PBKDF2.sha512(Array("secret".utf8), salt: salt, iterations: 101)
@@ -45,7 +45,7 @@ struct PasswordTests {
         #expect(hash.scram == nil)
     }
 
-    @Test("PBKDF2 gives what RFC 7914 and RFC 6070's authors published")
+    @Test("PBKDF2 matches the published test vectors")
     func vectors() {
         let one = PBKDF2.sha256(Array("passwd".utf8), salt: Array("salt".utf8), iterations: 1)
         #expect(one.prefix(8) == [0x55, 0xac, 0x04, 0x6e, 0x56, 0xe3, 0x08, 0x9f])
@@ -54,7 +54,7 @@ struct PasswordTests {
     }
 
     @Test(
-        "what is no hash is refused",
+        "a malformed hash is refused",
         arguments: [
             "", "secret", "$6$abc$def", "$7$101$AAAA", "$7$0$AAAA$AAAA", "SCRAM-SHA-256$4096:AAAA$AAAA:AAAA",
             "SCRAM-SHA-256$x:AAAA$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:AAAA",
@@ -73,7 +73,7 @@ struct PasswordTests {
     private let alice = PasswordHash.make(password: "a", iterations: 4096)
     private let bob = PasswordHash.make(password: "b", iterations: 4096)
 
-    @Test("a file's users are found, and its text comes out as it went in")
+    @Test("a password file finds its users and preserves its text")
     func file() throws {
         let text = "# people\n\nalice:\(self.alice)\nbob:\(self.bob)\n# end\n"
         let file = try PasswordFile(text)
@@ -84,13 +84,13 @@ struct PasswordTests {
         #expect("\(file)" == text)
     }
 
-    @Test("lines that end as on Windows are read, and a last line without an end")
+    @Test("CRLF line endings and a missing final newline are accepted")
     func lineEnds() throws {
         let file = try PasswordFile("alice:\(self.alice)\r\nbob:\(self.bob)")
         #expect(file.users == ["alice", "bob"])
     }
 
-    @Test("a user is added, changed and removed, and the comments stay")
+    @Test("adding, changing and removing users preserves comments")
     func change() throws {
         let empty = try PasswordFile("# people\n")
         let one = try empty.setting(user: "alice", hash: self.alice)
@@ -104,12 +104,12 @@ struct PasswordTests {
         #expect(removed.removing(user: "alice") == nil)
     }
 
-    @Test("what is wrong is told with its line", arguments: ["alice", ":x", "a\u{1}:x"])
+    @Test("an invalid line is reported with its line number", arguments: ["alice", ":x", "a\u{1}:x"])
     func wrongLine(line: String) {
         #expect { try PasswordFile("# one\n\n\(line)\n") } throws: { ($0 as? AccessFileError)?.line == 3 }
     }
 
-    @Test("a user who is there twice is refused")
+    @Test("a duplicate user is refused")
     func twice() {
         let text = "alice:\(self.alice)\nalice:\(self.bob)\n"
         #expect { try PasswordFile(text) } throws: { ($0 as? AccessFileError)?.line == 2 }
@@ -122,7 +122,7 @@ struct PasswordTests {
     ]
 
     @Test(
-        "a hash that cannot be used locks its user out and nobody else, and is told without its text",
+        "an unusable hash locks out only its user, and is reported without its contents",
         arguments: foreignHashes
     )
     func foreignHash(hash: String) throws {
@@ -144,7 +144,7 @@ struct PasswordTests {
         #expect(file.removing(user: "old").map { "\($0)" } == "bob:\(self.bob)\n")
     }
 
-    @Test("a user who is locked out has no verifier for SCRAM, and changes none of those that are made up")
+    @Test("a locked-out user gets the same SCRAM decoy as an unknown user")
     func lockedOutVerifier() throws {
         let users = "alice:\(self.alice)\nbob:\(self.bob)\n"
         let (with, without) = (try PasswordFile("old:x\n" + users), try PasswordFile(users))
@@ -153,7 +153,7 @@ struct PasswordTests {
         #expect(verifier.storedKey == [UInt8](repeating: 0, count: 32))
     }
 
-    @Test("an indented line is for the user without the blanks as well, unless there is one")
+    @Test("a user name with surrounding blanks also matches without them, unless that user exists too")
     func indented() throws {
         let file = try PasswordFile("  alice :\(self.alice)\n\tbob:\(self.bob)\n # no user: this\n")
         #expect(file.hash(of: "alice") == self.alice)
@@ -166,14 +166,14 @@ struct PasswordTests {
         #expect(both.hash(of: " alice") == self.alice)
     }
 
-    @Test("a name that cannot stand in a file is refused", arguments: ["", "a:b", "#a", "a\nb", "a\rb"])
+    @Test("a user name that the file format cannot represent is refused", arguments: ["", "a:b", "#a", "a\nb", "a\rb"])
     func wrongName(name: String) {
         #expect(throws: AccessFileError.self) { try PasswordFile().setting(user: name, hash: self.alice) }
     }
 
-    // MARK: Who does not exist
+    // MARK: Unknown users
 
-    /// Users with these numbers of rounds, whose names are "u" and a number.
+    /// Creates the users "u0", "u1" and so on, with these iteration counts.
     private func book(_ iterations: Int...) throws -> PasswordBook {
         var file = PasswordFile()
         for (index, rounds) in iterations.enumerated() {
@@ -183,7 +183,7 @@ struct PasswordTests {
         return PasswordBook(file)
     }
 
-    @Test("a user who does not exist gets the same salt each time, another one's differs")
+    @Test("each unknown user gets its own stable salt")
     func nobody() throws {
         let book = try self.book(4096, 4096)
         #expect(book.scramVerifier(for: "u1") == book.hashes[UserName("u1")]?.scram)
@@ -201,7 +201,7 @@ struct PasswordTests {
         #expect(try self.book(4096, 4097).scramVerifier(for: "eve").salt != first.salt)
     }
 
-    @Test("users who do not exist have numbers of rounds as users who do, about as often, and each always the same")
+    @Test("unknown users get stable iteration counts, distributed like those of real users")
     func nobodyRounds() throws {
         let book = try self.book(4096, 5000, 4096, 4096)
         var counts: [Int: Int] = [:]
@@ -215,7 +215,7 @@ struct PasswordTests {
         #expect(try self.book().scramVerifier(for: "x").iterations == PasswordHash.defaultIterations)
     }
 
-    @Test("a wrong password costs as much whoever is said to have it")
+    @Test("checking a wrong password costs the same for every user name")
     func effort() throws {
         let key = Base64.encode([UInt8](repeating: 0, count: 64))
         let text = "a:\(self.alice)\nb:\(PasswordHash.make(password: "b", iterations: 5000))\nc:$7$101$AAAA$\(key)\n"

@@ -9,10 +9,10 @@ import Testing
 
 @Suite("Passwords in an application's own database")
 struct PasswordTurnsTests {
-    /// Tasks wait for each other here, and each of them may wait long for its turn when all tests run at once.
+    /// These tests wait for tasks, which may be scheduled very late when all tests run in parallel.
     private static let seconds = 600
 
-    @Test("a hash is made, stored as text, and verified")
+    @Test("a hash is created, stored as text, and verified")
     func verify() async throws {
         let stored = try await PasswordHash.hash("secret", iterations: 4096).description
         let hash = try PasswordHash(stored)
@@ -22,14 +22,14 @@ struct PasswordTurnsTests {
         #expect(await !hash.verify([]))
     }
 
-    @Test("a user who does not exist costs as much as others, and no password is right")
+    @Test("the hash for unknown users has the default cost and matches no password")
     func nobody() async throws {
         #expect(PasswordHash.nobody.effort == PasswordEffort(sha256Rounds: PasswordHash.defaultIterations))
         #expect(await !PasswordHash.nobody.verify([]))
         #expect(try PasswordHash(PasswordHash.nobody.description) == .nobody)
     }
 
-    /// Work that holds its thread until it is let go.
+    /// Work that blocks its thread until the test releases it.
     private final class Works: Sendable {
         let running = Atomic(0)
         let done = Atomic(0)
@@ -52,7 +52,7 @@ struct PasswordTurnsTests {
         func letGo(_ count: Int) { for _ in 0..<count { self.gate.signal() } }
     }
 
-    @Test("so many passwords are hashed at a time, and no more, however many threads Swift's tasks have")
+    @Test("concurrent hashing uses exactly the configured number of threads, independently of Swift's pool")
     func bounded() async throws {
         let threads = 40
         let turns = PasswordTurns(threads: threads)
@@ -74,7 +74,7 @@ struct PasswordTurnsTests {
         for task in tasks { #expect(await task.value == true) }
     }
 
-    @Test("who is cancelled while it waits costs nothing")
+    @Test("a hash that is cancelled while waiting is never computed")
     func cancelled() async throws {
         let turns = PasswordTurns(threads: 1)
         let works = Works()
@@ -89,7 +89,7 @@ struct PasswordTurnsTests {
         #expect(works.done.load(ordering: .relaxed) == 1)
     }
 
-    /// Notes in whose name passwords would be hashed.
+    /// Records the client address to which password hashing would be attributed.
     private final class Judge: Authenticator, EnhancedAuthenticator, EnhancedAuthentication {
         let method = "OWN"
         let origins = Mutex<[AddressOrigin?]>([])
@@ -107,7 +107,7 @@ struct PasswordTurnsTests {
         }
     }
 
-    @Test("the addresses of clients take turns where an authenticator verifies a password")
+    @Test("password hashing in an authenticator is scheduled by the client's address")
     func origin() async throws {
         let judge = Judge()
         let configuration = BrokerConfiguration.test {

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Explained refusals")
 struct RefusalTests {
-    /// Refuses by the user name, and has something to say to those who have a password.
+    /// Refuses by user name, and gives an explanation to clients that send a password.
     private struct Judge: Authenticator {
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
             switch request.userName {
@@ -43,18 +43,18 @@ struct RefusalTests {
         }
     }
 
-    @Test("an MQTT 5 client is told the reason in words, and where else to go")
+    @Test("a refused MQTT 5 client gets the reason string and server reference")
     func explanation() async throws {
         let long = String(repeating: "x", count: 65_535)
         try await self.run { broker in
             for example in [
                 Example(user: "moved", password: "p", reason: .serverMoved, text: "157 p", server: "b:1883"),
                 Example(user: "moved", reason: .serverMoved),
-                // Another server is named only with two reasons.
+                // Only two reason codes allow a server reference.
                 Example(user: "banned", password: "p", reason: .banned, text: "138 p"),
-                // The password file has refused this one.
+                // This client is refused by the password file.
                 Example(user: "alice", password: "p", reason: .badUserNameOrPassword, text: "134 p"),
-                // No MQTT strings.
+                // Values that are not valid MQTT strings are omitted.
                 Example(user: "moved", password: long, reason: .serverMoved, server: "b:1883"),
                 Example(user: "moved", password: "bad server", reason: .serverMoved, text: "157 bad server"),
                 Example(user: "banned", password: "\u{0}", reason: .banned),
@@ -69,7 +69,7 @@ struct RefusalTests {
         }
     }
 
-    @Test("what makes CONNACK larger than the client takes is left out, the text first")
+    @Test("properties that make CONNACK too large for the client are omitted, the reason string first")
     func size() async throws {
         try await self.run { broker in
             for (size, text, server) in [
@@ -87,7 +87,7 @@ struct RefusalTests {
         }
     }
 
-    @Test("an MQTT 3 client is told as much as its version can")
+    @Test("a refused MQTT 3 client gets only a return code")
     func old() async throws {
         try await self.run { broker in
             try await broker.expectRefused(.credentials("moved", "p", .v311), .serverMoved)

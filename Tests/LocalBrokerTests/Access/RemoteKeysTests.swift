@@ -138,7 +138,7 @@ struct RemoteKeysTests {
         }
     }
 
-    @Test("a stored set is ignored if it is from another source or damaged")
+    @Test("a stored key set is ignored if it is corrupt or from another source")
     func stored() async throws {
         try await TestFiles.run { files in
             let source = JWKSSource(try await JWKSSigner("one").document)

@@ -7,7 +7,7 @@ import Testing
 @testable import DunlinFiles
 @testable import LocalBroker
 
-@Suite("What clients may do")
+@Suite("Enforcing the ACL")
 struct RuleTests {
     private static let rules = """
         topic read open/#
@@ -34,7 +34,7 @@ struct RuleTests {
     }
 
     @Test(
-        "a message without the right is dropped, and acknowledged as the version can",
+        "an unauthorized message is dropped and acknowledged, with an error code in MQTT 5",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func publish(version: ProtocolVersion) async throws {
@@ -75,7 +75,7 @@ struct RuleTests {
     }
 
     @Test(
-        "a subscription without the right is refused, the others of the packet are not",
+        "an unauthorized subscription is refused without affecting the others in the packet",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func subscribe(version: ProtocolVersion) async throws {
@@ -95,7 +95,7 @@ struct RuleTests {
         }
     }
 
-    @Test("anonymous clients have the rules before the first section, and patterns")
+    @Test("anonymous clients get the rules before the first section, and the patterns")
     func anonymous() async throws {
         try await self.run { broker, _ in
             let client = try await broker.connect("x")
@@ -107,7 +107,7 @@ struct RuleTests {
         }
     }
 
-    @Test("where nobody is authenticated a user name gives no rights")
+    @Test("without authentication, a user name grants no permissions")
     func unproven() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", Self.rules)
@@ -119,7 +119,7 @@ struct RuleTests {
         }
     }
 
-    @Test("a will that its client may not publish does not let it connect", arguments: [ProtocolVersion.v311, .v5])
+    @Test("a client with an unauthorized will is refused", arguments: [ProtocolVersion.v311, .v5])
     func will(version: ProtocolVersion) async throws {
         try await self.run { broker, _ in
             var connect = Connect.credentials("alice", "alicepw", version)
@@ -136,7 +136,7 @@ struct RuleTests {
     }
 
     @Test(
-        "where a bridge reports itself is for the rules to allow; without that it is served, and its report is missing",
+        "a bridge needs ACL permission to publish its state, but can connect without it",
         arguments: [
             ("", false), ("pattern write $SYS/broker/connection/%c/state\n", true),
             ("pattern write $SYS/broker/connection/%c/state\npattern deny $SYS/broker/connection/+/state\n", false),
@@ -168,14 +168,14 @@ struct RuleTests {
     // MARK: Sessions
 
     @Test(
-        "a user's session and its connection are not ended by another user, nor by an anonymous client, on any shard",
+        "neither another user nor an anonymous client can take over a user's session, on any shard",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func otherUser(version: ProtocolVersion) async throws {
         try await self.run { broker, _ in
             let alice = try await broker.user("alice", id: "c", keeps: true)
             try await alice.subscribe("home/lamp")
-            // More than there are shards.
+            // There are more attempts than shards.
             for _ in 0..<4 {
                 try await broker.expectRefused(.credentials("bob", "bobpw", id: "c", version), .notAuthorized)
                 try await broker.expectRefused(.test("c", version), .notAuthorized)
@@ -197,7 +197,7 @@ struct RuleTests {
         }
     }
 
-    @Test("an anonymous client's session gives way to a user, who gets a new one")
+    @Test("a user replaces an anonymous client's session with a new one")
     func anonymousGivesWay() async throws {
         try await self.run("topic read open/#\nuser alice\ntopic readwrite open/#\n") { broker, _ in
             let anonymous = try await broker.connect("c", keeps: true)
@@ -230,7 +230,7 @@ struct RuleTests {
         }
     }
 
-    @Test("the subscriptions of a session are judged when its client comes back")
+    @Test("a session's subscriptions are authorized again when its client reconnects")
     func comesBack() async throws {
         try await self.run { broker, files in
             let bob = try await broker.user("bob", keeps: true)
@@ -248,9 +248,9 @@ struct RuleTests {
         }
     }
 
-    // MARK: Read again
+    // MARK: Reloading
 
-    @Test("when the rules change, connected clients lose what they may not do any more, and get what they may")
+    @Test("an ACL reload revokes and grants permissions of connected clients")
     func rulesChange() async throws {
         try await self.run { broker, files in
             let bob = try await broker.user("bob")
@@ -264,7 +264,7 @@ struct RuleTests {
                 Self.rules.replacing("topic read home/#", with: "topic read home/door\ntopic write new/#")
             )
             await broker.broker.reload()
-            // Each question makes the shards look into their mailboxes.
+            // Requesting statistics makes every shard process its mailbox.
             _ = await broker.statistics
             try await bob.publish("new/a", "x")
             try await alice.publish("home/lamp", "2")
@@ -275,7 +275,7 @@ struct RuleTests {
         }
     }
 
-    @Test("when the rules change, what a client was allowed to publish before is judged anew, and its will is removed")
+    @Test("an ACL reload invalidates cached publish permissions and removes a will that is now denied")
     func rulesTaken() async throws {
         try await self.run { broker, files in
             let bob = try await broker.user("bob")
@@ -294,7 +294,7 @@ struct RuleTests {
         }
     }
 
-    @Test("a wrong file leaves the old rules and passwords in force")
+    @Test("reloading an invalid file leaves the old ACL and passwords in force")
     func wrongReload() async throws {
         try await self.run { broker, files in
             let alice = try await broker.user("alice")
@@ -307,7 +307,7 @@ struct RuleTests {
         }
     }
 
-    @Test("a user whose password changes or who is removed is disconnected with 0x87, the others stay")
+    @Test("removing a user or changing its password disconnects only that user, with 0x87")
     func passwordsChange() async throws {
         try await self.run { broker, files in
             try files.writePasswords("alice", "bob", "carol")

@@ -28,7 +28,7 @@ struct SCRAMTests {
         if case .failure = step { true } else { false }
     }
 
-    @Test("the exchange of RFC 7677 goes as it says")
+    @Test("the example exchange of RFC 7677 is reproduced")
     func example() {
         var server = self.server()
         #expect(
@@ -46,7 +46,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(Self.final, to: &server)))
     }
 
-    @Test("a client that believes the server cannot bind the channel is right")
+    @Test("a client that assumes the server has no channel binding is accepted")
     func channelBindingFlag() {
         var server = self.server()
         let first = self.send("y,,n=user,r=abc", to: &server)
@@ -54,7 +54,7 @@ struct SCRAMTests {
     }
 
     @Test(
-        "a first message that is wrong, or asks for what is not offered, is refused",
+        "a first message that is malformed or requests an unsupported feature is refused",
         arguments: [
             "", "n", "n,,", "n,,n=user", "n,,r=abc,n=user", "n,,n=,r=abc", "n,,n=user,r=", "p=tls-unique,,n=user,r=abc",
             "n,,m=x,n=user,r=abc", "n,,n=user,r=abc,m=x", "n,,n=us=er,r=abc", "n,,n=user,r=a\u{1}c", "x,,n=user,r=abc",
@@ -67,7 +67,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(Self.final, to: &server)))
     }
 
-    @Test("a name's commas and equals signs are read")
+    @Test("escaped commas and equals signs in a user name are decoded")
     func escapes() {
         var server = self.server()
         var asked: String?
@@ -79,7 +79,7 @@ struct SCRAMTests {
     }
 
     @Test(
-        "a last message that is wrong is refused",
+        "an invalid final message is refused",
         arguments: [
             "", "c=biws", Self.final.replacing("biws", with: "eSws"), Self.final.replacing("r=rO", with: "r=rP"),
             Self.final.replacing("p=dH", with: "p=dI"), Self.final.replacing("p=dH", with: "p=H"), Self.final + ",x=y",
@@ -92,7 +92,7 @@ struct SCRAMTests {
         #expect(self.isFailure(self.send(text, to: &server)))
     }
 
-    @Test("no proof fits the verifier of a user who does not exist")
+    @Test("no proof matches the verifier of an unknown user")
     func nobody() {
         var server = self.server()
         let nobody = SCRAMVerifier(salt: [1, 2, 3], iterations: 4096)
@@ -117,7 +117,7 @@ struct SCRAMClient {
     private var bare: String { "n=\(self.user),r=\(self.nonce)" }
     var first: [UInt8] { Array("n,,\(self.bare)".utf8) }
 
-    /// The last message, and what the server must answer.
+    /// Returns the client's final message and the expected server response.
     func final(_ challenge: [UInt8]) throws -> (message: [UInt8], answer: [UInt8]) {
         let text = String(decoding: challenge, as: UTF8.self)
         let fields = text.split(separator: ",").map { String($0.dropFirst(2)) }

@@ -53,7 +53,7 @@ struct TokenTests {
         return client
     }
 
-    @Test("the user is the subject, or the claim that is set, and must be who CONNECT says")
+    @Test("the user name comes from sub or the configured claim, and must match the one in CONNECT")
     func user() {
         #expect(self.judge(["sub": .string("alice")])?.userName == "alice")
         #expect(self.judge(["sub": .string("alice")], user: "")?.userName == "alice")
@@ -65,7 +65,7 @@ struct TokenTests {
         #expect(self.judge(["sub": .string("a"), "name": .string("b")]) { $0.userClaim = "name" }?.userName == "b")
     }
 
-    @Test("a token counts from a minute before nbf to a minute after exp, and a time that is none is refused")
+    @Test("a token is valid from a minute before nbf to a minute after exp, and invalid times are refused")
     func times() {
         func judge(_ name: String, _ value: JWTClaimValue) -> AcceptedClient? {
             self.judge(["sub": .string("a"), name: value])
@@ -81,11 +81,11 @@ struct TokenTests {
                 #expect(judge(name, wrong) == nil, "\(name): \(wrong)")
             }
         }
-        // When it was issued does not matter.
+        // The issue time is ignored.
         #expect(judge("iat", .number(1_000_000)) != nil)
     }
 
-    @Test("audience and issuer are looked at where they are set")
+    @Test("audience and issuer are checked only if they are configured")
     func audience() {
         let user: [String: JWTClaimValue] = ["sub": .string("a")]
         for (claim, isRight) in [
@@ -101,7 +101,7 @@ struct TokenTests {
         #expect(self.judge(user.merging(["aud": .string("x"), "iss": .string("y")]) { $1 }) != nil)
     }
 
-    @Test("rights are read from publ and subs, or from acl, and what is no filter is refused")
+    @Test("permissions are read from publ and subs, or from acl, and invalid filters are refused")
     func grants() {
         func grant(_ claims: [String: JWTClaimValue]) -> AcceptedClient? {
             self.judge(claims.merging(["sub": .string("a")]) { $1 })
@@ -123,7 +123,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a password has the form of a token, or not")
+    @Test("tokens are distinguished from ordinary passwords by their format")
     func form() {
         #expect(JWTKeySet.looksLikeToken(Array("eyJhbGciOiJIUzI1NiJ9.e30.x".utf8)))
         for text in ["", "secret", "a.b.c", "eyJ.a", "eyJa.b.c.d"] {
@@ -141,7 +141,7 @@ struct TokenTests {
         return try JWTKeySet(configuration)
     }
 
-    @Test("tokens of elliptic curves, Edwards curves and RSA are checked with public keys in PEM")
+    @Test("ECDSA and EdDSA tokens are verified with PEM public keys")
     func pem() async throws {
         try await TestFiles.run { files in
             let curve = ES256PrivateKey()
@@ -157,7 +157,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a public key is never taken for a secret")
+    @Test("a public key is never used as an HMAC secret")
     func confusion() async throws {
         try await TestFiles.run { files in
             let pem = ES256PrivateKey().publicKey.pemRepresentation
@@ -169,7 +169,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a file with a public key is refused as a secret, as all who have it could make tokens")
+    @Test("a public key is refused as the secret file, since anyone could forge tokens with it")
     func publicSecret() async throws {
         try await TestFiles.run { files in
             let key = ES256PrivateKey()
@@ -201,7 +201,7 @@ struct TokenTests {
         }
     }
 
-    @Test("a token without a signature, or cut, or changed, is none")
+    @Test("an unsigned, truncated or modified token is refused")
     func unsigned() async throws {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()
@@ -236,7 +236,7 @@ struct TokenTests {
         }
     }
 
-    @Test("keys of a set that are for something else, or of no known kind, are left out, and told")
+    @Test("keys of an unknown type or for another use are skipped and reported")
     func otherKeys() async throws {
         try await TestFiles.run { files in
             let key = ES256PrivateKey()
@@ -280,7 +280,7 @@ struct TokenTests {
 
     // MARK: Connecting
 
-    @Test("a token connects its user with its rights; another key's, an expired one and another user's do not")
+    @Test("a token logs in its user with its permissions, unless it is expired or has the wrong key or user")
     func connect() async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(Self.configuration(files)) { broker in
@@ -326,7 +326,8 @@ struct TokenTests {
     func expiry() async throws {
         try await TestFiles.run { files in
             try await TestBroker.run(Self.configuration(files)) { broker in
-                // The leeway is nearly over when the client comes; a busy machine may let it pass.
+                // The leeway has almost run out when the client connects. On a busy machine it may run out first, so
+                // retry.
                 var connected: TestClient?
                 _ = try await eventually {
                     let token = try await Self.token(["sub": .string("a"), "exp": .number(Self.now() - 58)])
@@ -339,7 +340,7 @@ struct TokenTests {
         }
     }
 
-    @Test("when a key is gone its tokens' clients are disconnected, those of the others stay")
+    @Test("removing a key disconnects only the clients whose tokens it signed")
     func reload() async throws {
         try await TestFiles.run { files in
             let (first, second) = (ES256PrivateKey(), ES256PrivateKey())

@@ -109,7 +109,7 @@ struct TopicServiceTests {
         #expect(counts == [ServiceAccess.answersMax, 0])
     }
 
-    @Test("each of many filters gets its own answer")
+    @Test("each of many filters gets its own decision")
     func manyFilters() async {
         let questions = (0..<50).map {
             TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(($0 % 2 == 0 ? "ok/\($0)" : "no/\($0)").utf8))

@@ -24,7 +24,7 @@ struct VerifiedPasswordsTests {
         #expect(!cache.contains([1], for: [self.hash, self.newHash]))
     }
 
-    @Test("nothing admits a user without hashes")
+    @Test("the cache never accepts a user without hashes")
     func lockedUser() {
         let cache = VerifiedPasswords()
         cache.insert([1], for: [])

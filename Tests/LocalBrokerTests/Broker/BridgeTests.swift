@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// Other brokers that are joined to this one by a connection of theirs, as mosquitto's bridges are.
+/// Tests other brokers that connect to this one as clients, as mosquitto's bridges do.
 @Suite("Bridges")
 struct BridgeTests {
     private static let state = "$SYS/broker/connection/host.plant/state"
@@ -23,7 +23,7 @@ struct BridgeTests {
     // MARK: Subscriptions
 
     @Test(
-        "a bridge gets none of its own messages, and those of others with the RETAIN flag that they have",
+        "a bridge does not receive its own messages, and receives others with their original RETAIN flag",
         arguments: [ProtocolVersion.v31, .v311]
     )
     func options(version: ProtocolVersion) async throws {
@@ -40,7 +40,7 @@ struct BridgeTests {
         }
     }
 
-    @Test("another client of the same version gets its own messages, and new ones without the RETAIN flag")
+    @Test("an ordinary MQTT 3 client receives its own messages, with the RETAIN flag cleared")
     func ordinaryClient() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", .v311)
@@ -50,7 +50,7 @@ struct BridgeTests {
         }
     }
 
-    @Test("the subscriptions of a bridge are the same after the broker's next start")
+    @Test("a bridge's subscriptions keep their options after a restart")
     func restored() async throws {
         let configuration = BrokerConfiguration.test {
             $0.storage = .custom(MemoryStorage())
@@ -69,9 +69,9 @@ struct BridgeTests {
         }
     }
 
-    // MARK: Its state
+    // MARK: Connection state
 
-    @Test("whether a bridge is there is said by its message and its will, and retained")
+    @Test("a bridge reports its state with a retained message and its will")
     func state() async throws {
         try await TestBroker.run { broker in
             let will = Will(topic: Self.state, payload: Array("0".utf8), qos: .atLeastOnce, retain: true)
@@ -89,11 +89,11 @@ struct BridgeTests {
     }
 
     @Test(
-        "filters below $SYS find the state of a bridge, with the node's figures where they match these as well",
+        "filters under $SYS match a bridge's state as well as the node's statistics",
         arguments: ["$SYS/#", "$SYS/broker/#", "$SYS/+/connection/+/state", "$SYS/broker/connection/+/+"]
     )
     func found(filter: String) async throws {
-        // The figures are published once.
+        // The statistics are published only once.
         try await TestBroker.run(.test { $0.systemIntervalSeconds = 1000 }) { broker in
             try await broker.connected(Self.connect()).0.publish(Self.state, "1", retain: true)
             let client = try await broker.connect("c")
@@ -108,7 +108,7 @@ struct BridgeTests {
     }
 
     @Test(
-        "a client writes to no other topic below $SYS",
+        "a client cannot publish to any $SYS topic except its own bridge state",
         arguments: [
             "$SYS", "$SYS/broker/version", "$SYS/broker/connection/other/state", "$SYS/broker/connection/host.plant",
             "$SYS/broker/connection/host.plant/State", "$SYS/broker/connection/host.plant/state/x",
@@ -126,7 +126,7 @@ struct BridgeTests {
         }
     }
 
-    @Test("the state of a bridge goes to peers and comes from them, as other retained messages do")
+    @Test("a bridge's state is exchanged with peers like other retained messages")
     func peers() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("other")

@@ -25,7 +25,7 @@ struct ConnectTests {
         let broker = TestBroker(broker: inner, address: try #require(inner.addresses.first))
         let client = try await broker.client()
         try await client.send(.connect(.test("a")))
-        // Each question makes every loop look at its sockets.
+        // Each request for statistics makes every event loop poll its sockets.
         for _ in 0..<20 { _ = await broker.statistics }
         #expect(broker.sessionCount == 0)
         await inner.acceptClients()
@@ -34,13 +34,13 @@ struct ConnectTests {
         await inner.stop()
     }
 
-    @Test("an MQTT 5 client is told what is offered and what is not")
+    @Test("CONNACK tells an MQTT 5 client the broker's limits and features")
     func limits() async throws {
         try await TestBroker.run { broker in
             let answer = try await broker.connected(.test("a")).1.properties
             #expect(answer.receiveMaximum == 1000)
             #expect(answer.maximumPacketSize == 4_194_304)
-            // Absent is available. (MQTT 5, section 3.2.2.3)
+            // An absent property means that the feature is available. (MQTT 5, section 3.2.2.3)
             #expect(answer.subscriptionIdentifierAvailable == nil)
             #expect(answer.sharedSubscriptionAvailable == nil)
             #expect(answer.topicAliasMaximum == 32)
@@ -50,7 +50,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("a client without an identifier is given one, another one each time")
+    @Test("each client without an identifier is assigned a unique one")
     func assigned() async throws {
         try await TestBroker.run { broker in
             let first = try await broker.connected(.test("")).1.properties.assignedClientIdentifier
@@ -61,7 +61,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("a session expiry beyond the limit is cut and the client told")
+    @Test("a session expiry above the limit is reduced and reported in CONNACK")
     func expiryLimit() async throws {
         try await TestBroker.run(.test { $0.maximumSessionExpiry = 100 }) { broker in
             let answer = try await broker.connected(.test("a", keeps: true)).1
@@ -69,7 +69,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("enhanced authentication is refused with 0x8C")
+    @Test("enhanced authentication is refused with 0x8C if no method is configured")
     func authentication() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client()
@@ -80,7 +80,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("an unknown protocol level gets return code 1 and a close")
+    @Test("an unknown protocol level gets return code 1 and the connection is closed")
     func unknownLevel() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client(.v311)
@@ -91,12 +91,12 @@ struct ConnectTests {
         }
     }
 
-    @Test("a CONNECT that is wrong is answered with its reason in MQTT 5, with silence before")
+    @Test("an invalid CONNECT gets a reason code in MQTT 5, and no response in MQTT 3")
     func malformed() async throws {
         try await TestBroker.run { broker in
             let name: [UInt8] = [0, 4] + Array("MQTT".utf8)
             let client = try await broker.client(.v5)
-            // A will of QoS 3; then a receive maximum of 0.
+            // The first packet has a will with QoS 3, and the second a receive maximum of 0.
             try await client.send(bytes: ByteBuffer(bytes: [0x10, 13] + name + [5, 0x1E, 0, 0, 0, 0, 0]))
             try await client.expect(.connAck(ConnAck(sessionPresent: false, reason: .malformedPacket)))
             try await client.expectClosed()
@@ -110,7 +110,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("an empty identifier for a kept session is refused before MQTT 5")
+    @Test("an empty identifier for a persistent session is refused in MQTT 3.1.1")
     func emptyIdentifier() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client(.v311)
@@ -121,7 +121,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("whatever comes before CONNECT closes the connection")
+    @Test("any data before CONNECT closes the connection")
     func notFirst() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.client(.v311)
@@ -139,7 +139,7 @@ struct ConnectTests {
         try await TestBroker.run(.test { $0.connectTimeoutSeconds = 1 }) { broker in
             let silent = try await broker.client(.v311)
             let slow = try await broker.client(.v311)
-            // On a busy machine the time may be over before anything is sent.
+            // On a busy machine, the timeout may expire before anything is sent.
             try? await slow.send(bytes: ByteBuffer(bytes: [0x10, 100, 0, 4]))
             try await silent.expectClosed()
             try await slow.expectClosed()
@@ -155,7 +155,7 @@ struct ConnectTests {
         }
     }
 
-    @Test("packets behind CONNECT in the same write are taken in once the session is there, from another shard too")
+    @Test("packets pipelined after CONNECT are processed once the session is ready, even from another shard")
     func pipelining() async throws {
         try await TestBroker.run { broker in
             for round in 0..<4 {

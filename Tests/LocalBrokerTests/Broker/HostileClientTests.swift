@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Clients that break rules or do not keep up")
 struct HostileClientTests {
-    /// What a connected client sends, and what an MQTT 5 client is told.
+    /// An invalid packet from a connected client, and the reason code that an MQTT 5 client gets for it.
     struct Mistake: Sendable, CustomTestStringConvertible {
         var testDescription: String
         var bytes: [UInt8]
@@ -52,12 +52,14 @@ struct HostileClientTests {
         ),
     ]
 
-    @Test("a mistake ends the connection, in MQTT 5 with its reason", arguments: mistakes, [ProtocolVersion.v311, .v5])
+    @Test(
+        "an invalid packet closes the connection, with a reason code in MQTT 5",
+        arguments: mistakes, [ProtocolVersion.v311, .v5])
     func mistake(mistake: Mistake, version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", version)
             let bytes = version == .v5 ? mistake.bytes : mistake.bytesV3 ?? mistake.bytes
-            // Packets before it are answered, packets behind it are not acted on.
+            // Earlier packets get their responses, and later packets are ignored.
             try await client.send(bytes: ByteBuffer(bytes: [0xC0, 0] + bytes + [0xC0, 0]))
             try await client.expect(.pingResp)
             try await client.expectClosed(mistake.reason)
@@ -66,7 +68,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("more unreleased QoS 2 messages than the receive maximum are an error in MQTT 5, and none is lost by it")
+    @Test("exceeding the receive maximum with QoS 2 messages is an error in MQTT 5, but loses no message")
     func receiveMaximum() async throws {
         try await TestBroker.run(.test { $0.receiveMaximum = 2 }) { broker in
             let subscriber = try await broker.connect("s")
@@ -86,7 +88,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("acknowledgements of nothing are ignored")
+    @Test("acknowledgements for unknown packet identifiers are ignored")
     func strayAcknowledgements() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -101,16 +103,16 @@ struct HostileClientTests {
         }
     }
 
-    /// An answer that does not belong to a message's QoS, or comes before its time.
+    /// An acknowledgement that does not match the message's QoS, or is premature.
     struct WrongAnswer: Sendable {
         var qos: QoS
-        /// Given before, and right.
+        /// Whether a valid PUBREC is sent first.
         var isReceived = false
         var kind: AckKind
     }
 
     @Test(
-        "an acknowledgement of the wrong kind ends the connection, and the message comes again on the next one",
+        "an acknowledgement of the wrong type closes the connection, and delivery resumes on the next one",
         arguments: [
             WrongAnswer(qos: .atLeastOnce, kind: .pubRec), WrongAnswer(qos: .atLeastOnce, kind: .pubComp),
             WrongAnswer(qos: .exactlyOnce, kind: .pubAck), WrongAnswer(qos: .exactlyOnce, kind: .pubComp),
@@ -141,13 +143,14 @@ struct HostileClientTests {
         }
     }
 
-    @Test("acknowledgements that are repeated, or late from an earlier connection, are no mistake")
+    @Test("repeated acknowledgements, and late ones from an earlier connection, are not errors")
     func honestAcknowledgements() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
             try await client.subscribe("t", .exactlyOnce)
             let publisher = try await broker.connect("p")
-            // Its session is gone: the answer to PUBREL comes when another message has the identifier.
+            // The client acknowledges a message of its former session. Its PUBCOMP arrives after the identifier has
+            // been reused.
             try await client.send(.ack(Ack(.pubRec, packetID: 1)))
             try await client.expect(.ack(Ack(.pubRel, packetID: 1, reason: .packetIdentifierNotFound)))
             try await publisher.publish("t", "first")
@@ -166,7 +169,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("a client that does not read loses QoS 0 messages beyond its limit; others get all of theirs")
+    @Test("a client that does not read loses QoS 0 messages beyond its limit, and other clients lose none")
     func slowReader() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 256 * 1024 }) { broker in
             let slow = try await broker.connect("slow", receiveBuffer: 4096)
@@ -189,7 +192,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("a client that asks without end and reads no answer is closed")
+    @Test("a client that keeps sending PINGREQ without reading the responses is disconnected")
     func answersNotRead() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 64 * 1024 }) { broker in
             let client = try await broker.connect("a", .v311, receiveBuffer: 4096)
@@ -197,7 +200,7 @@ struct HostileClientTests {
             var many = ByteBuffer()
             for _ in 0..<32 * 1024 { many.writeInteger(0xC000, as: UInt16.self) }
             let pings = many
-            // The broker's end: a write fails once the connection is closed.
+            // A write fails once the broker has closed the connection.
             let flood = Task {
                 for _ in 0..<1000 { try await client.send(bytes: pings) }
             }
@@ -208,7 +211,7 @@ struct HostileClientTests {
         }
     }
 
-    @Test("a stalled publisher goes on, and keeps the order")
+    @Test("a publisher under backpressure resumes, and its messages stay in order")
     func slowConsumer() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 64 * 1024 }) { broker in
             let client = try await broker.connect("a") { $0.receiveMaximum = 1 }
@@ -225,7 +228,7 @@ struct HostileClientTests {
 }
 
 extension TestBroker {
-    /// The most that waits for one client in the broker's own buffers, in bytes.
+    /// The largest number of bytes that the broker has buffered for any one client.
     func largestBacklog() async throws -> Int {
         var largest = 0
         for shard in self.broker.shards {

@@ -4,9 +4,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What a broker does again and again")
+@Suite("Periodic work")
 struct PeriodicWorkTests {
-    @Test("stops when what is under way has ended")
+    @Test("stopping waits for work in progress to finish")
     func stop() async throws {
         let work = PeriodicWork()
         let counts = Mutex((begun: 0, ended: 0))
@@ -20,14 +20,14 @@ struct PeriodicWorkTests {
         #expect(counts.withLock { $0.begun == $0.ended })
     }
 
-    @Test("does not hold up the stop where it hangs", .timeLimit(.minutes(1)))
+    @Test("stopping does not wait for work that may hang", .timeLimit(.minutes(1)))
     func hanging() async throws {
         let work = PeriodicWork()
         let end = AsyncStream.makeStream(of: Void.self)
         let hasBegun = Mutex(false)
         work.add(every: .milliseconds(1), mayHang: true) {
             hasBegun.withLock { $0 = true }
-            // Not ended by cancellation, as a read of a file is not.
+            // Like a file read, this ignores cancellation.
             await Task { for await _ in end.stream {} }.value
         }
         #expect(try await eventually { hasBegun.withLock { $0 } })

@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("MQTT 5: identifiers, aliases and what a client is told")
+@Suite("MQTT 5 subscription identifiers, topic aliases and server properties")
 struct PropertyTests {
     private func subscribe(
         _ client: TestClient,
@@ -38,7 +38,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("the identifier stays with a queued message and goes with a retained one; a new SUBSCRIBE replaces it")
+    @Test("queued and retained messages carry the subscription identifier, and a new SUBSCRIBE replaces it")
     func kept() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -63,7 +63,7 @@ struct PropertyTests {
 
     // MARK: Topic aliases of clients
 
-    @Test("an alias stands for the topic it was given last")
+    @Test("an alias refers to the topic most recently assigned to it")
     func inboundAlias() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")
@@ -85,7 +85,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("an alias above the maximum is 0x94, an unknown one a protocol error, and none outlives its connection")
+    @Test("an alias above the maximum gets 0x94, and one from an earlier connection is a protocol error")
     func wrongAlias() async throws {
         try await TestBroker.run { broker in
             func send(_ client: TestClient, _ topic: String, _ alias: UInt16) async throws {
@@ -108,7 +108,7 @@ struct PropertyTests {
 
     // MARK: Topic aliases of the broker
 
-    @Test("a client that takes aliases is sent a topic once")
+    @Test("a client that accepts aliases is sent the topic name only once")
     func outboundAlias() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s", keeps: true) { $0.topicAliasMaximum = 1 }
@@ -123,7 +123,8 @@ struct PropertyTests {
                 #expect(message.topic == "")
                 #expect(message.properties.topicAlias == 1)
             }
-            // What is sent again on a new connection has its topic: no alias outlives the connection. [MQTT-3.3.2-7]
+            // Retransmissions on a new connection carry the topic name, because aliases end with the connection.
+            // [MQTT-3.3.2-7]
             try await subscriber.abort()
             let back = try await broker.reconnect("s")
             for _ in 0..<2 {
@@ -151,7 +152,7 @@ struct PropertyTests {
 
     // MARK: Packet sizes
 
-    @Test("an answer that is larger than the client takes is not sent, and the client is not left waiting")
+    @Test("a response larger than the client's maximum packet size closes the connection with 0x95")
     func answerTooLarge() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.maximumPacketSize = 40 }
@@ -162,7 +163,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("a client that takes no packet as large as CONNACK is refused with 0x95 and leaves nothing behind")
+    @Test("a client whose maximum packet size is too small for CONNACK is refused with 0x95 and leaves no session")
     func connAckTooLarge() async throws {
         try await TestBroker.run { broker in
             for size in [5, 4] as [UInt32] {
@@ -200,9 +201,9 @@ struct PropertyTests {
         }
     }
 
-    // MARK: What a client is told
+    // MARK: Server properties and reason strings
 
-    @Test("a longer keep alive than is allowed, or none, is answered with the one that holds [MQTT-3.2.2-21]")
+    @Test("a keep alive of 0 or above the limit is overridden by Server Keep Alive [MQTT-3.2.2-21]")
     func serverKeepAlive() async throws {
         try await TestBroker.run(.test { $0.maximumKeepAlive = 60 }) { broker in
             for (asked, told) in [(120, 60), (0, 60), (60, nil), (10, nil)] as [(UInt16, UInt16?)] {
@@ -213,7 +214,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("response information is told to who asks for it")
+    @Test("response information is sent only to clients that request it")
     func responseInformation() async throws {
         try await TestBroker.run(.test { $0.responseInformation = "answers/%c" }) { broker in
             let asked = try await broker.connected(.test("a") { $0.requestResponseInformation = true }).1
@@ -223,7 +224,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("a client's publish below $SYS is refused, with a reason string where it is wanted [MQTT-3.1.2-29]")
+    @Test("publishing under $SYS is refused, with a reason string only if requested [MQTT-3.1.2-29]")
     func systemTopic() async throws {
         try await TestBroker.run(.test { $0.systemIntervalSeconds = 0 }) { broker in
             let watcher = try await broker.connect("w")
@@ -258,7 +259,7 @@ struct PropertyTests {
         }
     }
 
-    @Test("no will of its own reaches a subscription with No Local [MQTT-3.8.3-3]")
+    @Test("a subscription with No Local does not receive the client's own will [MQTT-3.8.3-3]")
     func ownWill() async throws {
         try await TestBroker.run { broker in
             let will = Will(topic: "will", payload: Array("gone".utf8), qos: .atLeastOnce, retain: false)

@@ -21,7 +21,7 @@ struct ServiceTests {
         }
     }
 
-    @Test("it runs until its task is cancelled, and has stopped then")
+    @Test("cancelling the task of run() stops the broker")
     func cancelled() async throws {
         let broker = try await Broker.start(configuration: .test())
         let task = Task { try await broker.run() }
@@ -31,7 +31,7 @@ struct ServiceTests {
         #expect(await Self.hasStopped(broker))
     }
 
-    @Test("it runs until its service group shuts down gracefully, and has stopped then")
+    @Test("a graceful shutdown of the service group stops the broker")
     func graceful() async throws {
         let broker = try await Broker.start(configuration: .test())
         let group = ServiceGroup(services: [broker], logger: BrokerConfiguration.test().logger)
@@ -42,7 +42,7 @@ struct ServiceTests {
         #expect(await Self.hasStopped(broker))
     }
 
-    @Test("around a body it is stopped in any case: when that returns, throws, is cancelled, or has stopped it")
+    @Test("withBroker stops the broker whether its body returns, throws, is cancelled or stops it first")
     func withBroker() async throws {
         let first = try await Broker.withBroker(.test()) { broker in
             #expect(await Self.hasStopped(broker) == false)

@@ -5,7 +5,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-@Suite("A broker that stands in for a dead node")
+@Suite("The broker of a promoted replica")
 struct StandInTests {
     private func standIn(at host: Broker, _ storage: MemoryStorage, heldSeconds: UInt32) async throws -> Broker {
         try await host.makeStandIn(
@@ -18,7 +18,7 @@ struct StandInTests {
         )
     }
 
-    @Test("its sessions are older than one that the client has elsewhere, though clocks are not exact")
+    @Test("a promoted session has an older epoch than one created elsewhere, despite clock inaccuracy")
     func epochs() async throws {
         try await TestBroker.run(.test()) { test async throws in
             let session = Stored.Session(
@@ -40,7 +40,7 @@ struct StandInTests {
     }
 
     @Test(
-        "a session whose client may still be connected to the node does not end before wills are due",
+        "a session whose client may still be connected to the primary does not end before wills are due",
         arguments: [0, 300] as [UInt32],
         [0, 60] as [UInt32]
     )
@@ -67,7 +67,7 @@ struct StandInTests {
         }
     }
 
-    @Test("wills wait longer if the node may be alive: it publishes them itself", arguments: [0, 300])
+    @Test("wills are postponed if the primary may be alive and publish them itself", arguments: [0, 300])
     func wills(heldSeconds: UInt32) async throws {
         try await TestBroker.run(.test()) { test async throws in
             let session = Stored.Session(

@@ -31,7 +31,7 @@ struct TestBroker {
         try await TestClient(to: self.address, version: version, receiveBuffer: receiveBuffer)
     }
 
-    /// A client whose CONNECT was accepted, and the answer.
+    /// Connects a client, expects it to be accepted, and returns it with its CONNACK.
     func connected(_ connect: Connect, receiveBuffer: Int? = nil) async throws -> (TestClient, ConnAck) {
         let client = try await self.client(connect.version, receiveBuffer: receiveBuffer)
         try await client.send(.connect(connect))
@@ -40,7 +40,7 @@ struct TestBroker {
         return (client, answer)
     }
 
-    /// A client with a session that ends with its connection, or with a kept one.
+    /// Connects a client with a clean session, or with a persistent one if `keeps` is true.
     func connect(
         _ id: String,
         _ version: ProtocolVersion = .v5,
@@ -56,7 +56,7 @@ struct TestBroker {
         ).0
     }
 
-    /// Comes back to a kept session, which must be there.
+    /// Reconnects to a persistent session, and expects it to be present.
     func reconnect(
         _ id: String,
         _ version: ProtocolVersion = .v5,
@@ -111,7 +111,8 @@ extension BrokerConfiguration {
         configuration.shards = 3
         configuration.listeners = [.init(host: "127.0.0.1", port: 0)]
         configuration.logger.logLevel = .critical
-        // A test may have to wait long for its turn when all run at once: what is not about these times has enough of them.
+        // A test may be scheduled very late when all tests run in parallel, so timeouts are long unless a test sets
+        // them.
         configuration.connectTimeoutSeconds = 1000
         configuration.access.decisionTimeoutSeconds = 1000
         configuration.peerWaitMax = .seconds(1000)

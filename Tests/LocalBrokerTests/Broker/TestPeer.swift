@@ -4,7 +4,7 @@ import TestSupport
 
 @testable import LocalBroker
 
-/// A peer node as the cluster would attach it. What it holds is touched on the link loop only.
+/// A peer node, attached to the broker as the cluster would attach it. Its state is accessed only on the link loop.
 struct TestPeer: Sendable {
     struct Record: Hashable, Sendable {
         var topic: String
@@ -12,7 +12,7 @@ struct TestPeer: Sendable {
         var qos: QoS
         var retain: Bool
         var hasStamp: Bool
-        /// The share groups that it is for.
+        /// The share groups to which the message is addressed.
         var groups: [String] = []
         var hops: UInt8 = 0
     }
@@ -21,7 +21,7 @@ struct TestPeer: Sendable {
     let outlet: NIOLoopBound<PeerOutlet>
     let slot: PeerSlot
 
-    /// Says that somebody on the peer wants messages, and waits until it holds.
+    /// Adds routes to the peer for these filters, and waits until they are applied.
     func subscribe(_ filters: String..., qos: UInt8 = 2, isKept: Bool = false) async throws {
         let changes = filters.map {
             RouteChange(filter: Array($0.utf8), interest: RouteInterest(qos: qos, isKept: isKept))
@@ -30,7 +30,7 @@ struct TestPeer: Sendable {
         _ = try await eventually { self.broker.shared.routes.poll() }
     }
 
-    /// Says what members the peer has in a share group, and waits until it holds.
+    /// Sets the peer's members of a share group, and waits until the change is applied.
     func join(
         _ filter: String,
         online: UInt32,
@@ -51,7 +51,7 @@ struct TestPeer: Sendable {
         _ = try await eventually { self.broker.shared.routes.poll() }
     }
 
-    /// As when the member is declared dead: what it has not taken comes back.
+    /// Detaches the peer as if it had been declared dead, and dispatches the `untaken` messages again.
     func die(untaken: [Record] = []) async throws {
         try await self.onLink {
             self.broker.detachPeer(self.slot)
@@ -77,7 +77,7 @@ struct TestPeer: Sendable {
         try await self.onLink { self.broker.detachPeer(self.slot) }
     }
 
-    /// All that was collected for the peer so far.
+    /// All messages buffered for the peer so far.
     func records() async throws -> [Record] {
         try await self.onLink {
             var records: [Record] = []
@@ -107,14 +107,14 @@ struct TestPeer: Sendable {
         }
     }
 
-    /// The peer has so many of the QoS 1 and 2 messages that were collected.
+    /// Confirms that the peer has received `count` of the QoS 1 and 2 messages buffered for it.
     func confirm(_ count: UInt64) async throws {
         try await self.onLink { self.outlet.value.onFinished(count) }
     }
 
-    /// Messages of the peer arrive on its link.
+    /// Passes a message to the broker as if it had arrived on the peer's link.
     ///
-    /// - Parameter stored: called when all is stored that has to be, unless it is at once.
+    /// - Parameter stored: called when the required storage writes are complete, unless `areStored` is already true.
     @discardableResult
     func publish(
         _ topic: String,
@@ -161,7 +161,7 @@ struct TestPeer: Sendable {
 }
 
 extension TestPeer.Record {
-    /// As a record that is for share groups.
+    /// Appends the message as a record that is addressed to share groups.
     fileprivate func append(to buffer: inout ByteBuffer, id: MessageID = .absent) {
         var names = ByteBuffer()
         NamedGroups.begin(key: 7, hops: self.hops, in: &names)
@@ -178,7 +178,7 @@ extension TestPeer.Record {
 }
 
 extension TestBroker {
-    /// - Parameter confirms: the peer has at once whatever is collected for it.
+    /// - Parameter confirms: whether the peer immediately confirms every message buffered for it.
     func attachPeer(_ name: String, confirms: Bool = true) async throws -> TestPeer {
         let broker = self.broker
         return try await broker.linkLoop.submit {

@@ -32,7 +32,7 @@ struct ClientListTests {
         return clients
     }
 
-    @Test("one that is connected is described with its connection, one that is away with what waits for it")
+    @Test("the list shows the connection of a connected client and the queue length of an offline one")
     func description() async throws {
         try await TestBroker.run { broker in
             let start = BrokerShared.wallClock()
@@ -55,7 +55,7 @@ struct ClientListTests {
         }
     }
 
-    @Test("one whose session ends with its connection is not there any more")
+    @Test("a client with a clean session leaves the list when it disconnects")
     func ended() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -65,7 +65,7 @@ struct ClientListTests {
         }
     }
 
-    @Test("after a restart it is known since when one is away")
+    @Test("the time at which a client went offline survives a restart")
     func restarted() async throws {
         let storage = MemoryStorage()
         let hourAgo = BrokerShared.wallClock() - 3_600_000
@@ -80,7 +80,7 @@ struct ClientListTests {
         try await TestBroker.run(.test { $0.storage = .custom(storage) }) { broker in
             let client = try #require(try await Self.all(broker).first)
             #expect(client.id == "a" && client.connected == nil)
-            // Two clocks are compared.
+            // The tolerance is large because the value is converted between two clocks.
             #expect(max(client.since, hourAgo) - min(client.since, hourAgo) < 600_000)
         }
     }
@@ -89,7 +89,7 @@ struct ClientListTests {
         let isReached = Atomic<Bool>(false)
     }
 
-    @Test("who reads page after page has each client once that was there all the time, while they connect anew")
+    @Test("paging lists every existing client exactly once while clients reconnect")
     func moving() async throws {
         try await TestBroker.run { broker in
             let ids = (10..<30).map { "c\($0)" }
@@ -99,14 +99,14 @@ struct ClientListTests {
             try await withThrowingTaskGroup { group in
                 for id in ids.filter({ $0.hasSuffix("3") || $0.hasSuffix("7") }) {
                     group.addTask {
-                        // Every connection is another shard's, and takes the session there.
+                        // Each connection is accepted by another shard, and the session is transferred there.
                         while !end.isReached.load(ordering: .relaxed), !Task.isCancelled {
                             try await broker.reconnect(id).abort()
                         }
                     }
                 }
                 group.addTask {
-                    // These come and go between them.
+                    // These short-lived clients sort between the others.
                     var number = 0
                     while !end.isReached.load(ordering: .relaxed), !Task.isCancelled {
                         number += 1
@@ -126,7 +126,7 @@ struct ClientListTests {
         }
     }
 
-    /// Gives a broker's only shard sessions that nobody has made.
+    /// Creates sessions directly on the broker's only shard, without connecting clients.
     private static func add(
         _ ids: [String],
         to broker: TestBroker,
@@ -154,7 +154,7 @@ struct ClientListTests {
         }.get()
     }
 
-    @Test("sessions are looked at a part at a time, all of them")
+    @Test("many sessions are scanned in batches, and all are listed")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let ids = (100_000..<100_010 + 2 * Shard.listingStep).map { "\($0)" }
@@ -167,18 +167,18 @@ struct ClientListTests {
         }
     }
 
-    @Test("of those with very long identifiers fewer are searched at a time")
+    @Test("a search scans fewer sessions per batch if their identifiers are very long")
     func longIdentifiers() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             try await Self.add((10..<20).map { "\($0)" + String(repeating: "x", count: 65_000) }, to: broker)
             let query = ClientQuery(pattern: IdentifierPattern("y"), countMax: 10)
             let part = try await Self.firstPart(broker, query)
-            // Fewer if the machine is busy.
+            // A busy machine scans even fewer.
             #expect(try part.count == 0 && #require(part.next) <= 3)
         }
     }
 
-    @Test("what is being fetched from another node is no client of its own")
+    @Test("a session that is still migrating to this node is not listed")
     func fetched() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             try await Self.add(["fetched"], to: broker) { $0.crossing = Crossing(.arriving) }

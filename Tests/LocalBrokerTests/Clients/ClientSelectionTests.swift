@@ -4,7 +4,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Which clients are on a page")
+@Suite("Selecting a page of clients")
 struct ClientSelectionTests {
     private static func client(_ id: String, since: UInt64 = 1, isConnected: Bool = true) -> ClientStatus {
         ClientStatus(
@@ -22,7 +22,7 @@ struct ClientSelectionTests {
         after: String? = nil
     ) -> (ids: [String], hasMore: Bool) {
         var selection = ClientSelection(ClientQuery(after: after, countMax: countMax))
-        // In parts, as shards hand them out.
+        // Clients are added in several steps, as the shards supply them.
         for client in clients {
             let isWanted = selection.filter.wants(ClientID(text: client.id), isConnected: client.connected != nil)
             if isWanted { selection.add([client]) }
@@ -31,7 +31,7 @@ struct ClientSelectionTests {
         return (page.clients.map(\.id), page.hasMore)
     }
 
-    @Test("the first ones are found in whatever order they come, and whether there are more")
+    @Test("a page has the first clients by identifier, whatever the input order, and says whether more follow")
     func order() {
         let ids = (10..<60).map { "c\($0)" }
         var generator = SplitMix64(seed: 7)
@@ -42,7 +42,7 @@ struct ClientSelectionTests {
         }
     }
 
-    @Test("pages behind one another have every client once")
+    @Test("consecutive pages list every client once")
     func pages() {
         let ids = ["", "A", "B", "a", "a1", "a\u{301}", "b", "\u{e1}", "日"]
         var found: [String] = []
@@ -56,7 +56,7 @@ struct ClientSelectionTests {
         #expect(found.map { Array($0.utf8) } == ids.map { Array($0.utf8) })
     }
 
-    @Test("of a client that is found in two places the connection counts, and the later one of two")
+    @Test("a client that is found several times is listed once, with its latest connection")
     func twice() {
         var selection = ClientSelection(ClientQuery(countMax: 5))
         selection.add([
@@ -68,7 +68,7 @@ struct ClientSelectionTests {
         #expect(page.clients.first?.since == 5)
     }
 
-    @Test("a page ends early where clients have very long identifiers, and says that there are more")
+    @Test("very long identifiers end a page early, and it reports that more follow")
     func longIdentifiers() {
         let ids = (10..<40).map { "\($0)" + String(repeating: "x", count: 65_000) }
         let page = Self.page(ids.map { Self.client($0) }, countMax: 100)
@@ -77,7 +77,7 @@ struct ClientSelectionTests {
     }
 
     @Test(
-        "a text is looked for within an identifier, a pattern is for all of it",
+        "plain text matches any part of an identifier, and a wildcard pattern must match all of it",
         arguments: [
             ("", "anything", true), ("sor-1", "sensor-12", true), ("sor-2", "sensor-12", false),
             ("SENSOR", "sensor", false), ("sensor-*", "sensor-12", true), ("sensor-*", "my-sensor-12", false),

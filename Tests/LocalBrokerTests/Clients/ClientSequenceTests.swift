@@ -13,7 +13,7 @@ struct ClientSequenceTests {
         return ids
     }
 
-    @Test("all are in the list in order, or those with one beginning, compared by bytes")
+    @Test("clients are listed in byte order and can be filtered by prefix")
     func prefix() async throws {
         try await TestBroker.run { broker in
             #expect(await Self.ids(broker.broker.clients()).isEmpty)
@@ -30,10 +30,10 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("a list of several parts has each client once")
+    @Test("a list that is read in several pages has each client once")
     func parts() async throws {
         try await TestBroker.run { broker in
-            // So long that 16 of them fill a part.
+            // The identifiers are so long that 16 of them fill a page.
             let ids = (10..<50).map { "\($0)" + String(repeating: "x", count: 65_000) }
             var generator = SplitMix64(seed: 1)
             for id in ids.shuffled(using: &generator) { try await broker.connect(id, keeps: true).abort() }
@@ -41,7 +41,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("one is found by its identifier, connected or away, and nobody who has no session")
+    @Test("lookup by identifier finds connected and offline clients, and nothing without a session")
     func one() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", .v311, keeps: true)
@@ -56,7 +56,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("one that changes its shard all the time is always found")
+    @Test("lookup always finds a client that keeps changing shards")
     func moving() async throws {
         try await TestBroker.run { broker in
             try await broker.connect("c", keeps: true).abort()
@@ -70,7 +70,7 @@ struct ClientSequenceTests {
         }
     }
 
-    @Test("a broker that has been stopped, by however many, has no clients, and says so at once")
+    @Test("after several concurrent stops, the broker reports no clients without blocking")
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let test = TestBroker(broker: broker, address: try #require(broker.addresses.first))

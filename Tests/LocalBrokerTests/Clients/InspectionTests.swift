@@ -5,9 +5,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What is known of clients")
+@Suite("Inspecting clients")
 struct InspectionTests {
-    @Test("all of a client: its will, its subscriptions and what waits for it")
+    @Test("a client's details include its will, its subscriptions and its queue")
     func details() async throws {
         try await TestBroker.run { broker in
             let will = Will(topic: "gone", payload: [], qos: .atMostOnce)
@@ -28,7 +28,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("who gets a message, by which filters, in share groups too")
+    @Test("the receivers of a topic are listed with their matching filters, including shared ones")
     func receivers() async throws {
         try await TestBroker.run { broker in
             for (id, filters) in [("a", ["p/+", "p/1"]), ("b", ["q"]), ("c", ["$share/g/p/#"])] {
@@ -42,7 +42,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("who has subscribed to a filter, and not to one that matches the same")
+    @Test("the subscribers of a filter are found by its exact text, not by the topics that it matches")
     func subscribers() async throws {
         try await TestBroker.run { broker in
             let all = [("a", ["p/+", "p/#"]), ("b", ["p/#", "#"]), ("c", ["$share/g/p/#"]), ("d", ["+/+"])]
@@ -82,7 +82,7 @@ struct InspectionTests {
         }
     }
 
-    @Test("rates are those since the last look, and the same for all who look within a second")
+    @Test("rates cover the time since the last query, and are reused for queries within a second")
     func rates() {
         let begin = NIODeadline.uptimeNanoseconds(1_000_000_000)
         var meter = TrafficMeter()
@@ -97,7 +97,7 @@ struct InspectionTests {
         #expect(later.receivedBytes == 500 && later.receivedMessages == 5 && later.sentBytes == 200)
     }
 
-    @Test("a client that is kept out is told so, until its time is over")
+    @Test("a temporarily banned client is refused as banned until the ban ends")
     func keptOut() async throws {
         try await TestBroker.run { broker in
             await broker.broker.keepOut("c", forSeconds: 100)
@@ -126,7 +126,7 @@ struct InspectionTests {
         #expect(Set(released) == [current, expired])
     }
 
-    @Test("of those kept out only so many are remembered", .enabled(if: TestEnvironment.isFull))
+    @Test("the number of temporary bans is limited", .enabled(if: TestEnvironment.isFull))
     func keptOutBounds() {
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
         var clients = KeptOutClients()

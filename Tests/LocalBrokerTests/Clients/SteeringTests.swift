@@ -6,11 +6,11 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-@Suite("What the application does with clients")
+@Suite("Disconnecting clients and deleting sessions from the application")
 struct SteeringTests {
     // MARK: Disconnecting
 
-    @Test("a client that is disconnected is told reason, text and another server; its session stays")
+    @Test("a disconnected client gets the reason, text and server reference, and keeps its session")
     func disconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", keeps: true)
@@ -25,7 +25,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("one of MQTT 3 is closed", arguments: [ProtocolVersion.v31, .v311])
+    @Test("disconnecting an MQTT 3 client closes its connection", arguments: [ProtocolVersion.v31, .v311])
     func old(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", version)
@@ -34,7 +34,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("its will is published, or waits for its delay")
+    @Test("disconnecting a client publishes its will, after the will delay if there is one")
     func will() async throws {
         try await TestBroker.run { broker in
             let watcher = try await broker.connect("watcher")
@@ -48,13 +48,13 @@ struct SteeringTests {
             _ = try await broker.connect("b", keeps: true, will: will)
             #expect(await broker.broker.disconnect("b"))
             try await watcher.expectNothing()
-            // It is due with the end of the session at the latest.
+            // A delayed will is published at the latest when the session ends.
             #expect(await broker.broker.deleteSession("b"))
             try await watcher.expectMessage("will/later", "gone")
         }
     }
 
-    @Test("who has no session here is not disconnected")
+    @Test("disconnecting or deleting an unknown client returns false")
     func unknown() async throws {
         try await TestBroker.run { broker in
             #expect(await !broker.broker.disconnect("nobody"))
@@ -62,7 +62,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("words and reasons that no DISCONNECT can carry do no harm")
+    @Test("strings that are invalid in DISCONNECT are omitted, and an invalid reason code is replaced")
     func invalid() async throws {
         try await TestBroker.run { broker in
             let long = String(repeating: "x", count: 65_536)
@@ -77,14 +77,14 @@ struct SteeringTests {
     }
 
     @Test(
-        "a client that takes only small packets is told as much as it takes, the other server first",
+        "a DISCONNECT that is too large for the client omits the reason string, then the server reference",
         arguments: [(200, "b", true), (40, "b", false), (10, nil, false)] as [(Int, String?, Bool)]
     )
     func small(size: Int, server: String?, hasText: Bool) async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c")
             let shard = broker.broker.shards[try #require(try await broker.shard(of: "c"))]
-            // Only now, as CONNACK is larger.
+            // Lower the limit only now, because CONNACK would not have fitted.
             try await shard.eventLoop.submit {
                 guard let connection = shard.value.sessions[ClientID(text: "c")]?.connection else { return }
                 connection.maximumPacketSize = size
@@ -101,7 +101,7 @@ struct SteeringTests {
     // MARK: Deleting
 
     @Test(
-        "a session that is deleted is gone with its queue and subscriptions, connected or not",
+        "deleting a session removes its queue and subscriptions, whether its client is connected or not",
         arguments: [false, true]
     )
     func delete(isConnected: Bool) async throws {
@@ -134,7 +134,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("so is one that ends with its connection")
+    @Test("deleting a clean session disconnects its client and reports the deletion")
     func deleteUnkept() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events())
@@ -150,7 +150,7 @@ struct SteeringTests {
         }
     }
 
-    @Test("an order for a client that is still connecting waits until it is connected", arguments: [false, true])
+    @Test("a command for a client that is still connecting waits until it is connected", arguments: [false, true])
     func connecting(isDeletion: Bool) async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
@@ -169,7 +169,7 @@ struct SteeringTests {
         }
     }
 
-    /// Whether something waits until the client is connected.
+    /// Whether a request is waiting for the client to finish connecting.
     private static func isHeld(_ id: String, at broker: TestBroker) async throws -> Bool {
         for shard in broker.broker.shards {
             let isHeld = try await shard.eventLoop.submit {
@@ -180,7 +180,7 @@ struct SteeringTests {
         return false
     }
 
-    @Test("many orders for a client that connects again and again are all carried out")
+    @Test("many concurrent commands for a client that keeps reconnecting all complete")
     func many() async throws {
         try await TestBroker.run { broker in
             try await withThrowingTaskGroup { group in
@@ -210,10 +210,10 @@ struct SteeringTests {
         }
     }
 
-    // MARK: Letting in
+    // MARK: Accepting clients
 
     @Test(
-        "while no clients are let in, those that come are told, and those that are here stay",
+        "while the broker is not accepting clients, new ones are refused and connected ones stay",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func accepting(version: ProtocolVersion) async throws {

@@ -12,7 +12,7 @@ struct ClockTests {
         ClockReading(boot: boot, uptime: .uptimeNanoseconds(uptime * 1_000_000), wallMilliseconds: wall)
     }
 
-    @Test("the steady clock begins with the wall clock and goes on with the monotonic one")
+    @Test("the broker's clock starts at the wall time and advances monotonically")
     func steady() {
         let clock = SteadyClock(startMilliseconds: 5_000, at: .uptimeNanoseconds(1_000_000_000))
         #expect(clock.milliseconds(at: .uptimeNanoseconds(1_000_000_000)) == 5_000)
@@ -21,7 +21,7 @@ struct ClockTests {
     }
 
     @Test(
-        "while the machine runs, its monotonic clock says how long the broker was away, whatever the wall clock shows",
+        "within one boot, the monotonic clock measures the broker's downtime regardless of the wall clock",
         arguments: [1_030_000, 1_000_000 + 9 * day, 0] as [UInt64]
     )
     func sameBoot(wall: UInt64) {
@@ -30,7 +30,7 @@ struct ClockTests {
         #expect(clock.startMilliseconds == 930_000)
     }
 
-    @Test("after a restart of the machine the wall clock says it, unless it is behind what it showed before")
+    @Test("after a reboot, the wall clock measures the downtime unless it has gone backwards")
     func otherBoot() {
         let stored = StoredClock(Self.reading("x", uptime: 100, wall: 1_000_000), steadyMilliseconds: 900_000)
         for boot in ["y", nil] {
@@ -39,12 +39,12 @@ struct ClockTests {
             let behind = stored.clock(goingOnAt: Self.reading(boot, uptime: 500_000, wall: 0))
             #expect(behind.startMilliseconds == 900_000)
         }
-        // Two machines without a name for their boot are not the same.
+        // Two readings without a boot ID are not assumed to come from the same boot.
         let nameless = StoredClock(Self.reading(nil, uptime: 100, wall: 1_000_000), steadyMilliseconds: 900_000)
         #expect(nameless.clock(goingOnAt: Self.reading(nil, uptime: 200, wall: 1_060_000)).startMilliseconds == 960_000)
     }
 
-    @Test("a stored clock is read as it was written, and nothing else is one")
+    @Test("a stored clock survives a round trip, and malformed settings are rejected")
     func setting() {
         for boot in ["0f0e-1", nil] {
             let stored = StoredClock(Self.reading(boot, uptime: 7, wall: 8), steadyMilliseconds: 9)
@@ -58,7 +58,7 @@ struct ClockTests {
         #expect(endless.clock(goingOnAt: Self.reading("x", uptime: 5, wall: 0)).startMilliseconds == .max)
     }
 
-    @Test("it is noticed when the wall clock is set, and the clocks are stored then and every hour")
+    @Test("a step of the wall clock is detected, and the clocks are stored after a step and every hour")
     func watch() {
         var watch = ClockWatch(wallMilliseconds: 10_000, steadyMilliseconds: 10_000)
         #expect(watch.look(wallMilliseconds: 11_400, steadyMilliseconds: 11_000) == .init())
@@ -71,7 +71,7 @@ struct ClockTests {
         #expect(hour == .init(step: nil, isStoringDue: true))
     }
 
-    @Test("times move with a clock, and stay times")
+    @Test("shifting a timestamp saturates instead of overflowing or reaching 0")
     func shifted() {
         #expect(UInt64(1_000).shifted(by: 500) == 1_500)
         #expect(UInt64(1_000).shifted(by: -400) == 600)
@@ -80,14 +80,14 @@ struct ClockTests {
         #expect(UInt64.max.shifted(by: 1) == .max)
     }
 
-    @Test("what is far ahead does not push the stamps of retained messages into the future")
+    @Test("a timestamp far in the future does not advance the clock for retained messages")
     func bound() {
         var clock = HybridClock(leadMax: 60_000)
         #expect(clock.observe(HybridTimestamp(milliseconds: 60_000), physicalMilliseconds: 0) == 60_000)
         #expect(clock.now(physicalMilliseconds: 0) == HybridTimestamp(milliseconds: 60_000, counter: 1))
         #expect(clock.observe(HybridTimestamp(milliseconds: Self.day), physicalMilliseconds: 1_000) == Self.day - 1_000)
         #expect(clock.now(physicalMilliseconds: 1_000) == HybridTimestamp(milliseconds: 60_000, counter: 2))
-        // Its own clock was ahead, and is set right.
+        // The node's own clock is ahead and is then corrected.
         _ = clock.now(physicalMilliseconds: Self.day)
         #expect(clock.now(physicalMilliseconds: 2_000) == HybridTimestamp(milliseconds: 2_000))
     }

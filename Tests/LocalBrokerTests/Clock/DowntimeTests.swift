@@ -8,7 +8,7 @@ struct DowntimeTests {
     private let day: UInt64 = 86_400_000
     private let brief: UInt64 = 300_000
 
-    @Test("sessions age only when the date has stood and no peer contradicts it")
+    @Test("sessions age only after the date has been stable for a while and no peer contradicts it")
     func confirmation() {
         let date = self.last + 400 * self.day
         var downtime = Downtime(lastDate: self.last, date: date)

@@ -6,7 +6,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What the log says of clients")
+@Suite("Log lines about clients")
 struct ClientLogTests {
     private static func run(
         _ log: LogLines,
@@ -20,9 +20,9 @@ struct ClientLogTests {
         try await TestBroker.run(configuration, body)
     }
 
-    // MARK: Coming and going
+    // MARK: Connecting and disconnecting
 
-    @Test("a takeover is told at info: whose session, and both addresses")
+    @Test("a takeover is logged at info level with the client ID and both addresses")
     func takeover() async throws {
         let log = LogLines()
         try await Self.run(log) { broker in
@@ -38,14 +38,14 @@ struct ClientLogTests {
         }
     }
 
-    /// Ends a client's connection, after which the log is to say why.
+    /// A way to end a client's connection, and the reason that the log should give.
     struct End: Sendable, CustomTestStringConvertible {
         var testDescription: String
         var body: @Sendable (TestClient, TestBroker) async throws -> Void
     }
 
     @Test(
-        "at debug a client's connect and disconnect are told, with the reason",
+        "connects and disconnects are logged at debug level, with the reason",
         arguments: [
             End(testDescription: "by the client, 0x00") { client, _ in try await client.disconnect() },
             End(testDescription: "by the client, 0x04") { client, _ in
@@ -81,7 +81,7 @@ struct ClientLogTests {
         }
     }
 
-    @Test("at info nothing is told of clients that come and go", arguments: [ProtocolVersion.v311, .v5])
+    @Test("connects and disconnects are not logged at info level", arguments: [ProtocolVersion.v311, .v5])
     func quiet(version: ProtocolVersion) async throws {
         let log = LogLines()
         try await Self.run(log) { broker in
@@ -94,7 +94,7 @@ struct ClientLogTests {
 
     // MARK: Refused
 
-    @Test("a refused login names the user, written so that it ends no line")
+    @Test("a refused login is logged with the user name, with newlines escaped")
     func refusedLogin() async throws {
         let log = LogLines()
         try await TestFiles.run { files in
@@ -109,7 +109,7 @@ struct ClientLogTests {
         }
     }
 
-    @Test("a packet that is too large names its size and the setting", arguments: [true, false])
+    @Test("an oversized packet is logged with its size and the setting that limits it", arguments: [true, false])
     func tooLarge(isConnect: Bool) async throws {
         let log = LogLines()
         let limits: (inout BrokerConfiguration) -> Void = {
@@ -132,7 +132,7 @@ struct ClientLogTests {
         }
     }
 
-    @Test("so does a frame of WebSocket that is too large")
+    @Test("an oversized WebSocket frame is logged with its size and the setting that limits it")
     func tooLargeFrame() async throws {
         let log = LogLines()
         let webSocket: (inout BrokerConfiguration) -> Void = { $0.listeners[0].webSocket = .init() }

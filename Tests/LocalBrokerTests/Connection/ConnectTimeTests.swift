@@ -6,9 +6,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("The time for CONNECT")
+@Suite("The connect timeout")
 struct ConnectTimeTests {
-    @Test("a test's client is told of its end also where the server closes at once")
+    @Test("the test client notices the close even if the server closes the connection immediately")
     func closedAtOnce() async throws {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { $0.close() }

@@ -16,7 +16,7 @@ struct ConnectionCoreTests {
         return core
     }
 
-    @Test("what only a server sends is refused in every phase", arguments: serverOnly)
+    @Test("packets that only a server sends are refused in every phase", arguments: serverOnly)
     func serverPackets(type: PacketType) {
         for phase in [ConnectionCore.Phase.awaitingConnect, .connecting, .connected, .closed] {
             #expect(self.core(phase).onPacket(type) == .refuse(.protocolError, requirement: "MQTT 2.1.2"))
@@ -24,7 +24,7 @@ struct ConnectionCoreTests {
     }
 
     @Test(
-        "each packet of a client has its verdict in each phase",
+        "each client packet is handled, held or refused according to the connection's phase",
         arguments: PacketType.allCases.filter { !serverOnly.contains($0) }
     )
     func clientPackets(type: PacketType) {
@@ -42,7 +42,7 @@ struct ConnectionCoreTests {
     }
 
     @Test(
-        "between AUTH to the client and its answer only AUTH and DISCONNECT are taken",
+        "while an AUTH challenge is pending, only AUTH and DISCONNECT are accepted",
         arguments: PacketType.allCases
     )
     func authenticating(type: PacketType) {
@@ -55,14 +55,14 @@ struct ConnectionCoreTests {
         #expect(core.phase == .connecting)
     }
 
-    @Test("a client that named a method may authenticate again")
+    @Test("a client that connected with an authentication method may re-authenticate")
     func again() {
         var core = self.core(.connecting)
         core.onConnected(keepAliveSeconds: 0, mayAuthenticateAgain: true)
         #expect(core.onPacket(.auth) == .handle)
     }
 
-    @Test("one and a half keep-alives are allowed in silence, and 0 means for ever")
+    @Test("the idle limit is 1.5 times the keep alive, and a keep alive of 0 disables it")
     func silence() {
         for (keepAlive, limit) in [(0, nil), (1, 1500), (10, 15_000), (65_535, 98_302_500)] as [(UInt16, Int64?)] {
             var core = ConnectionCore()
@@ -72,13 +72,13 @@ struct ConnectionCoreTests {
         }
     }
 
-    @Test("a client is gone when it has not been heard by the second look either")
+    @Test("a client times out only if a second check also finds it idle for too long")
     func doubt() {
         var core = self.core(.connected)
         let start = NIODeadline.uptimeNanoseconds(5)
         #expect(core.checkSilence(since: start, now: start + .milliseconds(14_999)) == .isAllowed)
         #expect(core.checkSilence(since: start, now: start + .seconds(15)) == .isDoubtful)
-        // It was heard in between, and then no more.
+        // The client sent something between the checks, and nothing afterwards.
         let heard = start + .seconds(14)
         #expect(core.checkSilence(since: heard, now: start + .seconds(16)) == .isAllowed)
         #expect(core.checkSilence(since: heard, now: start + .seconds(29)) == .isDoubtful)
@@ -89,7 +89,7 @@ struct ConnectionCoreTests {
     }
 }
 
-@Suite("How long publishers are slowed for a receiver")
+@Suite("How long a slow receiver causes backpressure")
 struct CongestionTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
@@ -107,7 +107,7 @@ struct CongestionTests {
         )
     }
 
-    @Test("not at all for one that has taken nothing for a while when too much waits for it")
+    @Test("a receiver that had already stopped reading causes no backpressure")
     func silent() {
         var congestion = Congestion()
         #expect(self.slows(&congestion, taken: 0, after: 1000, lastTaken: 749) == false)
@@ -116,7 +116,7 @@ struct CongestionTests {
         #expect(self.slows(&congestion, taken: 9, after: 2000, lastTaken: 1751) == true)
     }
 
-    @Test("for the grace, then no more until the receiver has caught up once")
+    @Test("backpressure ends after the grace period, and applies again only once the receiver has caught up")
     func grace() {
         var congestion = Congestion()
         #expect(self.slows(&congestion, taken: 0, after: 0) == true)
@@ -127,7 +127,7 @@ struct CongestionTests {
         #expect(self.slows(&congestion, taken: 1000, after: 101_000) == true)
     }
 
-    @Test("for as long as it takes a good part of its limit in every grace")
+    @Test("backpressure continues while the receiver reads enough in every grace period")
     func progress() {
         var congestion = Congestion()
         for step in 0..<10 as Range<Int64> {

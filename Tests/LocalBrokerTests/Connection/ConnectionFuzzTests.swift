@@ -3,15 +3,15 @@ import Testing
 
 @testable import LocalBroker
 
-/// Clients that send packets in any order with any content, whole, damaged and cut, to real shards and connections in
-/// virtual time. After each step the rules of MQTT and of this broker must hold for all that it has said and kept.
+/// Fuzzing clients send random packets in random order, intact, corrupt or truncated, to real shards and connections in
+/// virtual time. After each step, the broker's output and state must satisfy MQTT's rules and the broker's own.
 ///
 /// `DUNLIN_FUZZ_INPUTS` sets how many packets are sent, `DUNLIN_FUZZ_SEED` the seed of the first episode. With either of
 /// them set the seed of each episode goes to standard error before it begins, so that one that crashes can be replayed:
 /// `DUNLIN_FUZZ_SEED=n DUNLIN_FUZZ_INPUTS=1`.
 @Suite("Connections under a fuzzer")
 struct ConnectionFuzzTests {
-    @Test("any packets in any order leave the broker within its rules")
+    @Test("random packets in random order never make the broker violate its rules")
     func anything() throws {
         let firstSeed = TestEnvironment.number("DUNLIN_FUZZ_SEED")
         let inputsMax = TestEnvironment.number("DUNLIN_FUZZ_INPUTS")
@@ -35,7 +35,7 @@ struct ConnectionFuzzTests {
             seed += 1
         }
         if isByHand { TestEnvironment.say("\(tally)") }
-        // A fuzzer that is refused at the door would find nothing.
+        // Check the coverage: a fuzzer whose clients are all refused at CONNECT would find nothing.
         if inputsMax ?? 30_000 >= 10_000 { #expect(tally.isVaried, "\(tally)") }
     }
 }

@@ -46,7 +46,7 @@ struct SendPacerTests {
         #expect(later.sent >= speed * 19_000)
     }
 
-    @Test("the amount follows a link that has become slower")
+    @Test("the window shrinks when the link becomes slower")
     func slower() {
         var link = Link(roundTrip: 20)
         _ = link.run(seconds: 10, bytesPerMillisecond: 100)

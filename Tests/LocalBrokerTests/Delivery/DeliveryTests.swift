@@ -8,7 +8,7 @@ import Testing
 @Suite("Delivering messages")
 struct DeliveryTests {
     @Test(
-        "a message goes out at the lower of both QoS, between clients on different shards",
+        "a message is delivered across shards at the lower of the published and subscribed QoS",
         arguments: [QoS.atMostOnce, .atLeastOnce, .exactlyOnce],
         [QoS.atMostOnce, .atLeastOnce, .exactlyOnce]
     )
@@ -27,7 +27,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("properties go on with the message, and the expiry counts down")
+    @Test("properties are forwarded with the message, and its expiry interval counts down")
     func properties() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")
@@ -48,7 +48,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("a QoS 2 message that is sent again before PUBREL is delivered once, and its identifier is free after")
+    @Test("a QoS 2 message resent before PUBREL is delivered once, and PUBREL frees its identifier")
     func exactlyOnce() async throws {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")
@@ -72,7 +72,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("filters that overlap give one copy at the highest QoS, on the publisher's shard and on others")
+    @Test("overlapping filters deliver a message once at the highest QoS, on every shard")
     func overlap() async throws {
         try await TestBroker.run { broker in
             for index in 0..<3 {
@@ -92,7 +92,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("no local keeps a client's own messages from it, and only its own")
+    @Test("No Local suppresses only the client's own messages")
     func noLocal() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -104,7 +104,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("after UNSUBACK nothing comes any more; what was never subscribed to is said to be so")
+    @Test("nothing is delivered after UNSUBACK, which also reports filters that had no subscription")
     func unsubscribe() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -119,7 +119,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("subscribing again changes the QoS and makes no second copy")
+    @Test("subscribing again changes the QoS without duplicating messages")
     func subscribeAgain() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -131,7 +131,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("filters that are wrong, too deep or too many are refused one by one")
+    @Test("filters that are too deep or exceed the subscription limit are refused individually")
     func refusedFilters() async throws {
         try await TestBroker.run(
             .test {
@@ -160,7 +160,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("no more than the client's receive maximum are unacknowledged")
+    @Test("messages in flight never exceed the client's receive maximum")
     func receiveMaximum() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.receiveMaximum = 2 }
@@ -184,7 +184,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("what came before DISCONNECT in the same write is answered")
+    @Test("packets that precede DISCONNECT in the same write get their responses")
     func answersBeforeDisconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -208,7 +208,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("messages larger than the client takes are skipped and counted")
+    @Test("messages above the client's maximum packet size are skipped and counted")
     func maximumPacketSize() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.maximumPacketSize = 100 }
@@ -237,7 +237,7 @@ struct DeliveryTests {
         }
     }
 
-    @Test("many messages in one write are delivered in order, each QoS for itself")
+    @Test("many messages in one write are delivered in order within each QoS")
     func order() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", .v311)

@@ -5,9 +5,10 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Messages for many")
+@Suite("Fan-out to many subscribers")
 struct FanOutTests {
-    /// A broker of one shard with more clients subscribed to a topic than get a message at once, and two more clients.
+    /// Runs a test on a single shard with enough subscribers of "many" to need a fan-out, a publisher, and a subscriber
+    /// of "few".
     private static func run(
         _ body: @escaping @Sendable (Shard, _ publisher: Connection, _ other: Connection) throws -> Void
     ) async throws {
@@ -31,14 +32,14 @@ struct FanOutTests {
         }
     }
 
-    /// Messages for many go in turns from the least number on that there can be, as they do while some clients do not read.
+    /// Lowers the fan-out threshold to its minimum, as happens while some clients are not reading.
     private static func deliverInTurns(_ broker: TestBroker) async throws {
         for shard in broker.broker.shards {
             try await shard.eventLoop.submit { shard.value.delivery.lastStuckSecond = .max - 1 }.get()
         }
     }
 
-    @Test("more get a message at once while all take theirs")
+    @Test("the fan-out threshold drops while a client is stuck, and recovers afterwards")
     func atOnce() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)
@@ -68,7 +69,7 @@ struct FanOutTests {
     }
 
     @Test(
-        "a message for many waits for its turn; one for few overtakes it, unless it is the same publisher's or a will"
+        "a small delivery overtakes a queued fan-out, unless it is from the same publisher or is a will"
     )
     func overtaking() async throws {
         try await Self.run { shard, publisher, other in
@@ -85,7 +86,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("a turn ends when its time is over, and the next goes on where it ended")
+    @Test("a fan-out pauses at its deadline and resumes with the next receiver")
     func turns() async throws {
         try await Self.run { shard, publisher, _ in
             Self.publish(shard, "many", publisher)
@@ -98,7 +99,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("who must not act before what was published is delivered waits for all of it, and no longer")
+    @Test("a callback after the fan-outs runs as soon as they are complete, or at once if there are none")
     func afterwards() async throws {
         try await Self.run { shard, publisher, _ in
             var done: [Int] = []
@@ -113,7 +114,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("a publisher's messages for the same receivers go together, so that each receiver gets all of them at a time")
+    @Test("a publisher's messages for the same receivers are batched, and each receiver gets the whole batch")
     func together() async throws {
         try await Self.run { shard, publisher, _ in
             for _ in 0..<3 { Self.publish(shard, "many", publisher) }
@@ -125,7 +126,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("none joins what has begun, is waited for, is another publisher's or is long enough")
+    @Test("a message does not join a batch that has begun, is awaited, is full or has another publisher")
     func apart() async throws {
         try await Self.run { shard, publisher, other in
             Self.publish(shard, "many", publisher)
@@ -139,7 +140,9 @@ struct FanOutTests {
         }
     }
 
-    @Test("messages go together only if none is stored, as each is stored once for all", arguments: [false, true])
+    @Test(
+        "messages are batched only if none must be stored, since each is stored once for all receivers",
+        arguments: [false, true])
     func stored(keeps: Bool) async throws {
         let configuration = BrokerConfiguration.test {
             $0.shards = 1
@@ -164,7 +167,7 @@ struct FanOutTests {
         }
     }
 
-    @Test("a message whose record is longer than any packet waits for its turn like others")
+    @Test("a record larger than any MQTT packet can be queued for fan-out")
     func largest() {
         let payload = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 28, alignment: 1)
         defer { payload.deallocate() }
@@ -177,7 +180,7 @@ struct FanOutTests {
         #expect(records.withUnsafeReadableBytes { FanOut.messages(in: $0).map(\.payload.count) } == [1 << 28])
     }
 
-    @Test("a publisher waits while too much is queued")
+    @Test("a publisher is stalled while the fan-out queue is full")
     func stall() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             var clients: [TestClient] = []
@@ -195,7 +198,7 @@ struct FanOutTests {
                 #expect(!publisher.isStalled && shard.value.delivery.fanOuts.count == 1)
                 Self.publish(shard.value, "many", publisher, size: 100_000)
                 #expect(publisher.isStalled && shard.value.delivery.isFull)
-                // Nobody can slow the broker itself, so there it is delivered at once.
+                // The broker's own messages cannot be subject to backpressure, so the queue is delivered at once.
                 Self.publish(shard.value, "many", nil, size: 400_000)
                 #expect(shard.value.delivery.fanOuts.isEmpty && shard.value.delivery.fanOutWork == 0)
             }.get()
@@ -211,7 +214,7 @@ struct FanOutTests {
     }
 
     @Test(
-        "all get all of a publisher's messages in their order, on whatever shard they are",
+        "all subscribers on all shards receive a publisher's messages in order",
         arguments: [QoS.atMostOnce, .atLeastOnce]
     )
     func order(qos: QoS) async throws {

@@ -6,14 +6,14 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-@Suite("QoS 2 messages that are sent again after their node's death")
+@Suite("QoS 2 messages that are resent after their node fails")
 struct MessageOriginTests {
-    /// The client p sent a message to node 7, which died.
+    /// The origin of a message that the client sent to node 7, which then failed.
     private func first(batch: UInt64 = 10, packetID: UInt16 = 5) -> MessageOrigin {
         MessageOrigin(node: 7, publisher: 99, packetID: packetID, batch: batch)
     }
 
-    /// It sends the message again to node 8.
+    /// The origin of the same message when the client resends it to node 8.
     private func again(after batch: UInt64 = 0, isCopied: Bool = false, packetID: UInt16 = 5) -> MessageOrigin {
         MessageOrigin(
             node: 8,
@@ -26,7 +26,7 @@ struct MessageOriginTests {
 
     // MARK: Values
 
-    @Test("an origin travels with a record, and is left out for nodes of the release before")
+    @Test("a record carries its origin to peers, and omits it in queues and on request")
     func record() throws {
         var records = ByteBuffer()
         var plain = ByteBuffer()
@@ -60,7 +60,7 @@ struct MessageOriginTests {
         #expect(records != plain)
     }
 
-    @Test("a message is known again by its client, identifier and node, unless the identifier was free since")
+    @Test("a resent message is recognized by client, identifier and node, unless the identifier was freed since")
     func taken() throws {
         var taken = TakenMessages()
         taken.note(self.first(batch: 10))
@@ -73,18 +73,18 @@ struct MessageOriginTests {
         #expect(number(7, after: 11, 5) == 0)
         #expect(number(6, after: 0, 5) == 0)
         #expect(number(7, after: 0, 7) == 0)
-        // The later one counts.
+        // The later message with the same identifier replaces the earlier one.
         taken.note(self.first(batch: 12))
         #expect(number(7, after: 11, 5) == 3)
         for packetID in 0..<UInt16.max { taken.note(self.first(batch: 20, packetID: packetID)) }
         #expect(number(7, after: 11, 6) == 10)
         #expect(number(7, after: 21, 6) == 0)
-        // What came long ago is forgotten.
+        // Old entries are evicted.
         for _ in 0..<TakenMessages.countMax { taken.note(MessageOrigin(node: 1, publisher: 1, packetID: 1, batch: 1)) }
         #expect(number(7, after: 0, 6) == 0)
     }
 
-    @Test("each session of a dead node knows when its client's identifiers became free")
+    @Test("each session of a failed node knows in which batch its client's identifiers were freed")
     func freed() {
         var freed = FreedIdentifiers(after: 3)
         let session = Stored.Session(number: 1, clientID: "c", userName: nil, expirySeconds: 9, disconnectedAt: 0)
@@ -95,12 +95,13 @@ struct MessageOriginTests {
         freed.note(.delete(.receipt(session: 2, packetID: 6)), in: 8)
         let former = freed.formerNodes(77)
         var first = former.former(of: 1, copied: [6, 9])
-        // It sends again: what the copy has, what it has not, and what it never had before.
+        // The client resends identifiers whose receipts are in the replica (6, 9), were deleted (5), or never existed
+        // (10).
         #expect(first.messageSentAgain(6) == .init(node: 77, batch: 7, isCopied: true))
         #expect(first.messageSentAgain(9) == .init(node: 77, batch: 4, isCopied: true))
         #expect(first.messageSentAgain(5) == .init(node: 77, batch: 6, isCopied: false))
         #expect(first.messageSentAgain(10) == .init(node: 77, batch: 4, isCopied: false))
-        // These are other messages.
+        // A second use of an identifier is a new message.
         for packetID in [5, 6, 9, 10] as [UInt16] { #expect(first.messageSentAgain(packetID) == nil) }
         first.endRepetition()
         #expect(first.messageSentAgain(11) == nil)
@@ -110,7 +111,7 @@ struct MessageOriginTests {
         #expect(other.messageSentAgain(7) == .init(node: 77, batch: 3, isCopied: false))
     }
 
-    @Test("of many identifiers a session takes the latest along, and knows nothing of what came before the copy")
+    @Test("a session keeps only the latest freed identifiers, and assumes nothing from before the replica began")
     func manyFreed() {
         var freed = FreedIdentifiers(after: 0)
         for packetID in 1...UInt16(3_000) {
@@ -125,7 +126,7 @@ struct MessageOriginTests {
         #expect(unknown.messageSentAgain(4) == nil)
     }
 
-    @Test("ended sessions do not displace what is known about the others", arguments: [false, true])
+    @Test("ended sessions do not evict the freed identifiers of other sessions", arguments: [false, true])
     func endedSessions(removesAllRows: Bool) {
         var freed = FreedIdentifiers(after: 0)
         freed.note(.delete(.receipt(session: 1, packetID: 5)), in: 2)
@@ -140,7 +141,7 @@ struct MessageOriginTests {
 
     // MARK: With a broker
 
-    @Test("who has had a message from the dead node does not get it from another one, whatever shard it is on")
+    @Test("a subscriber on any shard that got a message from the failed node does not get it again from another")
     func known() async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("a")
@@ -153,7 +154,7 @@ struct MessageOriginTests {
             }
             try await dead.publish("t", "1", qos: .exactlyOnce, origin: self.first())
             try await other.publish("t", "1", qos: .exactlyOnce, origin: self.again())
-            // This one did not come from the dead node, and that one was another message with the same identifier.
+            // Message 2 never came from the failed node. Message 3 is a new one that reuses the first identifier.
             try await other.publish("t", "2", qos: .exactlyOnce, origin: self.again(packetID: 6))
             try await other.publish("t", "3", qos: .exactlyOnce, origin: self.again(after: 11))
             for client in clients {
@@ -194,7 +195,9 @@ struct MessageOriginTests {
         }
     }
 
-    @Test("who subscribes between the two gets the message that is sent again", arguments: [false, true])
+    @Test(
+        "a subscription made between the original and the resent message receives the resent one",
+        arguments: [false, true])
     func newcomer(isApplication: Bool) async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("a")

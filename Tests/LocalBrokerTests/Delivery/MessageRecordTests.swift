@@ -7,7 +7,7 @@ import Testing
 @Suite("The record of a message")
 struct MessageRecordTests {
     @Test(
-        "comes back as it was written",
+        "a record survives a round trip",
         arguments: [QoS.atMostOnce, .atLeastOnce, .exactlyOnce],
         [false, true]
     )
@@ -44,7 +44,7 @@ struct MessageRecordTests {
         }
     }
 
-    @Test("gets another expiry in place, alone or among others, and only if it has one")
+    @Test("shifting the expiry changes only those records in a buffer that have one")
     func shiftedExpiry() {
         var buffer = ByteBuffer()
         let messages: [(expiry: UInt64, stamp: UInt64)] = [(5_000, 0), (0, 0), (7_000, 9), (0, 9), (100, 0)]
@@ -62,13 +62,13 @@ struct MessageRecordTests {
             }
         }
         #expect(read == [4_000, 0, 6_000, 0, 1])
-        // What is no record is left as it is.
+        // Malformed data is left unchanged.
         var torn = ByteBuffer(bytes: [0x7F, 0x30, 0, 0])
         MessageRecord.shiftExpiry(in: &torn, by: 5)
         #expect(torn == ByteBuffer(bytes: [0x7F, 0x30, 0, 0]))
     }
 
-    @Test("that is for share groups names them, their key and its hops")
+    @Test("a record for share groups carries their filters, a key and a hop count")
     func groups() throws {
         var names = ByteBuffer()
         NamedGroups.begin(key: 0x0102_0304, hops: 2, in: &names)
@@ -95,14 +95,14 @@ struct MessageRecordTests {
             #expect(groups.hops == 2)
             #expect(groups.filters == [octets("$share/g/t"), octets("$share/h/#")])
         }
-        // A filter that is longer than what there is names nothing.
+        // A filter whose length exceeds the data is ignored.
         ([0, 0, 0, 0, 1, 0, 3, 65, 66] as [UInt8]).withUnsafeBytes { bytes in
             #expect(NamedGroups(bytes)?.filters == [])
         }
         ([0, 0, 0, 1] as [UInt8]).withUnsafeBytes { #expect(NamedGroups($0)?.key == nil) }
     }
 
-    @Test("cut short or with unknown flags is not read, and never read beyond its end")
+    @Test("a truncated record or one with unknown flags is rejected without reading past its end")
     func damage() {
         var buffer = ByteBuffer()
         withMessage(topic: "topic", payload: "", properties: [1, 1], expiry: 1, stamp: 1) {
@@ -129,9 +129,9 @@ struct MessageRecordTests {
     }
 }
 
-@Suite("An outbox")
+@Suite("The buffer of messages for another shard")
 struct OutboxTests {
-    @Test("hands every message with its receivers to the other shard")
+    @Test("the buffer passes each message to the other shard with its receivers")
     func walk() {
         var outbox = Outbox()
         for index in 0..<3 {

@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Subscribers end on the retained value")
+@Suite("Subscribers converge on the retained value")
 struct RetainedCatchUpTests {
     /// A broker with one subscriber of the topic `t`. Timestamps are given as counters within one millisecond.
     private struct Bench {
@@ -121,7 +121,7 @@ struct RetainedCatchUpTests {
         }
     }
 
-    @Test("the winner follows an older value once")
+    @Test("after an older value is delivered, the newer retained value is delivered again once")
     func olderValueInBetween() throws {
         let bench = try Bench()
         bench.repair("new", counter: 4)

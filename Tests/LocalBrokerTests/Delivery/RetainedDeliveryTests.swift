@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Retained messages for subscribers")
 struct RetainedDeliveryTests {
-    @Test("a retained message goes to who subscribes later, until it is cleared")
+    @Test("new subscribers receive a retained message until it is cleared")
     func setAndClear() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -49,7 +49,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a live message has RETAIN only for who wants it as published")
+    @Test("a live message keeps its RETAIN flag only for subscriptions with Retain As Published")
     func asPublished() async throws {
         try await TestBroker.run { broker in
             let plain = try await broker.connect("a")
@@ -69,7 +69,7 @@ struct RetainedDeliveryTests {
     }
 
     @Test(
-        "many retained messages reach a client with a small window, each once, and go on where it left after a reconnect"
+        "many retained messages reach a client with a small window once each, even across a reconnect"
     )
     func many() async throws {
         try await TestBroker.run { broker in
@@ -105,7 +105,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("after UNSUBACK no more retained messages are begun")
+    @Test("after UNSUBACK, no further retained messages are queued")
     func unsubscribe() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p", .v311)
@@ -131,7 +131,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("a retained message that cannot be kept is refused and reaches nobody; who cannot be told still reaches all")
+    @Test("at the retained limit, a message is refused if its publisher can be told, and else only forwarded")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             let watcher = try await broker.connect("w")
@@ -160,7 +160,7 @@ struct RetainedDeliveryTests {
     }
 
     @Test(
-        "a message that is published here comes after one of a node whose clock is far ahead, and so does what clears it"
+        "a local retained message or deletion supersedes one from a node whose clock is far ahead"
     )
     func behindTheFuture() async throws {
         try await TestBroker.run { broker in
@@ -183,7 +183,7 @@ struct RetainedDeliveryTests {
         }
     }
 
-    @Test("what clears a topic never has the stamp of a message that another node publishes at the same moment")
+    @Test("a deletion never gets the same timestamp as a concurrent message from another node")
     func deletionsAndMessages() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -192,7 +192,7 @@ struct RetainedDeliveryTests {
             for (topic, stamp) in [("t", tomorrow), ("u", tomorrow + 1)] {
                 try await peer.publish(topic, "of tomorrow", stamp: stamp)
                 var last = stamp
-                // Both nodes would give the next stamp to what they publish now.
+                // Both nodes would use the next timestamp now, so messages get even ones and deletions odd ones.
                 for payload in ["", "x", "y", ""] {
                     try await publisher.publish(topic, payload, .atLeastOnce, retain: true)
                     let found = octets(topic).withUnsafeBytes { broker.broker.retained.stamp(topic: $0) }

@@ -9,7 +9,7 @@ import Testing
 struct SharedSubscriptionTests {
     private let filter = "$share/g/t/+"
 
-    /// Takes all messages until the client has got what was sent before a marker, and acknowledges them.
+    /// Receives and acknowledges messages up to the marker, and returns the payloads before it.
     private func collect(_ client: TestClient, until marker: String) async throws -> [String] {
         var texts: [String] = []
         while true {
@@ -85,7 +85,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("a member that is away is passed over while another is there, and queues when nobody is")
+    @Test("an offline member is skipped while another is online, and queues messages otherwise")
     func away() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -94,7 +94,7 @@ struct SharedSubscriptionTests {
             let other = try await broker.connect("other")
             try await other.subscribe(self.filter)
             try await kept.disconnect()
-            // The change of the group is on its way; SUBACK of a later one says that it is there.
+            // The group is updated asynchronously. The SUBACK of a later change shows that the update is applied.
             try await other.subscribe("x")
             for index in 0..<10 { try await publisher.publish("t/1", "\(index)") }
             for index in 0..<10 { try await other.expectMessage("t/1", "\(index)") }
@@ -109,7 +109,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("what a member has not acknowledged goes to another one when its session ends", arguments: [true, false])
+    @Test("a member's unacknowledged messages go to another member when its session ends", arguments: [true, false])
     func redistributed(isAborted: Bool) async throws {
         try await TestBroker.run { broker in
             let leaver = try await broker.connect("leaver") { $0.receiveMaximum = 2 }
@@ -128,7 +128,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("a QoS 2 message under way to a member goes to nobody else; one that waits does [MQTT-4.8.2-5]")
+    @Test("when a member leaves, its queued QoS 2 messages are reassigned but not those in flight [MQTT-4.8.2-5]")
     func exactlyOnce() async throws {
         try await TestBroker.run { broker in
             let leaver = try await broker.connect("leaver") { $0.receiveMaximum = 1 }
@@ -161,7 +161,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("an unsubscribed member gets nothing more, and what it was given stays its own")
+    @Test("an unsubscribed member gets no new messages, but still receives those in its queue")
     func unsubscribed() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", keeps: true) { $0.receiveMaximum = 1 }
@@ -179,7 +179,7 @@ struct SharedSubscriptionTests {
         }
     }
 
-    @Test("a filter that only looks like a shared one is refused to a client of MQTT 3")
+    @Test("an MQTT 3 client's malformed shared filter is refused")
     func malformed() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", .v311)

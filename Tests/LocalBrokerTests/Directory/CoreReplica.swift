@@ -14,7 +14,7 @@ struct CoreReplica {
         for change in changes { try self.apply(change) }
     }
 
-    /// A well-formed hash that takes no time to make.
+    /// A well-formed password hash that is cheap to create.
     static func hash(_ salt: UInt8, iterations: Int = 4096) -> String {
         SCRAMVerifier(salt: [salt], iterations: iterations).description
     }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("An event by itself")
+@Suite("Event values")
 struct BrokerEventTests {
     private static let client = ClientInfo(clientID: "c\n")
     private static let message = Message("t/\u{1}", "x")
@@ -32,7 +32,7 @@ struct BrokerEventTests {
         (.missed(4), [], "missed: 4"),
     ]
 
-    @Test("it knows its kind, and says in one line what has happened")
+    @Test("each event has its kind and a one-line description")
     func kinds() {
         for (event, kind, line) in Self.all {
             #expect(event.kind == kind)
@@ -40,7 +40,7 @@ struct BrokerEventTests {
         }
     }
 
-    @Test("each kind is one of its own")
+    @Test("each kind of event has its own bit")
     func distinct() {
         let kinds = Self.all.map { $0.1 }.filter { !$0.isEmpty }
         #expect(Set(kinds).count == kinds.count)

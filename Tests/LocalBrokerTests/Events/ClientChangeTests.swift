@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Changes of clients")
 struct ClientChangeTests {
-    @Test("they say the same as events, in the same order, and cost no description of the client")
+    @Test("client changes have the same text and order as the corresponding events")
     func order() async throws {
         try await TestBroker.run { broker in
             let told = Mutex<[String]>([])
@@ -24,7 +24,7 @@ struct ClientChangeTests {
         }
     }
 
-    @Test("lost messages are told together, by cause")
+    @Test("dropped messages are reported in batches, by cause")
     func dropped() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 10 }) { broker in
             let told = Mutex<[DroppedMessages]>([])
@@ -43,7 +43,7 @@ struct ClientChangeTests {
             #expect(isComplete)
             let messages: [DroppedMessages] = told.withLock { $0 }
             #expect(messages.allSatisfy { $0.clientID == "c" && $0.cause == .queueFull })
-            // They are told about once a second, and not one by one.
+            // They are reported about once a second, not individually.
             #expect(messages.count < 10)
         }
     }

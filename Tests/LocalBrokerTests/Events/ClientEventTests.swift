@@ -17,7 +17,7 @@ struct ClientEventTests {
 
     // MARK: Connections
 
-    /// Ends a client's connection, after which an event is to say why.
+    /// A way to end a client's connection, and the reason that the event should give.
     struct End: Sendable, CustomTestStringConvertible {
         var ending: ConnectionEnding
         var testDescription: String { "\(self.ending)" }
@@ -30,7 +30,7 @@ struct ClientEventTests {
     }
 
     @Test(
-        "one that comes and goes is told of, with the reason",
+        "connecting and disconnecting produce events, with the reason for the disconnect",
         arguments: [
             End(.goodbye(.normalDisconnection)) { client, _ in try await client.disconnect() },
             End(.goodbye(.disconnectWithWillMessage)) { client, _ in
@@ -52,7 +52,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("a client that is silent beyond its keep-alive is told of as such, on whatever shard")
+    @Test("a keep-alive timeout is reported as the reason for the disconnect")
     func silent() async throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let feed = broker.shared.events.open(.clients, FeedBuffer())
@@ -64,7 +64,7 @@ struct ClientEventTests {
         #expect(feed.take() == nil)
     }
 
-    @Test("it tells who the client is: its user, address, listener, and CONNECT without the password")
+    @Test("events carry the client's user, address, listener, and CONNECT without the password")
     func info() async throws {
         try await TestFiles.run { files in
             let path = try files.writePasswords("alice")
@@ -90,7 +90,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("of a client that came before anybody read events it is told who has gone")
+    @Test("a disconnect event identifies a client that connected before the reader started")
     func earlier() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", .v311)
@@ -102,7 +102,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("one that was given its identifier by the broker is told of by that")
+    @Test("events name a client by its assigned identifier")
     func assigned() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
@@ -114,12 +114,12 @@ struct ClientEventTests {
 
     // MARK: Takeovers
 
-    @Test("who connects again while connected has gone before it comes, on whatever shards, every time")
+    @Test("in a takeover, the disconnect event always precedes the connect event, across shards")
     func takeover() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
             let count = 60
-            // Every connection is another shard's.
+            // Each connection is accepted by another shard.
             for _ in 0..<count { _ = try await broker.connected(.test("c", keeps: true)) }
             _ = try await eventually { events.events.count >= 2 * count - 1 }
             let gone = "disconnected: c, \(ConnectionEnding.ended(.sessionTakenOver))"
@@ -128,7 +128,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("so is it where the shard that the client left has not come to the end of its tick")
+    @Test("takeover events stay in order even if the old shard has not finished its tick")
     func slowShard() throws {
         let broker = try VirtualBroker(.test(), shardCount: 2)
         let feed = broker.shared.events.open([.connected, .disconnected], FeedBuffer())
@@ -142,7 +142,7 @@ struct ClientEventTests {
         )
         try second.send([.connect(.test("c", keeps: true))])
         broker.loops[1].run()
-        // What the first shard is asked, and then its answer, without its loop, which would end the tick.
+        // Let the first shard handle the request and respond without running its loop, which would end the tick.
         for _ in 0..<2 { broker.shards[0].drainMailbox() }
         broker.loops[1].run()
         let lines = (0..<3).map { _ in feed.take().map { "\($0)" } }
@@ -154,7 +154,7 @@ struct ClientEventTests {
 
     // MARK: Sessions
 
-    @Test("the end of a session is told with its cause", arguments: [SessionEnding.expired, .cleanStart, .deleted])
+    @Test("the end of a session is reported with its cause", arguments: [SessionEnding.expired, .cleanStart, .deleted])
     func sessions(ending: SessionEnding) async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker, .sessionEnded)
@@ -171,7 +171,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("a session that moves to another node has not ended")
+    @Test("a session that migrates to another node is not reported as ended")
     func moved() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
@@ -189,7 +189,7 @@ struct ClientEventTests {
         }
     }
 
-    @Test("nobody is told of a client that has gone before its CONNACK, nor of its session", arguments: [false, true])
+    @Test("a client that disconnects before CONNACK produces no connection or session events", arguments: [false, true])
     func unheard(keeps: Bool) async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
@@ -212,7 +212,7 @@ struct ClientEventTests {
 
     // MARK: Refused
 
-    @Test("who is not let in is told of with the reason")
+    @Test("a refused client is reported with the reason")
     func refused() async throws {
         try await TestFiles.run { files in
             let path = try files.writePasswords("alice")
@@ -234,7 +234,7 @@ struct ClientEventTests {
 }
 
 extension TestBroker {
-    /// Connections that are open, of clients or not.
+    /// The number of open connections, including those without an accepted CONNECT.
     func connectionCount() async throws -> Int {
         var count = 0
         for shard in self.broker.shards {

@@ -4,7 +4,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Events that wait for a reader")
+@Suite("The event buffer")
 struct EventBufferTests {
     private static func all(_ buffer: inout EventBuffer) -> [String] {
         var lines: [String] = []
@@ -18,7 +18,7 @@ struct EventBufferTests {
         for number in numbers { buffer.add(.retained("\(number)")) }
     }
 
-    @Test("they come in order, and none is missing while there is room")
+    @Test("events are read in order, and none is dropped while there is room")
     func order() {
         var buffer = EventBuffer(FeedBuffer(count: 3))
         Self.add(1...3, to: &buffer)
@@ -29,7 +29,7 @@ struct EventBufferTests {
     }
 
     @Test(
-        "the oldest are lost, and their number comes in their place",
+        "by default, a full buffer drops the oldest events and reports their count in their place",
         arguments: [FeedBuffer.WhenFull.dropOldest, .slowPublishers]
     )
     func oldest(whenFull: FeedBuffer.WhenFull) {
@@ -40,7 +40,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["6"])
     }
 
-    @Test("or the newest, and their number comes before what follows, or at the end")
+    @Test("with dropNewest, a full buffer drops new events and reports their count in their place")
     func newest() {
         var buffer = EventBuffer(FeedBuffer(count: 2, whenFull: .dropNewest))
         Self.add(1...5, to: &buffer)
@@ -49,7 +49,7 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["2", "missed: 3", "6", "missed: 1"])
     }
 
-    @Test("they may have so many bytes together; one may always wait, however large it is")
+    @Test("the buffer has a byte limit, but always holds one event of any size")
     func bytes() {
         var buffer = EventBuffer(FeedBuffer(bytes: 1000))
         let message = Message("t", ByteBuffer(repeating: 0, count: 600))
@@ -62,14 +62,14 @@ struct EventBufferTests {
         #expect(Self.all(&buffer) == ["1", "2", "3"])
     }
 
-    @Test("a buffer for none has one")
+    @Test("a buffer of size 0 still holds one event")
     func none() {
         var buffer = EventBuffer(FeedBuffer(count: 0, bytes: 0))
         Self.add(1...3, to: &buffer)
         #expect(Self.all(&buffer) == ["missed: 2", "3"])
     }
 
-    @Test("what clients choose the size of counts")
+    @Test("an event's size includes the will and properties that the client sent")
     func memory() {
         var connect = Connect(version: .v5, clientIdentifier: "a")
         connect.will = Will(topic: "t", payload: [UInt8](repeating: 0, count: 10_000))

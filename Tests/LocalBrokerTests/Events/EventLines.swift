@@ -19,7 +19,7 @@ final class EventLines: Sendable {
     var lines: [String] { self.events.map(\.description) }
     var hasEnded: Bool { self.read.withLock { $0.hasEnded } }
 
-    /// Waits for all of these, and expects that there are no others before them.
+    /// Waits for as many events as there are lines, and expects exactly these.
     func expect(_ lines: String..., sourceLocation: SourceLocation = #_sourceLocation) async throws {
         _ = try await eventually { self.events.count >= lines.count }
         #expect(self.lines == lines, sourceLocation: sourceLocation)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Reading events")
 struct EventReaderTests {
-    @Test("a reader that is too slow loses the oldest, finds their number in their place, and holds nobody up")
+    @Test("a full buffer drops the oldest events and reports their count, without blocking the broker")
     func slow() async throws {
         try await TestBroker.run { broker in
             let events = broker.broker.events(.connected, buffer: FeedBuffer(count: 2))
@@ -17,7 +17,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("each reader gets the kinds that it has asked for, all of them")
+    @Test("each reader gets exactly the kinds of events that it requested")
     func kinds() async throws {
         try await TestBroker.run { broker in
             let coming = EventLines(broker.broker.events(.connected))
@@ -28,14 +28,14 @@ struct EventReaderTests {
         }
     }
 
-    @Test("the sequence ends when the broker has stopped, after all that has happened")
+    @Test("the sequence ends after its last event when the broker stops")
     func end() async throws {
         let broker = try await Broker.start(configuration: .test())
         let events = broker.events()
         let test = TestBroker(broker: broker, address: try #require(broker.addresses.first))
         _ = try await test.connect("c", keeps: true)
         await broker.stop()
-        // What waits outlives the broker.
+        // Buffered events can still be read after the broker has stopped.
         let lines = EventLines(events)
         #expect(try await eventually { lines.hasEnded })
         try await lines.expect("connected: c", "disconnected: c, \(ConnectionEnding.ended(.serverShuttingDown))")
@@ -44,7 +44,7 @@ struct EventReaderTests {
         #expect(late.events.isEmpty)
     }
 
-    @Test("a task that is cancelled reads no further, whether it waits or not")
+    @Test("a cancelled task stops reading, whether or not it is waiting for an event")
     func cancelled() async throws {
         try await TestBroker.run { broker in
             let events = broker.broker.events(.connected)
@@ -67,7 +67,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("events are made only while somebody holds the sequence, and of kinds that somebody reads")
+    @Test("events are created only while a reader holds a sequence for their kind")
     func unread() async throws {
         try await TestBroker.run { broker in
             let readers = broker.broker.shared.events
@@ -84,7 +84,7 @@ struct EventReaderTests {
         }
     }
 
-    @Test("many tasks that wait get an event each")
+    @Test("several waiting tasks each get one event")
     func tasks() async throws {
         let feed = EventFeed(.retained, FeedBuffer())
         let topics = await withTaskGroup(of: String.self) { group in

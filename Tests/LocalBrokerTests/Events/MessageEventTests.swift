@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Events of messages and subscriptions")
 struct MessageEventTests {
-    /// Has the shard of a connected client do something with its session.
+    /// Runs `body` on the shard of a connected client, with the client's session.
     private static func withSession(
         _ id: String,
         of broker: TestBroker,
@@ -23,7 +23,7 @@ struct MessageEventTests {
 
     // MARK: Messages
 
-    @Test("a message that a client has published comes with all that belongs to it; others' and the broker's do not")
+    @Test("only a client's own publish produces an event, which carries the complete message")
     func published() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events([.published, .unrouted]))
@@ -57,7 +57,7 @@ struct MessageEventTests {
         }
     }
 
-    @Test("a message is acknowledged once: at QoS 1 by PUBACK, at QoS 2 by PUBREC, and not by an error")
+    @Test("an acknowledgement event comes once, on a successful PUBACK at QoS 1 or PUBREC at QoS 2")
     func acknowledged() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events(.acknowledged))
@@ -79,7 +79,7 @@ struct MessageEventTests {
         }
     }
 
-    @Test("subscriptions and retained topics are told with their options and names")
+    @Test("subscription events carry their options, and retained events their topic")
     func subscriptions() async throws {
         try await TestBroker.run { broker in
             let events = EventLines(broker.broker.events([.subscriptions, .retained]))
@@ -104,7 +104,7 @@ struct MessageEventTests {
 
     // MARK: Dropped
 
-    @Test("messages that a client does not get are told of with their number and the cause")
+    @Test("dropped messages are reported with their count and cause")
     func dropped() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 2 }) { broker in
             let events = EventLines(broker.broker.events(.dropped))
@@ -133,7 +133,7 @@ struct MessageEventTests {
         }
     }
 
-    @Test("many that are dropped one after another make one event for each client")
+    @Test("consecutive drops are combined into one event per client and cause")
     func many() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let feed = broker.shared.events.open(.dropped, FeedBuffer())

@@ -17,7 +17,7 @@ struct ReplayBufferTests {
         return times
     }
 
-    @Test("a peer can copy it in parts of any size", arguments: [1, 22, 23, 50, 1_000])
+    @Test("a peer can copy the buffer in parts of any size", arguments: [1, 22, 23, 50, 1_000])
     func copy(size: Int) {
         let source = self.filled()
         var (copy, pending, position) = (ReplayBuffer(), [UInt8](), 0)

@@ -11,10 +11,10 @@ import Glibc
 import Darwin
 #endif
 
-@Suite("Reading what is no ordinary file")
+@Suite("Reading special files")
 struct FileContentsTests {
     @Test(
-        "what cannot be read is told",
+        "an unreadable file is reported with the cause",
         arguments: [
             ("/", "Is a directory"), ("/no such file", "No such file"), ("/dev/zero", "larger than 100000 bytes"),
         ]
@@ -28,7 +28,7 @@ struct FileContentsTests {
         #expect(try FileContents.read("/dev/null") == [])
     }
 
-    /// Runs a test with a pipe that has a name, whose reading end the test opens.
+    /// Runs a test with the path of a named pipe, which the test opens for reading.
     private func withPipe(_ body: (String) async throws -> Void) async throws {
         try await TestFiles.run { files in
             let path = files.directory + "pipe"
@@ -37,11 +37,11 @@ struct FileContentsTests {
         }
     }
 
-    @Test("a pipe is read to its end, also when its writer comes later")
+    @Test("a pipe is read to its end, even if its writer opens it later")
     func pipe() async throws {
         try await self.withPipe { path in
             let writer = Thread {
-                // It opens when somebody reads.
+                // This blocks until the reader opens the pipe.
                 let descriptor = open(path, O_WRONLY)
                 _ = [UInt8]("alice".utf8).withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
                 close(descriptor)
@@ -52,7 +52,7 @@ struct FileContentsTests {
         }
     }
 
-    @Test("a pipe that nothing comes out of is an error, and does not hold anybody up")
+    @Test("an empty pipe is an error and does not block the reader")
     func emptyPipe() async throws {
         try await self.withPipe { path in
             let writer = Thread { close(open(path, O_WRONLY)) }

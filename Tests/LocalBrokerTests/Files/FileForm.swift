@@ -1,6 +1,6 @@
 import Testing
 
-/// The ways in which editors, shells and people save one and the same text.
+/// The encodings and line endings with which editors, shells and people save the same text.
 enum FileForm: String, CaseIterable, CustomTestStringConvertible {
     case plain = "as it is"
     case mark = "with a byte order mark"

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The text of a file")
 struct FileTextTests {
-    @Test("it is the same however it was saved", arguments: FileForm.allCases)
+    @Test("a file decodes to the same text however it was saved", arguments: FileForm.allCases)
     func forms(form: FileForm) {
         let lines = ["# Grüße 🦆", "", "a: b", "ﬁn"]
         let text = FileText.decode(form.bytes(lines.map { $0 + "\n" }.joined()))
@@ -20,19 +20,19 @@ struct FileTextTests {
         #expect(!FileText.isDamaged(text))
     }
 
-    /// "# Grüße" as an old editor saves it, and what else is no text.
+    /// "# Grüße" in Latin-1, and other byte sequences that are not valid text.
     static let damaged: [[UInt8]] = [
         [0x23, 0x20, 0x47, 0x72, 0xFC, 0xDF, 0x65], [0xFF], [0xC3], [0xE2, 0x82], [0xED, 0xA0, 0x80], [0x41, 0x42, 0],
     ]
 
-    @Test("what is no text is found, and written as it was", arguments: damaged)
+    @Test("invalid text is detected, and is written back unchanged", arguments: damaged)
     func damage(bytes: [UInt8]) {
         let text = FileText.decode(Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
         #expect(FileText.isDamaged(text))
         #expect(FileText.encode(text) == Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
     }
 
-    @Test("what is no text does no harm in a comment, and elsewhere its line is told")
+    @Test("invalid text is tolerated in comments, and reported with its line number elsewhere")
     func comment() throws {
         let latin: [UInt8] = [0x47, 0x72, 0xFC, 0xDF, 0x65]
         let comment = FileText.decode(Array("a\n  # ".utf8) + latin + Array("\r\nb\n".utf8))
@@ -46,7 +46,7 @@ struct FileTextTests {
         }
     }
 
-    @Test("lines of UTF-16 behind others are told, and UTF-16 that is cut or broken")
+    @Test("UTF-16 appended to UTF-8 is reported, as is truncated or invalid UTF-16")
     func mixed() {
         let appended = FileText.decode(Array("a\nb\n".utf8) + FileForm.unmarked.bytes("c:d\n"))
         #expect { try FileText.requireIntact(appended, hasComments: true) } throws: {
@@ -57,7 +57,7 @@ struct FileTextTests {
         }
     }
 
-    @Test("no bytes are too strange, and none make more characters than there are of them")
+    @Test("arbitrary bytes decode without a crash, to at most one character per byte")
     func anything() {
         var generator = SplitMix64(seed: 7)
         let bytes: [UInt8] = [0, 0x0A, 0x0D, 0x41, 0xBB, 0xBC, 0xBF, 0xC3, 0xD8, 0xED, 0xEF, 0xFE, 0xFF]

@@ -14,7 +14,7 @@ struct PEMFileTests {
     private static let block = "-----BEGIN A B-----\nAAEC\n-----END A B-----\n"
 
     @Test(
-        "a block is read with text around it, indented, on one line, in long lines, and right behind another",
+        "a PEM block is read despite surrounding text, indentation, unusual line breaks or an adjacent block",
         arguments: [
             "Bag Attributes\n  name: x\n\(block)\ntext\n", "\n\n  -----BEGIN A B-----\n  AAEC\n  -----END A B-----",
             "-----BEGIN A B-----AAEC-----END A B-----", #"-----BEGIN A B-----\nAA\nEC\n-----END A B-----\n"#,
@@ -27,7 +27,7 @@ struct PEMFileTests {
         #expect(try file.blocks.map { try $0.text() } == [Self.block, Self.block])
     }
 
-    @Test("lines are given the length that libraries ask for")
+    @Test("long lines are wrapped at the 64 characters that libraries require")
     func longLine() throws {
         let digits = String(repeating: "AAEC", count: 40)
         let text = try #require(PEMFile("-----BEGIN A-----\n\(digits)\n-----END A-----").blocks.first).text()
@@ -35,7 +35,7 @@ struct PEMFileTests {
     }
 
     @Test(
-        "a block that is cut off or damaged is told with its line, and others are read",
+        "a truncated or corrupt block is reported with its line, and the other blocks are still read",
         arguments: [
             "-----BEGIN A-----\nAAEC\n", "-----BEGIN A-----\nAAEC\n-----END B-----\n",
             "-----BEGIN A-----\nA*EC\n-----END A-----\n",
@@ -49,7 +49,7 @@ struct PEMFileTests {
         #expect(try file.blocks[2].text() == Self.block)
     }
 
-    @Test("a key without all of its dashes does not show in what is told of the file")
+    @Test("a key with a malformed BEGIN line does not leak into the file's description")
     func secret() {
         let file = PEMFile("-----BEGIN PRIVATE KEY----\nMIGHAgEAMBMG\n-----END PRIVATE KEY-----\n")
         #expect(file.labels == "PRIVATE KEY")
@@ -77,7 +77,7 @@ struct PEMFileTests {
         return block("EC PARAMETERS", curve) + block("EC PRIVATE KEY", key)
     }
 
-    @Test("the certificate of the key comes first and what has signed it behind it, in whatever order they stand")
+    @Test("the key's certificate is put first and its issuer after it, whatever their order in the file")
     func chain() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -121,7 +121,7 @@ struct PEMFileTests {
         ("", "expected a line like '-----BEGIN PRIVATE KEY-----'"),
     ]
 
-    @Test("a key that cannot be used is told with its cause and what to do", arguments: wrongKeys)
+    @Test("an unusable key is reported with the cause and the remedy", arguments: wrongKeys)
     func wrongKey(text: String, reason: String) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -132,7 +132,7 @@ struct PEMFileTests {
         }
     }
 
-    @Test("the order of a chain follows from who has signed whom")
+    @Test("a chain is ordered by following the issuers")
     func order() throws {
         func name(_ text: String) throws -> DistinguishedName { try DistinguishedName { CommonName(text) } }
         func names(_ pairs: [(String, String)]) throws -> [CertificateChain.Names] {

@@ -30,7 +30,7 @@ struct BrokerSubscribeTests {
         }
     }
 
-    @Test("an absent client finds the messages when it is back, also those of a share group")
+    @Test("messages are queued for an offline client, including those of a share group")
     func absent() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", keeps: true)
@@ -47,7 +47,7 @@ struct BrokerSubscribeTests {
         }
     }
 
-    @Test("the subscription outlives the broker, as the session does")
+    @Test("a subscription made for a persistent session survives a restart")
     func stored() async throws {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test { $0.storage = .directory(directory) }
@@ -65,7 +65,7 @@ struct BrokerSubscribeTests {
         }
     }
 
-    @Test("neither rules nor hooks are asked")
+    @Test("subscribing on a client's behalf bypasses the ACL and the hooks")
     func unasked() async throws {
         let record = HookRecord()
         try await TestFiles.run { files in
@@ -88,7 +88,7 @@ struct BrokerSubscribeTests {
         }
     }
 
-    @Test("a client without a session here is told so, and a stopped broker answers")
+    @Test("subscribing returns error codes for an unknown client and on a stopped broker")
     func unknown() async throws {
         let broker = try await Broker.start(configuration: .test())
         #expect(

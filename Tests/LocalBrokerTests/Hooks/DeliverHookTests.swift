@@ -5,9 +5,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("The application's judge of deliveries")
+@Suite("The deliver hook")
 struct DeliverHookTests {
-    /// Clients get what has their identifier in it.
+    /// The hook delivers a message only to clients whose identifier appears in its payload.
     private func configuration(_ record: HookRecord) -> BrokerConfiguration {
         .hooked {
             $0.hooks.deliver = { message, receiver in
@@ -39,7 +39,7 @@ struct DeliverHookTests {
         }
     }
 
-    @Test("retained messages are judged, too, and those for absent clients")
+    @Test("the hook also applies to retained messages and to messages for offline clients")
     func retained() async throws {
         try await TestBroker.run(self.configuration(HookRecord())) { broker in
             let client = try await broker.connect("c", keeps: true)

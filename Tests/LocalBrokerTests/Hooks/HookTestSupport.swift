@@ -6,7 +6,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// What a hook was asked about, in order.
+/// Records the calls of a hook, in order.
 final class HookRecord: Sendable {
     private let texts = Mutex<[String]>([])
 
@@ -15,7 +15,7 @@ final class HookRecord: Sendable {
     func add(_ text: String) { self.texts.withLock { $0.append(text) } }
 }
 
-/// Holds hooks up until the test lets them go on.
+/// Blocks hooks until the test opens it.
 final class HookGate: Sendable {
     private struct State {
         var isOpen = false
@@ -24,7 +24,7 @@ final class HookGate: Sendable {
 
     private let state = Mutex(State())
 
-    /// How many hooks wait.
+    /// The number of blocked hooks.
     var count: Int { self.state.withLock { $0.waiters.count } }
 
     func wait() async {
@@ -37,7 +37,7 @@ final class HookGate: Sendable {
         }
     }
 
-    /// Lets all go on that wait, and all that come.
+    /// Releases the blocked hooks, and lets later ones pass.
     func open() {
         let waiters = self.state.withLock { state in
             state.isOpen = true
@@ -51,7 +51,7 @@ final class HookGate: Sendable {
 struct HookError: Error {}
 
 extension BrokerConfiguration {
-    /// With hooks that may take as long as they like.
+    /// A test configuration in which hooks do not time out.
     static func hooked(_ configure: (inout BrokerConfiguration) -> Void) -> BrokerConfiguration {
         .test { configuration in
             configuration.hooks.timeoutSeconds = 1000
@@ -61,12 +61,12 @@ extension BrokerConfiguration {
 }
 
 extension TestBroker {
-    /// How often a hook gave no verdict.
+    /// How often a hook failed to return a decision.
     var hookFailures: UInt64 { self.broker.shared.access.questions.hooks.failureCount }
 }
 
 extension TestClient {
-    /// The next packet is this acknowledgement. The reason string is for people.
+    /// Expects this acknowledgement as the next packet, ignoring its reason string.
     func expectAck(
         _ kind: AckKind,
         _ packetID: UInt16,

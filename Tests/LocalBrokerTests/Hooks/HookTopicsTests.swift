@@ -2,14 +2,14 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("The topics that a hook is asked about")
+@Suite("The topic filters of a hook")
 struct HookTopicsTests {
     private func asks(_ filters: [String], _ topic: String) -> Bool {
         Array(topic.utf8).withUnsafeBytes { HookTopics(filters).contains($0) }
     }
 
     @Test(
-        "a topic counts if one of the filters matches",
+        "a hook applies to a topic if any of its filters matches",
         arguments: [
             (["orders/#"], "orders/1", true), (["orders/#"], "orders", true), (["orders/#"], "order", false),
             (["a", "b/+"], "b/c", true), (["a", "b/+"], "b/c/d", false), (["a", "b/+"], "a", true), ([], "a", false),

@@ -4,9 +4,9 @@ import Protocol
 
 @testable import LocalBroker
 
-/// One connection of the fuzzer, and what it knows of it from the bytes that went each way.
+/// One connection of the fuzzer. It models the connection's state from the bytes sent in both directions.
 final class FuzzClient {
-    /// What the broker owes an answer for.
+    /// A packet to which the broker must respond.
     enum Request: Hashable {
         case ping
         case ack(AckKind, UInt16)
@@ -14,13 +14,13 @@ final class FuzzClient {
         case unsubscribe(UInt16, count: Int)
     }
 
-    /// Where a QoS 1 or 2 message of the broker stands.
+    /// The acknowledgement that the client owes for a QoS 1 or 2 message from the broker.
     enum Owed {
         case ack
         case received
         case complete
 
-        /// What finishes this step.
+        /// The packet that completes this step.
         var kind: AckKind {
             switch self {
             case .ack: .pubAck
@@ -36,7 +36,7 @@ final class FuzzClient {
     let transport = FuzzTransport()
     let connection: Connection
     var tally = FuzzTally()
-    /// What the broker has said, a line each, where it is asked for.
+    /// A trace with one line per packet from the broker, recorded only if `isTelling` is set.
     var heard: [String] = []
     var isTelling = false
     /// The first rule that was broken.
@@ -45,24 +45,25 @@ final class FuzzClient {
     private(set) var version = ProtocolVersion.v311
     private var connect: Connect?
     private(set) var isAccepted = false
-    /// The broker has refused the client or said goodbye: nothing may follow.
+    /// The broker has refused the client or sent DISCONNECT, so no further packet may follow.
     private var isOver = false
-    /// What was sent leaves the broker no choice but to end the connection.
+    /// The client has sent something that requires the broker to close the connection.
     private(set) var mustEnd = false
     private var wasEnded = false
     private var isResumed = false
     private(set) var owed: [UInt16: Owed] = [:]
     private var expected: [Request: Int] = [:]
-    /// Acknowledged in this step before the client has seen the message: whether the broker had sent it is not known.
+    /// Identifiers acknowledged in this step before the client saw their messages. The broker may or may not have sent
+    /// those messages yet.
     private var guessed: Set<UInt16> = []
-    /// Received, as the client has said, when it knew of no such message: the end of that may come at any time.
+    /// Identifiers for which the client sent PUBREC without having a message. Their PUBCOMP may follow at any time.
     private var receivedUnknown: Set<UInt16> = []
     /// The topic of each alias that the broker has given.
     private var aliases: [UInt16: String] = [:]
     private var order = FuzzOrder()
-    /// Sent, and not yet a whole packet.
+    /// Sent bytes that do not form a complete packet yet.
     private var incomplete: [UInt8] = []
-    /// Held back while the broker does not read.
+    /// Bytes that wait because the broker is not reading.
     private var pending: [UInt8] = []
     private let packetSizeMax: Int
 
@@ -82,7 +83,7 @@ final class FuzzClient {
         try self.channel.pipeline.syncOperations.addHandlers([self.transport, connection])
     }
 
-    /// Whether the broker still listens to it.
+    /// Whether the broker still considers the connection open.
     var isOpen: Bool { self.connection.isOpen }
     var isOnline: Bool { self.isAccepted && self.isOpen && !self.mustEnd }
 
@@ -97,7 +98,7 @@ final class FuzzClient {
         self.deliver()
     }
 
-    /// Gives the broker what it is ready to read.
+    /// Passes the pending bytes to the broker if it is reading.
     func deliver() {
         guard !self.pending.isEmpty, self.channel.isActive, self.isRead else { return }
         let bytes = self.pending
@@ -118,12 +119,12 @@ final class FuzzClient {
         self.channel.pipeline.syncOperations.fireChannelWritabilityChanged()
     }
 
-    /// The network is gone.
+    /// Simulates a lost network connection.
     func breakOff() {
         self.channel.close(promise: nil)
     }
 
-    /// Follows what a broker must make of the bytes, packet by packet, up to the one that ends the connection.
+    /// Works out the responses that the sent bytes require, packet by packet, until one must close the connection.
     private func observe(sent bytes: [UInt8]) {
         self.incomplete += bytes
         var at = 0
@@ -184,7 +185,7 @@ final class FuzzClient {
             self.expect(.ack(.pubRel, ack.packetID))
         case (.pubAck, nil), (.pubComp, nil): break
         case (.pubComp, _) where self.receivedUnknown.contains(ack.packetID): break
-        // The wrong kind.
+        // The acknowledgement has the wrong type.
         case (.pubAck, _), (.pubRec, _), (.pubComp, _): self.mustEnd = true
         }
     }
@@ -280,7 +281,7 @@ final class FuzzClient {
             self.breaks("no assigned client identifier [MQTT-3.2.2-16]")
         }
         self.isAccepted = true
-        // MQTT 3.1 cannot say it.
+        // MQTT 3.1 has no Session Present flag.
         self.isResumed = answer.sessionPresent || (connect.version == .v31 && !connect.cleanStart)
         self.tally.connectionsAccepted += 1
         if answer.sessionPresent { self.tally.sessionsResumed += 1 }
@@ -340,7 +341,7 @@ final class FuzzClient {
 
     func check(backlogMax: Int) {
         self.receive()
-        // What the broker has not read yet it may take for an answer to what it sends first.
+        // The broker may treat an acknowledgement that it has not read yet as one for a message that it sends first.
         if !self.connection.isStalled, self.connection.core.phase != .connecting { self.guessed = [] }
         if self.connection.backlog > backlogMax { self.breaks("\(self.connection.backlog) bytes wait for it") }
         guard self.isOpen else {

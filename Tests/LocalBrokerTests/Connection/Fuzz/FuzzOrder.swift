@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// Who published a message as which of its messages, written into the payload so that a receiver can tell.
+/// A message's publisher and sequence number, written into the payload so that receivers can check the order.
 struct FuzzMark: Equatable {
     static let size = 14
 
@@ -15,7 +15,7 @@ struct FuzzMark: Equatable {
         self.qos = qos
     }
 
-    /// The mark of a payload; nil if it has none, or one that was damaged on the way to the broker.
+    /// Reads the mark from a payload. Fails if there is none, or if the fuzzer corrupted it.
     init?(_ payload: ByteBuffer) {
         var payload = payload
         guard payload.readInteger(as: UInt8.self) == 0x70,
@@ -42,10 +42,11 @@ struct FuzzMark: Equatable {
     }
 }
 
-/// The order of what one connection receives: of each publisher, topic and quality of service.
+/// Checks that one connection receives messages in order, per publisher, topic and QoS.
 ///
-/// Only topics that no share group can match are looked at: what a member leaves behind comes to the others late, and
-/// may. Retained messages, and those that are sent again, are older than others and may be.
+/// It checks only topics that no share group can match, because messages that a member leaves behind may reach the
+/// other members late. Retained messages and retransmissions may also be older than earlier deliveries, and are
+/// skipped.
 struct FuzzOrder {
     private struct Stream: Hashable {
         var publisher: UInt32

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import TestSupport
 
-/// Makes the packets of fuzzing clients: of few names and identifiers, so that they meet.
+/// Generates the packets of fuzzing clients. It uses few names and identifiers, so that they often collide.
 struct FuzzPackets {
     var random: SplitMix64
     private var sequence: UInt32 = 0
@@ -55,11 +55,11 @@ struct FuzzPackets {
         if self.random.chance(20) { connect.will?.properties.messageExpiryInterval = self.random.pick([0, 1, 60]) }
     }
 
-    // MARK: What a connected client sends
+    // MARK: Packets after CONNECT
 
     /// - Parameters:
     ///   - publisher: the client's number, for its messages.
-    ///   - owed: messages that the client has and has not finished: their identifiers and what is due.
+    ///   - owed: the identifier of each unfinished incoming message, and the acknowledgement that is due for it.
     mutating func packet(_ version: ProtocolVersion, of publisher: Int, owed: [(UInt16, AckKind)]) -> Packet {
         switch self.random.below(100) {
         case 0..<32: return .publish(self.publish(version, publisher))
@@ -75,14 +75,14 @@ struct FuzzPackets {
             var auth = Auth(reason: self.random.pick([.reAuthenticate, .continueAuthentication]))
             auth.properties.authenticationMethod = "none"
             return .auth(auth)
-        // What only a server sends.
+        // Packets that only a server may send.
         case 97: return .pingResp
         case 98: return .subAck(SubAck(packetID: self.identifier(), reasons: [.success]))
         default: return .connAck(ConnAck(sessionPresent: false, reason: .success))
         }
     }
 
-    /// Messages one after another on one topic, whose order a receiver can see.
+    /// Consecutive messages on one topic, whose order receivers can check.
     mutating func burst(of publisher: Int) -> [Packet] {
         let topic = self.random.pick(["$x", "$x", "$x/y"])
         let qos = self.qos()
@@ -148,7 +148,7 @@ struct FuzzPackets {
         if kind != .pubRel, !owed.isEmpty, self.random.chance(85) {
             let (owedID, due) = self.random.pick(owed)
             id = owedID
-            // The wrong kind ends the connection.
+            // An acknowledgement of the wrong type closes the connection, so keep it rare.
             if self.random.chance(95) { kind = due }
         }
         var reason = ReasonCode.success
@@ -169,9 +169,10 @@ struct FuzzPackets {
         return disconnect
     }
 
-    // MARK: Damage
+    // MARK: Corruption
 
-    /// Changes some bytes; half the time the length is made true again, so that the damage reaches the inner fields.
+    /// Corrupts some bytes. Half the time it repairs the remaining length, so that the decoder reaches the inner
+    /// fields.
     mutating func damage(_ bytes: inout [UInt8]) {
         for _ in 0...self.random.below(3) {
             guard !bytes.isEmpty else { break }

@@ -1,8 +1,8 @@
-/// What the fuzzer has reached, to know that it reaches anything.
+/// Counts the situations that the fuzzer has reached, to check that it is effective.
 import TestSupport
 
 struct FuzzTally: CustomStringConvertible {
-    /// Packets, whole and damaged, that were sent.
+    /// Packets sent, whether intact or corrupt.
     var inputs = 0
     var connectionsAccepted = 0
     var sessionsResumed = 0
@@ -12,7 +12,7 @@ struct FuzzTally: CustomStringConvertible {
     var brokenOff = 0
     /// Messages that could be compared with an earlier one of their stream.
     var ordered = 0
-    /// Connections that the broker ended for what the client sent.
+    /// Connections that the broker closed because of the client's input.
     var refused = 0
 
     var isVaried: Bool {
@@ -41,7 +41,7 @@ struct FuzzTally: CustomStringConvertible {
 }
 
 extension SplitMix64 {
-    /// True so many times of a hundred.
+    /// Returns true with a probability of `percent` percent.
     mutating func chance(_ percent: Int) -> Bool {
         Int.random(in: 0..<100, using: &self) < percent
     }

@@ -1,6 +1,6 @@
 import NIOCore
 
-/// What is below a connection: collects what it writes, and half-closes as a socket does, which `EmbeddedChannel` cannot.
+/// The transport under a connection. It collects writes and half-closes like a socket, which `EmbeddedChannel` cannot.
 final class FuzzTransport: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer

@@ -6,13 +6,13 @@ import TestSupport
 
 @testable import LocalBroker
 
-/// Two shards, a few clients that share fewer client identifiers, and time that moves when told to: one episode.
+/// One fuzzing episode: two shards in virtual time, and a few clients that share even fewer client identifiers.
 final class FuzzWorld {
     private let broker: VirtualBroker
     private var packets: FuzzPackets
     private var clients: [FuzzClient] = []
     private var clientCount = 0
-    /// What happened, a line each, where it is asked for: the words cost more than the deeds.
+    /// A trace with one line per event. It is recorded only on request, because formatting costs more than the test.
     private(set) var story: [String] = []
     private let isTelling: Bool
     private(set) var tally = FuzzTally()
@@ -62,7 +62,7 @@ final class FuzzWorld {
         }
         let index = self.packets.random.below(self.clients.count)
         let client = self.clients[index]
-        // A connection that is over is told a little more and goes.
+        // A closed connection may be sent a little more input before it is removed.
         if !client.isOpen, self.packets.random.chance(50) { return self.remove(index) }
         switch self.packets.random.below(100) {
         case 0..<84: self.send(client)
@@ -139,7 +139,7 @@ final class FuzzWorld {
             bytes += encoded
             self.tally.inputs += 1
         }
-        // In one read, or in several with whatever else happens between them.
+        // Deliver the bytes in one read, or in several with other work in between.
         while !bytes.isEmpty, self.packets.random.chance(20) {
             let size = 1 + self.packets.random.below(bytes.count)
             client.send(Array(bytes.prefix(size)))
@@ -174,7 +174,7 @@ final class FuzzWorld {
         }
     }
 
-    /// Lets everything happen that has been set off, and reads from the clients whatever the broker is ready to read.
+    /// Runs all pending work, and delivers the clients' bytes wherever the broker is reading.
     private func settle() {
         for _ in 0..<2 {
             self.broker.settle()
@@ -237,7 +237,7 @@ final class FuzzWorld {
         if self.brokenRule == nil { self.brokenRule = rule }
     }
 
-    /// All clients go, and the time passes that their sessions are kept: nothing may be left.
+    /// Disconnects all clients, lets their sessions expire, and checks that no state is left.
     private func end() {
         while !self.clients.isEmpty { self.remove(0) }
         self.settle()

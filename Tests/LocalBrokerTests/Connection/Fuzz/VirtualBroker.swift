@@ -5,7 +5,7 @@ import Synchronization
 
 @testable import LocalBroker
 
-/// Shards on embedded loops, with time that moves when told to, for tests of one thread.
+/// Shards on embedded event loops with virtual time, for single-threaded tests.
 final class VirtualBroker {
     let loops: [EmbeddedEventLoop]
     let shared: BrokerShared
@@ -13,7 +13,7 @@ final class VirtualBroker {
     private let listener: ListenerContext
     private let wallClock: WallClock
 
-    /// Goes on with the first loop, unless it is set.
+    /// Advances with the first loop's time, plus an offset that tests can change.
     private final class WallClock: Sendable {
         let loop: EmbeddedEventLoop
         let offsetMilliseconds = Atomic<UInt64>(1_800_000_000_000)
@@ -49,7 +49,7 @@ final class VirtualBroker {
         Connection(shard: self.shards[index], listener: self.listener)
     }
 
-    /// Somebody sets the wall clock.
+    /// Steps the wall clock forward.
     func setWallClock(ahead time: TimeAmount) {
         self.wallClock.offsetMilliseconds.add(UInt64(time.nanoseconds / 1_000_000), ordering: .relaxed)
     }
@@ -57,12 +57,12 @@ final class VirtualBroker {
     /// The wall clock, in milliseconds since the Unix epoch.
     var wallMilliseconds: UInt64 { self.wallClock.milliseconds }
 
-    /// Lets all loops live through so much time, at most a second at once.
+    /// Advances the time of all loops. Pass at most a second per call.
     func advance(_ time: TimeAmount) {
         for loop in self.loops { loop.advanceTime(by: time) }
     }
 
-    /// Lets everything happen that has been set off, from shard to shard.
+    /// Runs all pending work, including work that shards pass to each other.
     func settle() {
         for _ in 0..<6 {
             for loop in self.loops { loop.run() }
@@ -72,7 +72,7 @@ final class VirtualBroker {
 }
 
 extension VirtualBroker {
-    /// A connection to the first shard that has said nothing yet.
+    /// Opens a connection to the first shard without sending anything.
     func open(_ name: String) throws -> FuzzClient {
         try FuzzClient(
             number: 0,
@@ -83,7 +83,7 @@ extension VirtualBroker {
         )
     }
 
-    /// An MQTT 5 client that has sent CONNECT and some packets more.
+    /// Connects an MQTT 5 client, and sends `packets` right after its CONNECT.
     func connect(
         _ id: String,
         _ packets: Packet...,
@@ -100,7 +100,7 @@ extension VirtualBroker {
         return client
     }
 
-    /// Lets time pass, and all happen that belongs to it.
+    /// Advances the time, and runs all work that becomes due.
     func pass(_ time: TimeAmount) {
         var left = time
         while left > .seconds(1) {
