@@ -48,7 +48,8 @@ struct StandInLinkTests {
 
     @Test(
         "a promoted replica gets the messages that the primary had not received, and later ones",
-        arguments: [true, false])
+        arguments: [true, false]
+    )
     func inherits(isOwnerDead: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: isOwnerDead)
         #expect(try await nodes.standIn.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
@@ -74,7 +75,8 @@ struct StandInLinkTests {
 
     @Test(
         "a promoted replica that its host ends is dismissed unless it has completed the failover",
-        arguments: [true, false])
+        arguments: [true, false]
+    )
     func hostHearsFirst(isDone: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: false)
         try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
@@ -265,7 +267,8 @@ struct StandInLinkTests {
 
     @Test(
         "a peer that is unaware of the failover is refused, and for longer while the promoted replica runs",
-        arguments: [true, false])
+        arguments: [true, false]
+    )
     func refusesUntold(isStandInOpen: Bool) {
         let successor = LinkHello.Successor(epoch: 1, batch: 1)
         let takenOver = TakenOver(successor: successor, since: .uptimeNanoseconds(0))

@@ -99,7 +99,8 @@ struct SuccessionCoreTests {
 
     @Test(
         "the replica of a restarted primary is promoted only if the primary has lost its storage",
-        arguments: [true, false])
+        arguments: [true, false]
+    )
     func restart(goesOn: Bool) {
         var core = self.core()
         core.onGone(self.owner, isDead: true, now: self.start)

@@ -53,7 +53,8 @@ struct EarlyRestTests {
 
     @Test(
         "the client is connected once both the marker and the backlog have arrived, and no state remains",
-        arguments: [false, true])
+        arguments: [false, true]
+    )
     func waits(isRestFirst: Bool) {
         var (core, key) = self.newOwner()
         var actions = isRestFirst ? [] : self.mark(&core, key)

@@ -5,7 +5,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Nodes that give a session late, or die while they do")
+@Suite("Sources that respond late or fail during a migration")
 struct LateOldOwnerTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
@@ -21,7 +21,7 @@ struct LateOldOwnerTests {
         .subscriptions(claim: number, epoch: 3, isLast: true, stragglers: [], ByteBuffer(integer: UInt32(0)))
     }
 
-    @Test("a node that answers too late keeps its session, which is then claimed for the one that was begun")
+    @Test("a source that responds too late keeps its session, which is then compared with the new one")
     func late() throws {
         var (core, number) = self.claiming()
         #expect(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now).count == 1)
@@ -36,7 +36,7 @@ struct LateOldOwnerTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("of late nodes that have nothing, or are gone, nothing is kept")
+    @Test("a timed-out claim is forgotten once the late nodes report no session or are gone")
     func nothing() throws {
         var (core, number) = self.claiming()
         _ = core.onTime(try #require(core.nextDeadline))
@@ -46,7 +46,7 @@ struct LateOldOwnerTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("what has come for a session since its subscriptions are here goes on when its old owner dies")
+    @Test("a migration continues if its source dies after the subscriptions are installed")
     func oldOwnerDies() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -59,7 +59,7 @@ struct LateOldOwnerTests {
         #expect(last == .finish(number, oldOwners: ["a"], nil))
     }
 
-    @Test("without its subscriptions nothing of it goes on")
+    @Test("a migration is abandoned if its source dies before the subscriptions are installed")
     func oldOwnerDiesEarly() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -68,7 +68,7 @@ struct LateOldOwnerTests {
         #expect(actions == [.abandon(number, oldOwner: "a"), .finish(number, oldOwners: [], nil)])
     }
 
-    @Test("an old owner that took its new owner for dead tells it so, and the new owner claims the session again")
+    @Test("a source that considered the destination dead withdraws the session, and the claim is interrupted")
     func oneSided() throws {
         var oldOwner = TakeoverCore(name: "a", epoch: 0)
         _ = oldOwner.onLinkUp("b", now: self.now)
@@ -88,7 +88,7 @@ struct LateOldOwnerTests {
         #expect(actions.suffix(2) == [.abandon(number, oldOwner: "a"), .finish(number, oldOwners: [], .interrupted)])
     }
 
-    @Test("so it does if nothing of the session had come yet")
+    @Test("a claim is interrupted if the source withdraws before any of the session has arrived")
     func oneSidedEarly() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -96,7 +96,7 @@ struct LateOldOwnerTests {
         #expect(actions.last == .finish(number, oldOwners: [], .interrupted))
     }
 
-    @Test("a client waits for the stand-in if its old owner dies when it has only begun to send the session")
+    @Test("a client waits for the promoted replica if the source dies early in the migration")
     func standIn() {
         var (core, number) = self.claiming()
         _ = core.onKnown("a", epoch: 7, now: self.now)
@@ -112,7 +112,7 @@ struct LateOldOwnerTests {
     }
 
     @Test(
-        "a client waits for the copy of a node that dies before it has answered, if it was there last",
+        "a client waits for the replica of a node that dies before responding only if it was last there",
         arguments: [true, false]
     )
     func copy(wasThere: Bool) {
@@ -127,12 +127,12 @@ struct LateOldOwnerTests {
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
         let isOver = core.onPeerGone("a", hasCopies: true, now: self.now).contains(.finish(number, oldOwners: [], nil))
         #expect(isOver == !wasThere)
-        // Neither the node nor a copy of it comes.
+        // Neither the node nor a promoted replica of it appears.
         let later = core.onTime(self.now + core.settings.standInTimeout)
         #expect(later.contains(.finish(number, oldOwners: [], nil)) == wasThere)
     }
 
-    @Test("it takes the session from the node itself if that answers before there is a link again")
+    @Test("a session is accepted from a returning node that responds before its link is up again")
     func answersAfterAll() {
         var core = TakeoverCore(name: "b", epoch: 0)
         _ = core.onKnown("a", epoch: 7, now: self.now)
@@ -143,11 +143,11 @@ struct LateOldOwnerTests {
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         #expect(actions.last == .install(number, oldOwner: "a", ByteBuffer(integer: UInt32(0))))
-        // It is not asked again.
+        // The claim is not sent again.
         #expect(!core.onLinkUp("a", now: self.now).contains { if case .send(.claim, _) = $0 { true } else { false } })
     }
 
-    @Test("so it does if it took the old owner for dead as well, and waits for its copy")
+    @Test("a claim that waits for the source's replica is interrupted when the source returns and withdraws")
     func twoSided() {
         var (core, number) = self.claiming()
         _ = core.onKnown("a", epoch: 7, now: self.now)
@@ -159,14 +159,14 @@ struct LateOldOwnerTests {
         #expect(actions.last == .finish(number, oldOwners: [], .interrupted))
     }
 
-    @Test("an old owner that is asked again begins to send the session again")
+    @Test("a source that receives a claim again restarts the migration")
     func asksAgain() {
         var core = TakeoverCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
         let key = ClaimKey(newOwner: "b", number: 1)
         let claim = TakeoverMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
         for _ in 0..<2 {
-            // The second time the first try is given up.
+            // The second claim cancels the first attempt.
             let actions = core.onMessage(.claim(claim), from: "b", now: self.now)
             #expect(actions.last == .fence(key, claim))
             let held = TakeoverCore.Fenced.held(epoch: 3, subscriptions: ByteBuffer())
@@ -175,7 +175,7 @@ struct LateOldOwnerTests {
         #expect(core.departures.count == 1)
     }
 
-    @Test("an old owner that was asked again before there was a link does not say that it has nothing begun")
+    @Test("a source does not withdraw a claim that was repeated before the link came back")
     func asksAgainEarly() {
         var core = TakeoverCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)
@@ -194,7 +194,7 @@ struct LateOldOwnerTests {
         }
     }
 
-    @Test("a claim that waited for its turn when its node was taken for dead is answered when that is back")
+    @Test("a queued claim from a node that was declared dead gets a response when that node returns")
     func unanswered() {
         var core = TakeoverCore(name: "a", epoch: 0)
         for peer in ["b", "c"] { _ = core.onLinkUp(peer, now: self.now) }
@@ -212,7 +212,7 @@ struct LateOldOwnerTests {
         #expect(core.onLinkUp("b", now: self.now).first == .send(.answer(claim: 2, .none, epoch: 1), to: "b"))
     }
 
-    @Test("what an old owner sent first is dropped when it begins again")
+    @Test("the first part of a session is discarded when the source restarts the migration")
     func comesTwice() {
         var (core, number) = self.claiming()
         let first = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
@@ -220,7 +220,7 @@ struct LateOldOwnerTests {
         #expect(again == [first[0], .abandon(number, oldOwner: "a"), first[1]])
     }
 
-    @Test("a claim that is tried again does not end the connection of a client that has connected since")
+    @Test("a retried claim does not disconnect a client that has connected since")
     func retry() {
         var core = TakeoverCore(name: "b", epoch: 0)
         _ = core.onLinkUp("a", now: self.now)
@@ -234,7 +234,7 @@ struct LateOldOwnerTests {
         #expect(
             core.onRetry(claim, from: "a", now: self.now) == [.send(.answer(claim: 1, .refused, epoch: 9), to: "a")]
         )
-        // A later connection elsewhere does end it.
+        // A claim for a later connection elsewhere does disconnect the client.
         let later = TakeoverMessage.Claim(number: 2, epoch: 10, discards: false, clientID: "s", userName: nil)
         #expect(
             core.onRetry(later, from: "a", now: self.now) == [.fence(ClaimKey(newOwner: "a", number: 2), later)]

@@ -5,7 +5,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Sessions that are given away")
+@Suite("Sessions that are offered to peers")
 struct OfferTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
@@ -27,7 +27,7 @@ struct OfferTests {
         return offered
     }
 
-    /// The peer claims a session, and has it.
+    /// The peer claims a session and stores it.
     private func take(
         _ client: String,
         number: UInt64,
@@ -69,10 +69,10 @@ struct OfferTests {
         return core.onFenced(ClaimKey(newOwner: "b", number: 999), fenced, now: self.now)
     }
 
-    @Test("each peer is offered its part, some sessions at a time, and the next when one has gone")
+    @Test("each peer is offered a limited share of the sessions, and another one for each that migrates")
     func spreads() {
         var core = self.core(linked: ["b", "c", "d"])
-        // d is linked, but is about to end too.
+        // d is linked, but is about to stop too.
         let first = self.offered(core.offer(self.sessions(100), to: ["b", "c"], now: self.now))
         #expect(first.keys.sorted() == ["b", "c"])
         #expect(first["b"]?.count == 32 && first["c"]?.count == 32)
@@ -83,7 +83,7 @@ struct OfferTests {
         #expect(!next.contains(.offersOver))
     }
 
-    @Test("while clients fetch their sessions few others are on their way, and those that wait for a disk do not count")
+    @Test("fewer offers are open while clients claim their sessions, not counting those that wait for a disk")
     func clientsFirst() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(200), to: ["b"], now: self.now)
@@ -92,12 +92,12 @@ struct OfferTests {
             #expect(self.offered(self.take("s\(number)", number: UInt64(number), by: "b", from: &core)).isEmpty)
         }
         #expect(self.offered(self.send("s60", number: 60, to: "b", from: &core)) == ["b": ["s64"]])
-        // No further client has come.
+        // No further client has connected.
         _ = core.onMessage(.taken(claim: 60, stragglers: []), from: "b", now: self.now + .milliseconds(20))
         #expect(core.offers?.open.count == 64)
     }
 
-    @Test("clients that have no session here slow nothing down")
+    @Test("claims for clients that have no session here do not slow the offers down")
     func otherClients() {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(100), to: ["b"], now: self.now)
@@ -106,7 +106,7 @@ struct OfferTests {
     }
 
     @Test(
-        "a session that its client has fetched or discarded is not offered, one that another user asked for is",
+        "a session that its client has claimed or discarded is not offered, unless the claim was unauthorized",
         arguments: [TakeoverCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer()), .none, .notAuthorized]
     )
     func withdrawn(fenced: TakeoverCore.Fenced) {
@@ -117,7 +117,7 @@ struct OfferTests {
         #expect(self.offered(actions)["b"] == (fenced == .notAuthorized ? ["s64", "s65"] : ["s65"]))
     }
 
-    @Test("the next claim to a session that was given away is told who has it")
+    @Test("the next claim for a session that was handed over is told its new node")
     func givenAway() {
         var core = self.core(linked: ["b", "c"])
         _ = core.onKnown("c", epoch: 7, now: self.now)
@@ -125,12 +125,12 @@ struct OfferTests {
         _ = self.take("s0", number: 1, by: "c", from: &core)
         let hint = TakeoverCore.Action.send(.givenAway(claim: 999, owner: NodeID(name: "c", epoch: 7)), to: "b")
         #expect(self.connect("s0", finding: .none, at: &core).first == hint)
-        // If the session has ended there, b must not ask without end.
+        // The hint is given only once. Otherwise b would retry forever if the session has ended at c.
         #expect(!self.connect("s0", finding: .none, at: &core).contains(hint))
     }
 
     @Test(
-        "a claim begins again if the session was given to a node that had answered, even if the old owner stops first",
+        "a claim restarts if the session moved to a node that had responded, even if the source stops first",
         arguments: [true, false]
     )
     func givenBehindAnswer(oldOwnerAnswers: Bool) {
@@ -157,14 +157,14 @@ struct OfferTests {
         #expect(actions.contains(.finish(claim.number, oldOwners: [], .interrupted)))
     }
 
-    @Test("a session that is leaving already is not offered")
+    @Test("a session that is already migrating is not offered")
     func leaving() {
         var core = self.core(linked: ["b"])
         _ = self.send("s0", number: 1, to: "b", from: &core)
         #expect(self.offered(core.offer(self.sessions(2), to: ["b"], now: self.now)) == ["b": ["s1"]])
     }
 
-    @Test("it is over when all have gone")
+    @Test("the offers end when all sessions have migrated")
     func ends() {
         var core = self.core(linked: ["b"])
         #expect(core.offer([], to: ["b"], now: self.now) == [.offersOver])
@@ -174,7 +174,7 @@ struct OfferTests {
         #expect(core.nextDeadline == nil)
     }
 
-    @Test("nobody to give to, or nobody who takes: what is not taken stays, and it is over in a bounded time")
+    @Test("the offers end in a bounded time if no peer is linked or none claims the sessions")
     func stays() throws {
         var core = self.core(linked: ["b"])
         #expect(core.offer(self.sessions(2), to: ["c"], now: self.now) == [.offersOver])
@@ -205,11 +205,11 @@ struct OfferTests {
             #expect(core.offers?.open[client] != nil)
             _ = core.onMessage(.claim(claim), from: "b", now: now)
         }
-        // The other one has claimed nothing.
+        // The other peer has claimed nothing.
         #expect(core.offers?.open.values.allSatisfy { $0.peer == "b" } == true)
     }
 
-    @Test("what was offered to a peer that is gone is offered to another")
+    @Test("sessions that were offered to a peer that is gone are offered to another")
     func again() {
         var core = self.core(linked: ["b", "c"])
         let first = self.offered(core.offer(self.sessions(4), to: ["b", "c"], now: self.now))
@@ -219,7 +219,7 @@ struct OfferTests {
         #expect(core.onPeerGone("c", now: self.now).last == .offersOver)
     }
 
-    @Test("a session that is under way is not given up by the time for an answer")
+    @Test("the offer timeout does not cancel a migration in progress")
     func underWay() throws {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(1), to: ["b"], now: self.now)

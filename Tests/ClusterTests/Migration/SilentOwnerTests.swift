@@ -5,14 +5,14 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Nodes that are silent and may have a session")
+@Suite("Unresponsive nodes that may have a session")
 struct SilentOwnerTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
     private let timeout = TakeoverCore.Settings().ownerTimeout
 
     private func after(_ milliseconds: Int64) -> NIODeadline { self.start + .milliseconds(milliseconds) }
 
-    /// Node `b`, linked with `a` and `c`, which knows that the clients "s" and "u" were at `a` last.
+    /// Node `b`, which is linked to `a` and `c` and knows that the clients "s" and "u" were last at `a`.
     private func node() -> TakeoverCore {
         var core = TakeoverCore(name: "b", epoch: 0)
         for peer in ["a", "c"] {
@@ -23,7 +23,7 @@ struct SilentOwnerTests {
         return core
     }
 
-    /// A client connects to a peer, and has nothing here.
+    /// A client that has no session here connects to a peer.
     private func visit(_ client: String, _ peer: String, epoch: UInt64, core: inout TakeoverCore) {
         let claim = TakeoverMessage.Claim(number: epoch, epoch: epoch, discards: false, clientID: client, userName: nil)
         let key = ClaimKey(newOwner: peer, number: epoch)
@@ -31,7 +31,7 @@ struct SilentOwnerTests {
         _ = core.onFenced(key, .none, now: self.start)
     }
 
-    /// The client connects, and all nodes but `a` answer that they have no session.
+    /// The client connects, and all nodes except `a` respond that they have no session.
     private func connect(
         _ client: String = "s",
         discards: Bool = false,
@@ -50,7 +50,7 @@ struct SilentOwnerTests {
         return number
     }
 
-    @Test("a node that stalls is waited for until it gives the session, and that is said once")
+    @Test("a claim waits for a stalled node to send the session, and the stall is reported once")
     func stalls() {
         var core = self.node()
         let number = self.connect(to: &core, at: self.start)
@@ -73,7 +73,7 @@ struct SilentOwnerTests {
         }
     }
 
-    @Test("a client that was never there, and one that wants nothing of its session, do not wait for the node")
+    @Test("a client that was never on the stalled node, or that starts clean, does not wait for it")
     func others() {
         var core = self.node()
         let stranger = self.connect("t", to: &core, at: self.start)
@@ -82,7 +82,7 @@ struct SilentOwnerTests {
         #expect(core.onTime(self.after(1_000)) == [.finish(clean, oldOwners: [], nil)])
     }
 
-    @Test("when the node is declared dead the client goes on at that moment")
+    @Test("a waiting client is served as soon as the node is declared dead")
     func dies() {
         var core = self.node()
         let number = self.connect(to: &core, at: self.start)
@@ -91,7 +91,7 @@ struct SilentOwnerTests {
         #expect(core.late.count == 0)
     }
 
-    @Test("a node that never answers and is not declared dead is waited for once, not by each client anew")
+    @Test("all clients share one timeout for a node that never responds and is not declared dead")
     func neverDies() {
         var core = self.node()
         let first = self.connect(to: &core, at: self.start)
@@ -107,14 +107,14 @@ struct SilentOwnerTests {
         )
         let third = self.connect("u", to: &core, at: end)
         #expect(core.onTime(end + .seconds(1)) == [.finish(third, oldOwners: [], nil)])
-        // It answers after all, and is treated like the others again.
+        // The node responds after all, so later claims wait for it again.
         _ = core.onMessage(.answer(claim: third, .none, epoch: 0), from: "a", now: end + .seconds(2))
         self.visit("u", "a", epoch: 20, core: &core)
         _ = self.connect("u", to: &core, at: end + .seconds(3))
         #expect(core.onTime(end + .seconds(4)) == [.noteSilence(of: "a", isOver: false)])
     }
 
-    @Test("a node without a link is asked if it may have the session and lives")
+    @Test("a claim is also sent to a live node without a link if that node may have the session")
     func unlinked() {
         var core = self.node()
         core.onLinkDown("a", now: self.start)
@@ -124,7 +124,7 @@ struct SilentOwnerTests {
         let claim = TakeoverMessage.Claim(number: number, epoch: 9, discards: false, clientID: "s", userName: nil)
         #expect(actions == [.send(.claim(claim), to: "a"), .send(.claim(claim), to: "c")])
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: now)
-        // When the link is back, the node tells of a session that was claimed from it already.
+        // When the link is back, the node announces a session that has already been claimed from it.
         _ = core.onLinkUp("a", now: self.after(4_500))
         let told = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 5)]), from: "a", now: self.after(4_500))
         #expect(told.isEmpty)
@@ -132,7 +132,7 @@ struct SilentOwnerTests {
         #expect(last == .finish(number, oldOwners: [], nil))
     }
 
-    @Test("where the session has been found nobody else is waited for")
+    @Test("a claim does not wait for a stalled node once another node has sent the session")
     func found() {
         var core = self.node()
         self.visit("s", "c", epoch: 7, core: &core)
@@ -150,7 +150,7 @@ struct SilentOwnerTests {
         #expect(core.claims[number]?.isAnswered == true)
     }
 
-    @Test("of a session that was given away all nodes hear where it is")
+    @Test("the new location of a session that was handed over is announced to the other nodes")
     func offered() {
         var core = self.node()
         let (number, actions) = core.onUnion(
@@ -209,7 +209,7 @@ struct SilentOwnerTests {
         #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(bytes: [41, 1])) }
     }
 
-    @Test("the directory knows the last node and the one before, in whatever order it hears of them, and is bounded")
+    @Test("the location table keeps a client's last two nodes, whatever the order of reports, and is bounded")
     func directory() {
         var directory = OwnerDirectory(countMin: 100)
         directory.note("s", at: "a", epoch: 1)
@@ -227,7 +227,7 @@ struct SilentOwnerTests {
         for index in 900..<1_000 { #expect(directory.owners(of: "t\(index)")?.last == "a") }
         directory.forget("t999", upTo: 1)
         #expect(directory.owners(of: "t999") == nil)
-        // The client has gone on while its session was on its way here.
+        // The client has moved on while its session was migrating here.
         directory.note("t998", at: "b", epoch: 3)
         directory.forget("t998", upTo: 2)
         #expect(directory.owners(of: "t998") == .init(last: "b", epoch: 3, previous: nil))

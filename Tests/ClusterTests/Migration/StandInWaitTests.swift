@@ -5,12 +5,12 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Waiting for the stand-in of a dead node")
+@Suite("Waiting for the promoted replica of a dead node")
 struct StandInWaitTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let owner = NodeID(name: "a", epoch: 7)
 
-    /// A node that is linked with `a`, which has the session, and with `b`, which has a copy of it.
+    /// A node that is linked to `a`, which has the session, and to `b`, which has a replica of it.
     private func core() -> TakeoverCore {
         var core = TakeoverCore(name: "c", epoch: 0)
         for peer in ["a", "b"] {
@@ -28,7 +28,7 @@ struct StandInWaitTests {
         actions.contains(.finish(number, oldOwners: [], nil))
     }
 
-    /// A node that has just declared the session's node and its backup dead.
+    /// A node that has just declared both the session's primary and its replica node dead.
     private func cutOff() -> TakeoverCore {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
@@ -37,7 +37,7 @@ struct StandInWaitTests {
     }
 
     @Test(
-        "a client that comes just after its node and the backup were declared dead is served by the node if that is back"
+        "a claim made just after the primary and its replica node were declared dead reaches the returning primary"
     )
     func shortBreak() {
         var core = self.cutOff()
@@ -97,7 +97,7 @@ struct StandInWaitTests {
         #expect(afterwards != during)
     }
 
-    @Test("a claim begins again if the stand-in has given the session to a node that had answered")
+    @Test("a claim restarts if the promoted replica has handed the session to a node that had responded")
     func givenMeanwhile() {
         var core = self.core()
         _ = core.onPeerGone("a", now: self.now)
@@ -110,7 +110,7 @@ struct StandInWaitTests {
         #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, oldOwners: [], .interrupted))
     }
 
-    @Test("a client of a node that is proven dead waits for a silent one, which may be the backup")
+    @Test("a client of a dead primary waits for an unresponsive node, which may hold the replica")
     func silentBackup() {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
@@ -121,7 +121,7 @@ struct StandInWaitTests {
         #expect(self.finishes(core.onTime(self.now + core.settings.standInTimeout), number))
     }
 
-    @Test("nobody waits for a dead node whose stand-in has come and gone")
+    @Test("a client does not wait for a dead node whose promoted replica has already ended")
     func succeeded() {
         var core = self.cutOff()
         _ = core.onStandIn("a~7", of: self.owner, now: self.now)
@@ -130,7 +130,7 @@ struct StandInWaitTests {
         #expect(self.finishes(late.actions, late.number))
     }
 
-    @Test("that wait counts from the death, so later clients are served at once")
+    @Test("the wait for a promoted replica counts from the primary's death, so later clients are served at once")
     func longBreak() {
         var core = self.cutOff()
         let number = self.connect(&core)
@@ -141,7 +141,7 @@ struct StandInWaitTests {
         #expect(self.finishes(late.actions, late.number))
     }
 
-    @Test("a client of a dead node waits for the stand-in, which is asked as soon as there is a link to it")
+    @Test("a client of a dead node waits for the promoted replica, which gets the claim once it is linked")
     func waits() {
         var core = self.core()
         let number = self.connect(&core)
@@ -155,13 +155,13 @@ struct StandInWaitTests {
             if case .send(.claim, let peer) = action { peer } else { nil }
         }
         #expect(asked == ["a~7"])
-        // It may need longer for its answer than other nodes.
+        // A promoted replica may take longer to respond than other nodes.
         #expect(!self.finishes(core.onTime(self.now + .seconds(2)), number))
         let later = self.now + .seconds(3)
         #expect(self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a~7", now: later), number))
     }
 
-    @Test("a client of the node with the copy waits in the same way")
+    @Test("a client that connects to the replica node also waits for the promoted replica")
     func local() {
         var core = TakeoverCore(name: "b", epoch: 0)
         let number = self.connect(&core, copies: [self.owner])
@@ -173,7 +173,7 @@ struct StandInWaitTests {
         )
     }
 
-    @Test("if the owner turns out to live, the client gets its session from there")
+    @Test("if the primary turns out to be alive, the claim goes to it instead of the promoted replica")
     func dismissed() {
         var core = self.core()
         let number = self.connect(&core)
@@ -194,7 +194,7 @@ struct StandInWaitTests {
         #expect(self.finishes(core.onMessage(answer, from: "a", now: self.now), number))
     }
 
-    @Test("an owner that was taken for dead while it sent the session begins again, and what had come is dropped")
+    @Test("a source that was declared dead during a migration restarts it, and the first part is discarded")
     func beginsAgain() {
         var core = self.core()
         let number = self.connect(&core)
@@ -217,7 +217,7 @@ struct StandInWaitTests {
         #expect((abandoned ?? 0) < (installed ?? 0))
     }
 
-    @Test("nobody waits for a copy of the node that the client has connected to")
+    @Test("a client does not wait for a replica of the node that it has connected to")
     func own() {
         var core = TakeoverCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)
@@ -229,7 +229,7 @@ struct StandInWaitTests {
         )
     }
 
-    @Test("nobody waits for a copy if its owner has answered")
+    @Test("a client does not wait for a replica if its primary has responded")
     func owners() {
         var core = self.core()
         let number = self.connect(&core)
@@ -240,7 +240,7 @@ struct StandInWaitTests {
         )
     }
 
-    @Test("a stand-in that does not come is waited for five seconds")
+    @Test("a client waits five seconds for a promoted replica that never appears")
     func givesUp() {
         var core = self.core()
         let number = self.connect(&core)
@@ -253,7 +253,7 @@ struct StandInWaitTests {
         #expect(self.finishes(core.onTime(died + .seconds(5)), number))
     }
 
-    @Test("a session that has gone back to a node is not ended in that node's copy")
+    @Test("a session that has migrated back to a node is not ended in that node's replica")
     func movedBack() {
         var core = self.core()
         core.moves.note(OfferedSession(clientID: "s", userName: nil, epoch: 3), from: self.owner, now: self.now)
@@ -261,7 +261,7 @@ struct StandInWaitTests {
         #expect(core.moves.sessions(from: self.owner).isEmpty)
     }
 
-    @Test("a client asks again if the stand-in is over before it was reached")
+    @Test("a claim restarts if the promoted replica hands over its sessions before the claim reaches it")
     func overtaken() {
         var core = self.cutOff()
         let number = self.connect(&core)

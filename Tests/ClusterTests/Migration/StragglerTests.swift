@@ -5,8 +5,8 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-/// Node `x` is out of reach while the session of client `s` moves.
-@Suite("Nodes that are out of sight while a session moves")
+/// Node `x` is a lagging peer: it is unreachable while the session of client `s` migrates.
+@Suite("Lagging peers during a migration")
 struct StragglerTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let x = NodeID(name: "x", epoch: 7)
@@ -23,14 +23,14 @@ struct StragglerTests {
         return core
     }
 
-    /// `b` has taken the session from `a`.
+    /// Returns the core of `b` after the session has migrated to it from `a`.
     private func newOwner() -> (core: TakeoverCore, number: UInt64, actions: [TakeoverCore.Action]) {
         var core = self.core("b", knowing: ["a", "x"])
         let (number, actions) = self.claim(&core, of: "s")
         return (core, number, actions)
     }
 
-    /// - Parameter others: further nodes whose answers and markers come in time.
+    /// - Parameter others: further nodes whose responses and markers arrive in time.
     private func claim(
         _ core: inout TakeoverCore,
         of clientID: String,
@@ -63,7 +63,7 @@ struct StragglerTests {
     }
 
     @Test(
-        "an old owner that was taken for dead for a moment still passes on what a straggler sends",
+        "a source that was briefly declared dead still forwards a lagging peer's backlog",
         arguments: [true, false]
     )
     func oldOwnerIsBack(isInTime: Bool) {
@@ -85,7 +85,7 @@ struct StragglerTests {
         if isInTime { _ = core.onKnown("a", epoch: 7, now: self.now) }
         let actions = core.onQuiesced(ClaimKey(newOwner: "b", number: number), oldOwner: "a", now: self.now)
         #expect(actions.last == .finish(number, oldOwners: ["a"], nil))
-        // Without the old owner the straggler's messages must not wait.
+        // While the source is gone, the session must not exclude the lagging peer's messages.
         #expect(actions.contains(.leaveOut(number, oldOwner: "a", ["x"])) == isInTime)
         let stored = core.onStored(number, now: self.now)
         #expect(stored == [.send(.taken(claim: number, stragglers: [self.x]), to: "a")])
@@ -94,7 +94,7 @@ struct StragglerTests {
         #expect(rest.contains(.addRest(number, oldOwner: "a", clientID: "s", self.rest, isLast: true)))
     }
 
-    /// `a` has given the session to `b`.
+    /// Returns the core of `a` after the session has migrated from it to `b`.
     private func oldOwner(earlier: UInt64? = nil) -> (core: TakeoverCore, key: ClaimKey, actions: [TakeoverCore.Action])
     {
         var core = self.core("a", knowing: ["b", "x"])
@@ -103,7 +103,7 @@ struct StragglerTests {
         return (core, key, actions)
     }
 
-    @Test("who waits at the old owner for the session is told where it has gone")
+    @Test("a claim that is queued at the source is told where the session has migrated")
     func tellsWhereItIs() {
         var core = self.core("a", knowing: ["b", "c"])
         let key = ClaimKey(newOwner: "b", number: 5)
@@ -149,7 +149,7 @@ struct StragglerTests {
     }
 
     @Test(
-        "the new owner takes nothing of it, asks for its marker when the old owner hears it, and lets it wait for the rest"
+        "the destination excludes a lagging peer, requests its marker, and holds it until the backlog arrives"
     )
     func claims() {
         var (core, number, actions) = self.newOwner()
@@ -173,7 +173,7 @@ struct StragglerTests {
         #expect(core.stragglingCount == 0 && core.nextDeadline == nil)
     }
 
-    @Test("the rest may come before the marker")
+    @Test("a lagging peer's backlog may arrive before its marker")
     func restFirst() {
         var (core, number, _) = self.newOwner()
         _ = core.onLinkUp("x", now: self.now)
@@ -187,7 +187,7 @@ struct StragglerTests {
         )
     }
 
-    @Test("where the old owner's link broke before its marker came, what is behind the marker waits for the rest too")
+    @Test("messages after a marker that reached only the destination also wait for the backlog")
     func earlyMarker() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -195,7 +195,7 @@ struct StragglerTests {
         #expect(early.isEmpty, "the session first waits for the backlog")
         let actions = core.onTime(self.now + core.settings.markerTimeout) + core.onStored(number, now: self.now)
         #expect(actions.prefix(2) == [.leaveOut(number, oldOwner: "a", ["x"]), .hold("x")])
-        // The old owner has not got it, or it would not be ready for it.
+        // The source has not received the marker, or it would not announce that it is ready for one.
         let cut = TakeoverMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
         #expect(
             core.onMessage(.ready(claim: number, straggler: self.x), from: "a", now: self.now) == [.send(cut, to: "x")]
@@ -209,7 +209,7 @@ struct StragglerTests {
         )
     }
 
-    @Test("a node that was restarted meanwhile is asked for its marker if the old owner wants it")
+    @Test("a lagging peer that has restarted is asked for its marker when the source is ready for it")
     func restarted() {
         let x = NodeID(name: "x", epoch: 8)
         var core = self.core("b", knowing: ["a", "c", "x"])
@@ -242,7 +242,7 @@ struct StragglerTests {
         #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
     }
 
-    @Test("without a marker on its way the rest is enough")
+    @Test("a backlog that is not followed by a marker completes the migration by itself")
     func noMarker() {
         var (core, number, _) = self.newOwner()
         #expect(
@@ -252,7 +252,7 @@ struct StragglerTests {
         )
     }
 
-    @Test("nothing is waited for that cannot come: of its next boot epoch, and after a bounded time, all is taken")
+    @Test("the destination stops excluding a lagging peer after its restart, a timeout or the source's loss")
     func givesUp() throws {
         var (core, number, _) = self.newOwner()
         #expect(core.onKnown("x", epoch: 8, now: self.now) == [.takeFrom(number, node: "x")])
@@ -283,7 +283,7 @@ struct StragglerTests {
         #expect(core.stragglingCount == 0)
     }
 
-    @Test("the old owner keeps the routes, says when it hears the node, and gives the rest when its marker has come")
+    @Test("the source keeps the routes, announces the peer's return, and forwards the backlog at its marker")
     func gives() {
         var (core, key, actions) = self.oldOwner()
         #expect(actions.contains(.send(.state(claim: 5, isLast: true, stragglers: [self.x], ByteBuffer()), to: "b")))
@@ -302,7 +302,7 @@ struct StragglerTests {
     }
 
     @Test(
-        "a new owner that was taken for dead for a moment says itself who still has messages, a later process cannot",
+        "the source awaits the lagging peers' list from a briefly absent destination, but not a restarted one",
         arguments: [true, false]
     )
     func newOwnerIsBack(isSameProcess: Bool) {
@@ -320,14 +320,14 @@ struct StragglerTests {
     }
 
     @Test(
-        "a new owner that may be waiting for a backup is waited for, unless it was restarted",
+        "the source keeps waiting for a destination that may be waiting for its replica, unless it restarted",
         arguments: [true, false]
     )
     func waitsForBackup(isSameProcess: Bool) throws {
         var core = self.core("a", knowing: ["b"], takesBack: false)
         let key = ClaimKey(newOwner: "b", number: 5)
         _ = self.send(&core, key)
-        // The second time it is the same process as the first time, but still not the one that claimed.
+        // In the second round the process is the same as in the first, but still not the one that claimed.
         for _ in 0..<2 {
             _ = core.onPeerGone("b", hasCopies: true, now: self.now)
             _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
@@ -336,7 +336,7 @@ struct StragglerTests {
         #expect(core.onTime(try #require(core.nextDeadline)).contains(.takeBack(key)) == !isSameProcess)
     }
 
-    @Test("a marker that comes while the session is being encoded is too late for it: what came before is passed on")
+    @Test("if a marker arrives while the session is being encoded, the messages before it are forwarded")
     func markerWhileCapturing() {
         var core = self.core("a", knowing: ["b", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -348,7 +348,7 @@ struct StragglerTests {
         _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
         let marker = TakeoverMessage.marker(key, oldOwner: "a")
         _ = core.onMessage(marker, from: "b", now: self.now)
-        // It is taken for dead for a moment.
+        // x is briefly declared dead.
         #expect(core.onPeerGone("x", now: self.now).contains(.capture(key)))
         _ = core.onKnown("x", epoch: 7, now: self.now)
         _ = core.onLinkUp("x", now: self.now)
@@ -360,7 +360,7 @@ struct StragglerTests {
         #expect(core.onMessage(taken, from: "b", now: self.now) == [.leave(key, keepsRoutes: false)])
     }
 
-    @Test("an old owner says so where nothing more can come: the node is dead, or the session is here again")
+    @Test("the source ends the backlog without a marker if the lagging peer is dead or it has no routes left")
     func givesNothing() {
         var (core, key, _) = self.oldOwner()
         #expect(core.onLost("x", now: self.now) == [.takeRest(key, node: self.x)])
@@ -423,7 +423,7 @@ struct StragglerTests {
         #expect(actions.contains(.send(end, to: "b")) == !isProven)
     }
 
-    @Test("a session that moves on before it has the rest says so, and passes it on when it comes")
+    @Test("a session that migrates again before its backlog arrives keeps the lagging peer's markers in order")
     func movesOn() {
         var (core, number, _) = self.newOwner()
         _ = core.onKnown("c", epoch: 7, now: self.now)
@@ -438,7 +438,7 @@ struct StragglerTests {
             ByteBuffer()
         )
         #expect(actions.first == .send(offer, to: "c"))
-        // Its marker for the second move must not come before the one for the first.
+        // The marker for the second migration must not come before the one for the first.
         let ready = TakeoverCore.Action.send(.ready(claim: 8, straggler: self.x), to: "c")
         #expect(!core.onLinkUp("x", now: self.now).contains(ready))
         _ = core.onMessage(self.rest(number), from: "a", now: self.now)
@@ -446,7 +446,7 @@ struct StragglerTests {
         #expect(core.onMessage(marker, from: "x", now: self.now).contains(ready))
     }
 
-    @Test("a new owner asks no node for a marker that the old owner does not want yet")
+    @Test("the destination requests no marker from a peer that the source lists as lagging")
     func leavesUnsettled() {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onLinkUp("x", now: self.now)
@@ -469,7 +469,7 @@ struct StragglerTests {
         )
     }
 
-    @Test("a node that was out of sight gets the session only when all is there that it had for it itself")
+    @Test("a lagging peer's own claim waits until its backlog has reached the session")
     func stragglerClaims() {
         var (core, number, _) = self.newOwner()
         _ = core.onLinkUp("x", now: self.now)
@@ -488,7 +488,7 @@ struct StragglerTests {
         )
     }
 
-    @Test("its messages wait for no old owner that is gone, nor once for each session of one that does not answer")
+    @Test("a lagging peer is not held if the source is gone, and only once if the source does not respond")
     func waitsOnce() throws {
         var (core, number, _) = self.newOwner()
         _ = core.onPeerGone("a", now: self.now)
@@ -507,7 +507,7 @@ struct StragglerTests {
         )
     }
 
-    @Test("a client that moves all the time leaves something at some places only")
+    @Test("the source keeps residual routes for at most 16 migrations of one client")
     func leavesBounded() {
         var core = self.core("a", knowing: ["b", "x"])
         var kept = 0
@@ -541,7 +541,7 @@ struct StragglerTests {
         )
     }
 
-    @Test("whose marker has come is known under its next place in the broker too")
+    @Test("a marker that has arrived is applied again when its peer is attached to the broker again")
     func markersAgain() {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(newOwner: "b", number: 5)
@@ -553,7 +553,10 @@ struct StragglerTests {
         #expect(core.onKnown("x", epoch: 7, now: self.now) == [.markerForDeparting(key, origin: "x")])
     }
 
-    @Test("one that the new owner has not met is left out too, unless it comes as a new process", arguments: [7, 8])
+    @Test(
+        "a lagging peer that the destination has not met is excluded, unless it appears as a new process",
+        arguments: [7, 8]
+    )
     func unmet(epoch: UInt64) {
         var core = self.core("b", knowing: ["a"])
         let (number, actions) = self.claim(&core, of: "s")

@@ -5,7 +5,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("What the takeover core decides")
+@Suite("Decisions of the migration core")
 struct TakeoverCoreTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let key = ClaimKey(newOwner: "b", number: 1)
@@ -14,7 +14,7 @@ struct TakeoverCoreTests {
         .claim(.init(number: number, epoch: epoch, discards: false, clientID: "s", userName: nil))
     }
 
-    /// A node that is about to give its session to `b`.
+    /// A node whose session is about to migrate to `b`.
     private func oldOwner(_ settings: TakeoverCore.Settings = TakeoverCore.Settings()) -> TakeoverCore {
         var core = TakeoverCore(name: "a", epoch: 0, settings: settings)
         _ = core.onLinkUp("b", now: self.now)
@@ -77,7 +77,7 @@ struct TakeoverCoreTests {
         #expect(actions.last == expected)
     }
 
-    @Test("who comes too late for a session is told that it stays, for by now it may have one of its own")
+    @Test("a cancelled claim makes the source announce that it keeps the session, in case a second one exists")
     func tellsOfWhatStays() {
         var core = self.oldOwner()
         let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
@@ -89,7 +89,7 @@ struct TakeoverCoreTests {
         #expect(core.movingCount == 0)
     }
 
-    @Test("a third node may have begun another one, so it is told of what stays, too")
+    @Test("a session that stays after a cancelled claim is also announced to third nodes")
     func tellsAllOfWhatStays() {
         var core = self.oldOwner()
         _ = core.onLinkUp("c", now: self.now)
@@ -109,7 +109,7 @@ struct TakeoverCoreTests {
         #expect(actions == expected)
     }
 
-    @Test("a node that was taken for dead while it gave a session is told when it is back that nobody waits for it")
+    @Test("a source that was declared dead during a migration is told of the cancellation when it returns")
     func cancelsWhatWasForsaken() {
         var core = TakeoverCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
@@ -127,7 +127,7 @@ struct TakeoverCoreTests {
         #expect(core.onLinkUp("b", now: self.now) == [.send(.cancelled(claim: number), to: "b"), .tell("b")])
     }
 
-    @Test("with a node that is gone its further claims are gone, and the session stays")
+    @Test("when a destination is gone, its queued claims are dropped and the session stays")
     func forgetsClaimsOfTheGone() {
         var core = self.oldOwner()
         _ = core.onMessage(self.claim(2, epoch: 9), from: "b", now: self.now)
@@ -162,7 +162,7 @@ struct TakeoverCoreTests {
         #expect(core.onTime(sentAt + core.settings.confirmationTimeout).contains(.takeBack(self.key)))
     }
 
-    @Test("no deadline stays due after a stall that outlasts both deadlines of a departure")
+    @Test("no deadline stays due after a stall that outlasts both deadlines of an outgoing migration")
     func longStall() {
         var core = self.oldOwner()
         _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)

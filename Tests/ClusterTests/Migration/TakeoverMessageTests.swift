@@ -6,11 +6,11 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Messages that move sessions")
+@Suite("Control messages of session migration")
 struct TakeoverMessageTests {
     private static let straggler = NodeID(name: "x", epoch: 5)
 
-    /// One of each, and its bytes written by hand.
+    /// One message of each kind, with its expected bytes.
     static let all: [(TakeoverMessage, String)] = [
         (
             .claim(.init(number: 300, epoch: 2, discards: true, clientID: "ab", userName: "u")),
@@ -78,7 +78,7 @@ struct TakeoverMessageTests {
         ),
     ]
 
-    @Test("every message is written and read byte for byte as by hand", arguments: Self.all.indices)
+    @Test("every message encodes to and decodes from its expected bytes", arguments: Self.all.indices)
     func golden(index: Int) throws {
         let (message, bytes) = Self.all[index]
         #expect(message.encode().hexadecimal == bytes)
@@ -86,7 +86,7 @@ struct TakeoverMessageTests {
     }
 
     @Test(
-        "what is no message ends in a typed error",
+        "a malformed message is rejected with a typed error",
         arguments: [
             "", "00 01", "09 01", "02 03 03", "06 03 02", "07", "09 ff 7f", "0a 01", "0a ff 7f", "06 03 00 ff 7f",
             "07 03 02 01 78",
@@ -97,7 +97,7 @@ struct TakeoverMessageTests {
         #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(hexadecimal: bytes)) }
     }
 
-    @Test("corrupted and random bytes end in a message or a typed error")
+    @Test("corrupt and random bytes decode to a message or to a typed error")
     func fuzz() {
         var generator = SplitMix64(seed: 2)
         for input in 0..<fuzzInputs {
@@ -115,7 +115,7 @@ struct TakeoverMessageTests {
         }
     }
 
-    @Test("what is too long for one message is cut, and nothing is one part too")
+    @Test("a long body is split into parts, and an empty body is one part")
     func parts() {
         #expect(TakeoverMessage.parts(of: ByteBuffer()) == [ByteBuffer()])
         let whole = ByteBuffer(repeating: 1, count: TakeoverMessage.partBytes + 1)

@@ -9,7 +9,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Sessions that move between nodes", .serialized)
+@Suite("Sessions that migrate between nodes", .serialized)
 struct TakeoverTests {
     private func cluster(_ count: Int) async throws -> [TestNode] {
         var nodes: [TestNode] = []
@@ -40,7 +40,7 @@ struct TakeoverTests {
         client.messages.filter { $0.qos == qos }.compactMap { Int($0.payload) }
     }
 
-    @Test("a client finds its session on another node: what was queued, and what it had not acknowledged, in order")
+    @Test("a client that moves to another node gets its queued and unacknowledged messages in order")
     func resumes() async throws {
         let nodes = try await self.cluster(3)
         let first = try await nodes[0].connect("s", isClean: false)
@@ -79,7 +79,7 @@ struct TakeoverTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("of two connections that one client makes at two nodes at once one stays")
+    @Test("when a client connects to two nodes at once, exactly one connection survives")
     func race() async throws {
         let nodes = try await self.cluster(2)
         for round in 0..<30 {
@@ -91,7 +91,7 @@ struct TakeoverTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("a client that moves all the time under QoS 1 and 2 loses nothing, gets no QoS 2 twice, and all in order")
+    @Test("a client that keeps migrating under load loses nothing, and gets QoS 2 once and in order")
     func moves() async throws {
         let nodes = try await self.cluster(3)
         var client = try await nodes[0].connect("s", isClean: false)
@@ -114,7 +114,7 @@ struct TakeoverTests {
                     let before = next.messageCount
                     _ = try await eventually(within: 2) { next.messageCount > before + 20 }
                 }
-                // The moves do not guarantee that every publisher has made progress.
+                // The migrations do not guarantee that every publisher has made progress.
                 for publisher in publishers { _ = try await eventually { publisher.completed > 80 } }
             } catch {
                 Issue.record("move \(moves): \(error)")
@@ -126,7 +126,7 @@ struct TakeoverTests {
         }
         let last = client
         let all = sent.values.reduce(0) { $0 + 2 * $1 }
-        // At QoS 1 some come again.
+        // Some QoS 1 messages are duplicated.
         #expect(
             try await eventually {
                 guard last.messageCount >= all else { return false }
@@ -146,7 +146,7 @@ struct TakeoverTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("after a partition the newer of two sessions has what both had, and the older connection ends")
+    @Test("after a partition, two sessions merge into the newer one, and the older connection is closed")
     func unites() async throws {
         let nodes = try await self.cluster(2)
         var others: [Member] = []
@@ -186,7 +186,7 @@ struct TakeoverTests {
         #expect(try await eventually { await nodes[0].broker.sessionsAway().count == 1 })
         let gate = DispatchSemaphore(value: 0)
         nodes[1].broker.linkLoop.execute { gate.wait() }
-        // The first offer is over by then.
+        // The first offer has timed out by then.
         let busyTime = TakeoverCore.Settings().offerTimeout + .milliseconds(500)
         nodes[0].broker.linkLoop.scheduleTask(in: busyTime) { gate.signal() }
         let (all, left) = await nodes[0].cluster.giveSessionsAway(to: ["b"], within: .seconds(30))
@@ -195,7 +195,7 @@ struct TakeoverTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("a node that is about to end gives its sessions away, under load, and nothing is lost or doubled")
+    @Test("a stopping node hands its sessions over under load without losing or duplicating messages")
     func givesAway() async throws {
         let nodes = try await self.cluster(3)
         let kept = TestEnvironment.scaled(20, full: 100)
@@ -234,7 +234,7 @@ struct TakeoverTests {
         for node in nodes { await node.stop() }
     }
 
-    @Test("where the session's node is dead the client is served afresh, at once")
+    @Test("a client whose session was on a dead node gets a new session")
     func ownerDead() async throws {
         let nodes = try await self.cluster(2)
         let first = try await nodes[0].connect("s", isClean: false)

@@ -40,7 +40,7 @@ struct WillFlushTests {
         }
     }
 
-    @Test("the hello answer says where announcements resume")
+    @Test("the hello response carries the position at which connection announcements resume")
     func resumes() throws {
         let answer = LinkHelloAnswer(verdict: .accepted, version: 3, name: "a", epoch: 1, connectionSerial: 9)
         let frame = LinkFrame.helloAnswer(answer)

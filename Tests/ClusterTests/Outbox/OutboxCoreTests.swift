@@ -40,7 +40,7 @@ struct OutboxCoreTests {
         #expect(progress.isDue(isMemberLinked: false, gaps: [.member("c")]))
     }
 
-    @Test("labels keep what remains to be done")
+    @Test("a segment's label preserves the work that remains")
     func labels() {
         var progress = SegmentProgress(for: self.member, .sent(through: 5), missed: [])
         #expect(progress.label == "send 7 b 2")

@@ -4,7 +4,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Who is backup")
+@Suite("Choosing replica nodes")
 struct BackupChoiceTests {
     typealias Member = BackupChoice.Member
 
@@ -15,14 +15,14 @@ struct BackupChoiceTests {
         self.names.filter { $0 != name }.map { Member(name: $0) }
     }
 
-    /// The backups of `owner` in the order in which they are preferred.
+    /// The replica nodes of a primary, in order of preference.
     private static func ranking(_ owner: String) -> [String] {
         var choice = BackupChoice(owner: Member(name: owner), count: 4)
         choice.onMembers(self.members(without: owner), now: self.start)
         return choice.chosen
     }
 
-    @Test("each node has the next one in a ring, whatever the order in which it knows them")
+    @Test("each node chooses its successors in a fixed cycle, whatever the order of the member list")
     func ring() {
         let ring = ["a"] + Self.ranking("a")
         #expect(Set(ring) == Set(Self.names))
@@ -45,7 +45,7 @@ struct BackupChoiceTests {
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("members of another zone come first")
+    @Test("members in another zone are preferred")
     func zones() {
         let ranking = Self.ranking("a")
         var choice = BackupChoice(owner: Member(name: "a", zone: "x"), count: 2)
@@ -57,7 +57,7 @@ struct BackupChoiceTests {
     }
 
     @Test(
-        "only members that can keep a copy are chosen",
+        "a member that cannot hold a replica is not chosen",
         arguments: [
             Member(name: "b", isLinked: false),
             Member(name: "b", hasReplicas: false),
@@ -70,14 +70,14 @@ struct BackupChoiceTests {
         #expect(choice.chosen == [])
     }
 
-    @Test("an owner without a disk takes members without one")
+    @Test("a primary without a disk accepts members without one")
     func memoryOnly() {
         var choice = BackupChoice(owner: Member(name: "a", hasStorage: false), count: 1)
         choice.onMembers([Member(name: "b", hasStorage: false)], now: Self.start)
         #expect(choice.chosen == ["b"])
     }
 
-    @Test("a better choice is taken when it has lasted for 30 seconds, a missing one at once")
+    @Test("a better member is chosen after 30 seconds, and a missing one is replaced at once")
     func better() {
         let ranking = Self.ranking("a")
         let worse = [Member(name: ranking[1])]
@@ -87,7 +87,7 @@ struct BackupChoiceTests {
         choice.onMembers(all, now: Self.start)
         choice.onTime(Self.start + .seconds(29))
         #expect(choice.chosen == [ranking[1]])
-        // It was away for a moment, so the time begins anew.
+        // The better member was briefly absent, so the 30 seconds start again.
         choice.onMembers(worse, now: Self.start + .seconds(29))
         choice.onMembers(all, now: Self.start + .seconds(29))
         choice.onTime(Self.start + .seconds(58))
@@ -98,7 +98,7 @@ struct BackupChoiceTests {
         #expect(choice.chosen == [ranking[1]])
     }
 
-    @Test("a backup stays while its link is broken for a moment")
+    @Test("a replica node stays chosen while its link is briefly down")
     func brokenLink() {
         let ranking = Self.ranking("a")
         var choice = BackupChoice(owner: Member(name: "a"), count: 1)
@@ -129,7 +129,7 @@ struct BackupChoiceTests {
         }
     }
 
-    @Test("a silent member comes last for 30 seconds, one that refuses is not asked")
+    @Test("an unresponsive member is ranked last, and one that refuses is skipped for a while")
     func failed() {
         var choice = BackupChoice(owner: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
@@ -148,7 +148,7 @@ struct BackupChoiceTests {
         #expect(choice.chosen == ["c"])
     }
 
-    @Test("a member that refuses and goes is asked again when it is back")
+    @Test("a member that refuses and then leaves is chosen again when it returns")
     func restarted() {
         var choice = BackupChoice(owner: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
@@ -173,7 +173,7 @@ struct BackupChoiceTests {
         #expect(choice.chosen == ["far"] && !choice.couldSpanMoreZones(than: ["near", "far"]))
     }
 
-    @Test("several backups are in different zones")
+    @Test("several replica nodes are placed in different zones")
     func spread() {
         var choice = BackupChoice(owner: .init(name: "owner", zone: "a"), count: 2)
         let members = ["a1", "b1", "b2", "b3", "b4", "b5", "b6", "c1"].map {
@@ -184,7 +184,7 @@ struct BackupChoiceTests {
     }
 
     @Test(
-        "copies that nobody has asked for wait for a second data directory"
+        "automatic replication starts only when another member may have a data directory"
     )
     func automatic() {
         let fitting = BackupChoice.Member(name: "a")

@@ -5,14 +5,14 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("The backups of a node")
+@Suite("The replica nodes of a primary")
 struct BackupSetTests {
     private static let start = NIODeadline.uptimeNanoseconds(0)
 
-    /// An owner that has written four batches.
+    /// A primary that has written four batches.
     private var backups = BackupSet(owner: .init(name: "a"), count: 1, stored: 4)
 
-    /// Fills the copy at a member with empty tables.
+    /// Fills a member's replica with empty tables.
     @discardableResult
     private mutating func fill(
         _ name: String,
@@ -32,7 +32,7 @@ struct BackupSetTests {
         return instructions
     }
 
-    @Test("answers wait for no backup that is being filled, and for one in step")
+    @Test("acknowledgements wait for an in-sync replica, but not for one that is being filled")
     func waiting() throws {
         var test = self
         let now = Self.start
@@ -48,7 +48,7 @@ struct BackupSetTests {
         #expect(try test.backups.onAnswer(.copied(position), from: "b", now: now) == [.copied(through: 5)])
     }
 
-    @Test("an old backup is waited for until the new one is in step")
+    @Test("the old replica stays in use until its replacement is in sync")
     func replacement() throws {
         var test = self
         let now = Self.start
@@ -62,7 +62,7 @@ struct BackupSetTests {
         #expect(test.backups.phases.map(\.name) == ["c"])
     }
 
-    @Test("when the backup is gone nobody waits any longer")
+    @Test("waiting batches are released when the replica node is gone")
     func gone() throws {
         var test = self
         let now = Self.start
@@ -94,7 +94,7 @@ struct BackupSetTests {
         #expect(test.backups.onMembers([member], now: now) == [])
     }
 
-    @Test("who must not be alone waits for the next backup")
+    @Test("a primary that requires a replica holds its batches until the next one is in sync")
     func waitingAlone() throws {
         var test = self
         let now = Self.start
@@ -109,7 +109,7 @@ struct BackupSetTests {
         #expect(try test.fill("c", generation: 2, batch: 5).contains(.copied(through: 5)))
     }
 
-    @Test("whatever breaks, a copy ends equal to the owner's storage, and nothing counts as copied before it is")
+    @Test("after random faults a replica equals its primary, and no batch is confirmed before it is replicated")
     func simulation() throws {
         var inStepCount = 0
         var givenUpCount = 0
@@ -120,7 +120,7 @@ struct BackupSetTests {
             var simulation = ReplicaSimulation(seed: seed)
             do {
                 try simulation.run(steps: 6_000)
-                // Whatever came between, no copy was taken for a wrong one.
+                // No fault has made a correct replica fail a comparison.
                 #expect(simulation.differentCount == 0, "DUNLIN_SIMULATION_SEED=\(seed)")
                 comparedCount += simulation.comparedCount
                 try simulation.loseValue()
@@ -131,7 +131,7 @@ struct BackupSetTests {
             inStepCount += simulation.inStepCount
             givenUpCount += simulation.givenUpCount
         }
-        // Otherwise this would test nothing.
+        // Check that the runs have exercised these paths.
         #expect(inStepCount >= seeds.count)
         #expect(comparedCount >= seeds.count)
         #expect(givenUpCount > 0 || seeds.count < 10)

@@ -7,9 +7,9 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-@Suite("Changes on their way to a backup")
+@Suite("Encoding of replicated changes")
 struct CopiedChangesTests {
-    @Test("all that is copied comes back the same")
+    @Test("all replicated changes survive a round trip")
     func roundTrips() throws {
         var random = RandomChanges(seed: 1)
         for _ in 0..<1_000 {
@@ -31,7 +31,7 @@ struct CopiedChangesTests {
         #expect(try CopiedChanges.decode(CopiedChanges.encode(changes)) == changes)
     }
 
-    @Test("retained messages and settings of the node itself are left out")
+    @Test("retained messages and the node's own settings are not replicated")
     func leftOut() {
         let changes: [StorageChange] = [
             .put(.setting(Stored.Setting(name: "name", value: "a"))),
@@ -43,7 +43,7 @@ struct CopiedChangesTests {
         #expect(CopiedChanges.encode(changes).readableBytes == 0)
     }
 
-    @Test("corrupted bytes are changes or a typed error")
+    @Test("corrupt bytes decode to changes or to a typed error")
     func fuzz() {
         var random = RandomChanges(seed: 2)
         for _ in 0..<fuzzInputs {
@@ -62,7 +62,7 @@ struct CopiedChangesTests {
     }
 
     @Test(
-        "lengths, numbers and texts that cannot be are refused",
+        "invalid lengths, numbers and strings are rejected",
         arguments: [
             "0f", "13 00", "03 02 ff ff ff ff 0f", "03 02 05 61", "34 02 02 00 00 00 00", "05 02 80 80 04", "07 01 ff",
             "08",
@@ -78,12 +78,12 @@ struct CopiedChangesTests {
         #expect(throws: LinkError.self) { try CopiedChanges.decode(CopiedChanges.encode([.put(.subscription(row))])) }
     }
 
-    @Test("a telemetry message costs at most 50 bytes more than its record, from its arrival to its end")
+    @Test("replicating a telemetry message and its deletion costs at most 50 bytes more than its record")
     func size() throws {
         var telemetry = Telemetry(publishers: 1)
         var record = ByteBuffer()
         telemetry.append(qos: 1, to: &record)
-        // Its length, which the change has, too.
+        // Skip the length prefix, because the change encodes its own.
         record.moveReaderIndex(forwardBy: 2)
         let number: UInt64 = 1_000_000 << 6 | 3
         let message = Stored.Message(number: number, record: Array(record.readableBytesView))
@@ -111,7 +111,7 @@ struct CopiedChangesTests {
     }
 
     @Test(
-        "a copy with impossible flags or numbers is refused",
+        "a replication frame with invalid flags or numbers is rejected",
         arguments: [
             "01 05 02", "01 05 06", "01 05 08", "01 05 10", "01 05 01 00", "00 05 00", "00 00 00 08 02",
             "01 05 08 10", "01 05 08 17", "01 05 08 41", "01 05 09 01 11", "00 00 08 11",
@@ -121,7 +121,7 @@ struct CopiedChangesTests {
         #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 20, body: ByteBuffer(hexadecimal: body)) }
     }
 
-    @Test("a reason of a later release counts as unwilling")
+    @Test("an unknown refusal reason from a later release is read as unwilling")
     func laterReason() throws {
         let frame = try LinkFrameDecoder.decode(type: 21, body: ByteBuffer(bytes: [0, 99]))
         #expect(frame == .copied(.none(.unwilling)))

@@ -8,7 +8,7 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-@Suite("Copies that are compared with their owner's storage")
+@Suite("Comparing replicas with their primary's storage")
 struct CopyComparisonTests {
     private static let start = NIODeadline.uptimeNanoseconds(0)
     private static let position = CopyPosition(generation: 3, batch: 4, page: 2)
@@ -19,7 +19,7 @@ struct CopyComparisonTests {
         .receipt(Stored.Receipt(session: session, packetID: packetID))
     }
 
-    /// A page as it comes to a backup.
+    /// A comparison page as a replica node receives it.
     private static func page(
         _ values: [StoredValue],
         of table: StorageTable = .receipts,
@@ -31,16 +31,16 @@ struct CopyComparisonTests {
         return try CopyComparison(comparison, keys.map { .delete($0) }, at: self.position)
     }
 
-    // MARK: The owner
+    // MARK: The primary
 
-    /// Its backup is in step from the beginning. All tables were empty.
+    /// Returns a sender whose replica is in sync and has only empty tables.
     private static func sender() throws -> ReplicaSender {
         var sender = ReplicaSender(generation: 3, stored: 4, now: self.start)
         _ = try sender.onAnswer(.none(.noCopy), now: self.start)
         _ = sender.onRead(CopyPage([]), now: self.start)
         _ = try sender.onAnswer(.copied(CopyPosition(generation: 3, batch: 4, page: 1)), now: self.start)
         for _ in 1..<CopiedChanges.tables.count { _ = sender.onRead(CopyPage([]), now: self.start) }
-        // While the copy is filled nothing is compared.
+        // Nothing is compared while the replica is being filled.
         #expect(sender.onTime(self.at(999)) == [])
         _ = try sender.onAnswer(.copied(self.position), now: self.start)
         try #require(sender.phase == .inStep)
@@ -51,7 +51,7 @@ struct CopyComparisonTests {
         instructions.compactMap { if case .read(let read) = $0 { read } else { nil } }
     }
 
-    @Test("an owner reads a page a second and sends its keys, and pauses after each pass through the tables")
+    @Test("the primary sends the keys of one page a second, and pauses after each pass through the tables")
     func pace() throws {
         var sender = try Self.sender()
         #expect(Self.read(sender.onTime(Self.at(999))) == [])
@@ -73,7 +73,7 @@ struct CopyComparisonTests {
         #expect(sender.copied == Self.position)
     }
 
-    @Test("a page goes on behind the one before, and is as of the last batch")
+    @Test("a page continues after the previous one, and refers to the latest batch")
     func pages() throws {
         var sender = try Self.sender()
         _ = sender.onTime(Self.at(1_000))
@@ -98,7 +98,7 @@ struct CopyComparisonTests {
         #expect(sender.onRead(CopyPage([sessions[2]], isLast: true), now: Self.at(2_000)) == [.send(copy)])
     }
 
-    @Test("a page that comes while the connection is broken is read again")
+    @Test("a page that is read while the connection is down is read again")
     func broken() throws {
         var sender = try Self.sender()
         let read = Self.read(sender.onTime(Self.at(1_000)))
@@ -109,9 +109,9 @@ struct CopyComparisonTests {
         #expect(Self.read(sender.onTime(Self.at(2_000))) == read)
     }
 
-    // MARK: On the way
+    // MARK: Transport
 
-    @Test("a comparison comes to the backup as it was sent, also in parts")
+    @Test("a comparison reaches the replica node unchanged, even in several parts")
     func receiver() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isWhole: true)
         let page = try Self.page([Self.receipt(8), Self.receipt(1, session: 2)], after: Self.receipt(7).key)
@@ -127,7 +127,7 @@ struct CopyComparisonTests {
         decoder.buffer = frame
         let arrived = try decoder.next()
         #expect(arrived == LinkFrame.copy(copy))
-        // It needs no room.
+        // A comparison needs no disk space.
         #expect(try receiver.onCopy(copy, shortage: .diskShort) == .compare(page))
         var part = copy
         part.changes = copy.changes.readSlice(length: 2) ?? ByteBuffer()
@@ -137,7 +137,7 @@ struct CopyComparisonTests {
         #expect(receiver.applied == Self.position)
     }
 
-    @Test("a backup that is not as far as the comparison lacks a batch")
+    @Test("a comparison that is ahead of the replica is reported as a missing batch")
     func missingBatch() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isWhole: true)
         let comparison = BatchCopy.Comparison(table: .wills, isFirst: true, isLast: true)
@@ -145,7 +145,7 @@ struct CopyComparisonTests {
         #expect(try receiver.onCopy(copy) == .answer(.none(.missingBatch)))
     }
 
-    @Test("a difference ends the copy, unless the owner has begun another one")
+    @Test("a difference invalidates the replica, unless it concerns an earlier generation")
     func difference() throws {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isWhole: true)
         var earlier = try Self.page([])
@@ -157,7 +157,7 @@ struct CopyComparisonTests {
         #expect(receiver.onConnected(epoch: 1) == .none(.noCopy))
     }
 
-    @Test("a comparison has the keys of one table and a beginning")
+    @Test("a comparison without a start key, or with anything but keys of its table, is rejected")
     func malformed() {
         let comparison = BatchCopy.Comparison(table: .receipts, isFirst: false, isLast: true)
         for changes in [[], [.put(Self.receipt(1))], [.delete(.session(1))]] as [[StorageChange]] {
@@ -165,9 +165,9 @@ struct CopyComparisonTests {
         }
     }
 
-    // MARK: The backup
+    // MARK: The replica node
 
-    /// Has receipts 2, 4, 6 and 8 of session 1 as a copy, and nothing else.
+    /// Runs `body` with a store whose replica has only the receipts 2, 4, 6 and 8 of session 1.
     private func withStore(
         isOnDisk: Bool = false,
         log: LogLines = LogLines(),
@@ -194,7 +194,7 @@ struct CopyComparisonTests {
         }
     }
 
-    @Test("pages that a copy has are equal, wherever they begin and end", arguments: [false, true])
+    @Test("pages that match the replica compare as equal, wherever they begin and end", arguments: [false, true])
     func equal(isOnDisk: Bool) async throws {
         try await self.withStore(isOnDisk: isOnDisk) { store in
             let all = [2, 4, 6, 8].map { Self.receipt($0) }
@@ -202,7 +202,7 @@ struct CopyComparisonTests {
                 try Self.page(all, isLast: true), try Self.page(all), try Self.page(Array(all[..<2])),
                 try Self.page(Array(all[1...2]), after: all[0].key),
                 try Self.page(Array(all[2...]), after: all[1].key, isLast: true),
-                // The value before was the last one, or is deleted by now.
+                // The start key was the last one, or has been deleted since.
                 try Self.page([], after: all[3].key, isLast: true),
                 try Self.page(Array(all[2...]), after: Self.receipt(5).key, isLast: true),
                 try Self.page([], of: .messages, isLast: true),
@@ -212,9 +212,9 @@ struct CopyComparisonTests {
     }
 
     @Test(
-        "a value that is missing or too many is found, and named in the log",
+        "a missing or surplus row is detected and named in the log",
         arguments: [
-            // At the beginning, between others and behind them.
+            // The difference is at the start, in the middle or at the end.
             ([1, 2, 4], false, "missing=session 1, packet identifier 1"),
             ([4, 6], false, "surplus=session 1, packet identifier 2"),
             ([2, 4, 5, 6, 8], true, "missing=session 1, packet identifier 5"),
@@ -231,12 +231,12 @@ struct CopyComparisonTests {
             let page = try Self.page(packetIDs.map { Self.receipt($0) }, isLast: isLast)
             #expect(await self.compare(page, with: store) == .different)
             #expect(log.lines(with: "differs", "owner=a", "table=receipts", text).count == 1)
-            // The copy stays until there is a better one.
+            // The replica is kept until there is a better one.
             #expect(store.wholeHead?.position.batch == 4)
         }
     }
 
-    @Test("a copy that is not as far as its owner was is not compared")
+    @Test("a replica at another epoch or position is not compared")
     func otherPosition() async throws {
         try await self.withStore { store in
             var page = try Self.page([], isLast: true)

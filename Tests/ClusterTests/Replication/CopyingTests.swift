@@ -9,7 +9,7 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-/// Copies between whole nodes, over sockets.
+/// Tests replication between whole nodes, over sockets.
 @Suite("Nodes with replicas", .serialized)
 struct CopyingTests {
     /// A node with its storage.
@@ -19,7 +19,7 @@ struct CopyingTests {
 
         var name: String { self.node.name }
 
-        /// The members that have a whole copy of its storage.
+        /// The members that have an in-sync replica of this node's storage.
         func backups() async -> [String] {
             await self.node.cluster.status().replicas?.backups.filter(\.isInStep).map(\.name) ?? []
         }
@@ -31,7 +31,7 @@ struct CopyingTests {
             }.get()
         }
 
-        /// Whether it has a whole copy of another node's storage, as that is now.
+        /// Whether this node has a complete replica that equals another node's current storage.
         func hasCopy(of owner: Keeper) async throws -> Bool {
             guard let store = try await self.store(of: owner.name) else { return false }
             let copy = await store.look { copies in copies.best?.head.isWhole == true ? copies.best?.storage : nil }
@@ -40,7 +40,7 @@ struct CopyingTests {
         }
     }
 
-    /// Has a store take in nothing until it ends.
+    /// Blocks a replica store until `end` is called.
     private struct Hold {
         private let more = AsyncStream.makeStream(of: Void.self)
         private let task: Task<Void, Never>
@@ -84,9 +84,9 @@ struct CopyingTests {
         return keepers
     }
 
-    /// Clients that come and go, some with messages that wait for them. Returns when all publishes are acknowledged.
+    /// Publishes to persistent sessions, some of them offline. Returns when all messages are acknowledged.
     ///
-    /// - Parameter disturb: called now and then, while some are not.
+    /// - Parameter disturb: called periodically while some messages may still be unacknowledged.
     private func load(
         _ node: TestNode,
         seed: UInt64,
@@ -112,14 +112,14 @@ struct CopyingTests {
         for client in subscribers + [publisher] { try await client.close() }
     }
 
-    /// A client that is away, for which messages are stored.
+    /// Creates a persistent session whose client is offline, so that messages are stored for it.
     private func leaveSession(at node: TestNode) async throws {
         let subscriber = try await node.connect("away", isClean: false)
         #expect(try await subscriber.subscribe("t", qos: 1))
         try await subscriber.close()
     }
 
-    @Test("a copy equals its owner's storage, also after the connections were cut", arguments: [false, true])
+    @Test("a replica equals its primary's storage, even after connection resets", arguments: [false, true])
     func equality(isProtected: Bool) async throws {
         let key = try #require(KeyRing.Key(bytes: Array(0..<32)))
         let credentials = isProtected ? try LinkCredentials(keys: KeyRing(key)) : .none
@@ -132,7 +132,10 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("a former backup that is told of another one does not open what it still has", arguments: [true, false])
+    @Test(
+        "a replica can no longer be promoted once its node learns that another node has replaced it",
+        arguments: [true, false]
+    )
     func formerBackup(isConnected: Bool) async throws {
         let nodes = try await self.start(["a", "b"])
         try await self.leaveSession(at: nodes[0].node)
@@ -155,15 +158,15 @@ struct CopyingTests {
                 return backup.state.value.failover.keeper?.wholeOwners.map(\.name) ?? []
             }.get()
         }
-        // It is the backup still.
+        // The node is still the replica node.
         #expect(try await tell(batch) == ["a"])
         if isConnected {
-            // A later process that began with nothing says nothing of this copy. One that goes on does, though the connection
-            // of the one before seems to be there, as after a loss of power.
+            // A later process that started empty says nothing about this replica. One that resumed the same storage
+            // does, even if the previous process still appears to be connected, as after a power loss.
             #expect(try await tell(batch, later: 1) == ["a"])
             #expect(
                 try await eventually {
-                    // It may have stored something meanwhile.
+                    // The primary may have stored further batches meanwhile.
                     let batch = try await owner.loop.submit {
                         owner.state.value.backups?.copied(elsewhereThan: "c")
                     }.get()
@@ -182,7 +185,7 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("while a copy is taken out to be opened, no other one of that owner is begun")
+    @Test("no new replica of a primary is started while the current one is being detached for promotion")
     func takenOut() async throws {
         let log = LogLines(level: .debug)
         let nodes = try await self.start(["a", "b"], log: log)
@@ -193,7 +196,7 @@ struct CopyingTests {
             let keeper = backup.state.value.failover.keeper
             keeper?.takeOut("a") { _ in ended.continuation.yield(keeper?.stores.count ?? -1) }
         }.get()
-        // The owner has come again, in vain.
+        // The primary has reconnected and been turned away.
         #expect(
             try await eventually { log.lines(with: "closing replication connection", "superseded").count > 1 }
         )
@@ -203,7 +206,7 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("PUBACK comes when the backup has the message")
+    @Test("PUBACK is sent only when the replica node has the message")
     func acknowledged() async throws {
         let nodes = try await self.start(["a", "b"])
         try await self.leaveSession(at: nodes[0].node)
@@ -213,7 +216,7 @@ struct CopyingTests {
         publisher.publish("t", "x", qos: 1)
         #expect(try await eventually { try await !nodes[0].storage.read(.messages, after: nil, limit: 1).isEmpty })
         let completed = publisher.completed
-        // On a very slow machine the backup may have been given up by now.
+        // On a very slow machine, the primary may have given up on the replica by now.
         if await nodes[0].backups() == ["b"] { #expect(completed == 0) }
         await hold.end()
         #expect(try await eventually { publisher.completed == 1 })
@@ -221,7 +224,7 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("without an answer of the backup for two seconds the node goes on alone, and says so once")
+    @Test("a primary continues alone, and logs that once, if its replica does not respond for two seconds")
     func silence() async throws {
         let log = LogLines()
         let nodes = try await self.start(["a", "b"], log: log)
@@ -241,7 +244,7 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("another member takes the place of a backup that dies, and no acknowledgement is lost")
+    @Test("another member replaces a replica node that dies, and every message is still acknowledged")
     func replacement() async throws {
         let nodes = try await self.start(["a", "b", "c"])
         let first = try #require(await nodes[0].backups().first)
@@ -258,7 +261,7 @@ struct CopyingTests {
         for keeper in [nodes[0], other] { await keeper.node.stop() }
     }
 
-    @Test("a member without room refuses the copy and deletes it, and the owner finds another one")
+    @Test("a member without space refuses and deletes the replica, and the primary chooses another member")
     func noRoom() async throws {
         let nodes = try await self.start(["a", "b", "c"])
         let first = try #require(await nodes[0].backups().first)
@@ -275,7 +278,7 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("a copy that lacks a value is found and made anew, and its owner says so")
+    @Test("a replica that lacks a row is detected, logged by the primary and rebuilt")
     func difference() async throws {
         let log = LogLines()
         let nodes = try await self.start(["a", "b"], log: log)
@@ -283,7 +286,7 @@ struct CopyingTests {
         #expect(try await eventually { try await nodes[1].hasCopy(of: nodes[0]) })
         let store = try #require(try await nodes[1].store(of: "a"))
         let copy = try #require(await store.look { $0.best?.storage })
-        // Nothing writes the session anew once it is stored that its client has left.
+        // The session is not written again once its client's disconnection has been stored.
         var session: StoredValue?
         let hasLeft = try await eventually {
             session = try await copy.read(.sessions, after: nil, limit: 1).first
@@ -298,7 +301,7 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("a node that stops hands its backup the last batch")
+    @Test("a stopping node sends its last batch to its replica node")
     func stop() async throws {
         let nodes = try await self.start(["a", "b"])
         try await self.load(nodes[0].node, seed: 6)
@@ -309,7 +312,7 @@ struct CopyingTests {
         for keeper in nodes { await keeper.node.stop() }
     }
 
-    @Test("a node without replicas refuses connections for copies, and no others")
+    @Test("a node without replication refuses replication connections but accepts message links")
     func refusal() async throws {
         let node = try await RunningNode.start("b")
         let address = node.address
@@ -324,7 +327,7 @@ struct CopyingTests {
         try await node.stop()
     }
 
-    @Test("a node without replicas has no copies, keeps none, and says nothing of them")
+    @Test("a node without replication is not chosen for replicas, and reports and advertises none")
     func off() async throws {
         let a = try await TestNode.start("a", storage: .custom(MemoryStorage()), replicas: .init(count: 1))
         let b = try await TestNode.start("b", seed: a, storage: .custom(MemoryStorage()))
@@ -339,7 +342,7 @@ struct CopyingTests {
 }
 
 extension Storage {
-    /// All values that belong into a copy.
+    /// All the values that are replicated.
     func copiedValues() async throws -> [StoredValue] {
         var all: [StoredValue] = []
         for table in CopiedChanges.tables {

@@ -4,7 +4,7 @@ import LocalBroker
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-/// What a storage has, as a value.
+/// The contents of a storage, as a value.
 struct ModelStore: Equatable {
     private(set) var values: [StorageKey: StoredValue] = [:]
 
@@ -28,7 +28,7 @@ struct ModelStore: Equatable {
             .prefix(limit).map(\.value)
     }
 
-    /// What a backup has of it.
+    /// The part of the contents that is replicated.
     var copied: ModelStore {
         var copied = self
         copied.values = self.values.filter { key, _ in

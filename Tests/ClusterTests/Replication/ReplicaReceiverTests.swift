@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-@Suite("A backup's receiver of copies")
+@Suite("A replica node's receiver")
 struct ReplicaReceiverTests {
     private static let change = StorageChange.deleteSession(7)
 
@@ -27,10 +27,10 @@ struct ReplicaReceiverTests {
         .init(position: self.position(batch, page), changes: [self.change], isFirst: isFirst, isLast: isLast)
     }
 
-    /// Has batch 5 and the only page of generation 2.
+    /// A receiver whose replica of generation 2 is complete with one page, and has reached batch 5.
     private static let following = ReplicaReceiver(epoch: 1, applied: position(5, 1), isWhole: true)
 
-    @Test("a copy begins with page 1 and is whole with the last one")
+    @Test("a replica starts with page 1, and is complete once the last page is applied")
     func filling() throws {
         var receiver = ReplicaReceiver(epoch: 1)
         #expect(receiver.onConnected(epoch: 1) == .none(.noCopy))
@@ -48,7 +48,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.isWhole)
     }
 
-    @Test("what comes again is answered, not applied")
+    @Test("a repeated batch or page is confirmed but not applied again")
     func again() throws {
         var receiver = Self.following
         let here = ReplicaReceiver.Instruction.answer(.copied(Self.position(5, 1)))
@@ -56,13 +56,13 @@ struct ReplicaReceiverTests {
         #expect(try receiver.onCopy(Self.copy(5, page: .init(number: 1))) == here)
         #expect(try receiver.onCopy(BatchCopy(generation: 2, batch: 5)) == here)
         #expect(try receiver.onCopy(Self.copy(6)) == .apply(Self.batch(6, 1)))
-        // It is on its way into the copy, and not confirmed before.
+        // Batch 6 is not confirmed until it has been applied.
         #expect(receiver.onConnected(epoch: 1) == .copied(Self.position(5, 1)))
         #expect(try receiver.onCopy(Self.copy(6)) == here)
     }
 
     @Test(
-        "a missing batch or page ends the copy, until the owner begins a new one",
+        "a missing batch or page invalidates the replica until the primary starts a new one",
         arguments: [
             copy(7), copy(5, page: .init(number: 3)), copy(6, page: .init(number: 2)),
         ]
@@ -80,7 +80,10 @@ struct ReplicaReceiverTests {
         #expect(batch.position == Self.position(8, 1, generation: 3))
     }
 
-    @Test("without room the copy is refused and deleted", arguments: [CopyRefusal.diskShort, .memoryShort])
+    @Test(
+        "a shortage of space makes the node refuse and delete the replica",
+        arguments: [CopyRefusal.diskShort, .memoryShort]
+    )
     func shortage(refusal: CopyRefusal) throws {
         var receiver = Self.following
         #expect(try receiver.onCopy(Self.copy(6), shortage: refusal) == .delete(.none(refusal)))
@@ -88,7 +91,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.onConnected(epoch: 1, shortage: refusal) == .none(refusal))
     }
 
-    @Test("a batch that cannot be stored ends the copy, and later ones are not confirmed")
+    @Test("a batch that cannot be stored invalidates the replica, and later ones are not confirmed")
     func failure() throws {
         var receiver = Self.following
         _ = try receiver.onCopy(Self.copy(6))
@@ -97,7 +100,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.onApplied(Self.batch(7, 1)) == nil)
     }
 
-    @Test("a batch in several frames counts when all of it is there")
+    @Test("a batch in several frames is applied only when all of them have arrived")
     func parts() throws {
         var receiver = Self.following
         var changes = Self.copy(6).changes
@@ -106,13 +109,13 @@ struct ReplicaReceiverTests {
         var rest = BatchCopy(generation: 2, batch: 6)
         rest.changes = changes
         #expect(try receiver.onCopy(part) == .answer(.copied(Self.position(5, 1))))
-        // The connection breaks, and the owner begins the batch anew.
+        // The connection breaks, and the primary sends the batch again from its start.
         #expect(receiver.onConnected(epoch: 1) == .copied(Self.position(5, 1)))
         #expect(try receiver.onCopy(part) == .answer(.copied(Self.position(5, 1))))
         #expect(try receiver.onCopy(rest) == .apply(Self.batch(6, 1)))
     }
 
-    @Test("a batch cannot end in another one, and wrong changes end the copy")
+    @Test("interleaved batches are rejected, and malformed changes invalidate the replica")
     func malformed() throws {
         var receiver = Self.following
         _ = try receiver.onCopy(BatchCopy(generation: 2, batch: 6, hasMore: true))
@@ -123,7 +126,7 @@ struct ReplicaReceiverTests {
         #expect(receiver.onConnected(epoch: 1) == .none(.noCopy))
     }
 
-    @Test("a copy of another boot epoch does not count")
+    @Test("a replica from another boot epoch of the primary is not continued")
     func otherEpoch() throws {
         var receiver = Self.following
         #expect(receiver.onConnected(epoch: 2) == .none(.noCopy))
@@ -135,7 +138,7 @@ struct ReplicaReceiverTests {
         #expect(batch.isFirst)
     }
 
-    @Test("an owner with another backup has the copy deleted")
+    @Test("a dismissal from the primary deletes the replica")
     func dismissal() throws {
         var receiver = Self.following
         #expect(try receiver.onCopy(.dismissal) == .delete(nil))

@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-@Suite("An owner's sender of copies")
+@Suite("A primary's replication sender")
 struct ReplicaSenderTests {
     private static let start = NIODeadline.uptimeNanoseconds(0)
     private static let noCopy = CopyAnswer.none(.noCopy)
@@ -21,7 +21,7 @@ struct ReplicaSenderTests {
         BatchCopy(generation: 3, batch: number, changes: ByteBuffer(string: changes))
     }
 
-    /// Without comparisons in the time of a test.
+    /// Limits under which no comparison starts during a test.
     private static var quiet: ReplicaSender.Limits {
         var limits = ReplicaSender.Limits()
         limits.comparisonDistance = .hours(1)
@@ -33,7 +33,7 @@ struct ReplicaSenderTests {
         ReplicaSender(generation: 3, stored: 4, limits: limits, now: self.start)
     }
 
-    /// One whose backup is in step, with all tables empty: page 1 begins the copy and page 2 ends it.
+    /// A sender whose replica is in sync, with all tables empty: page 1 starts the fill and page 2 ends it.
     private static func inStep(_ limits: ReplicaSender.Limits = Self.quiet) throws -> ReplicaSender {
         var sender = Self.sender(limits)
         _ = try sender.onAnswer(Self.noCopy, now: Self.start)
@@ -45,7 +45,7 @@ struct ReplicaSenderTests {
         return sender
     }
 
-    @Test("a copy is filled page by page, each when the one before is confirmed, with batches between them")
+    @Test("a replica is filled one confirmed page at a time, with batches between the pages")
     func filling() throws {
         var sender = Self.sender()
         #expect(sender.onStored(batch: 5, changes: ByteBuffer(string: "x"), now: Self.start) == [])
@@ -89,7 +89,7 @@ struct ReplicaSenderTests {
         #expect(sender.phase == .inStep)
     }
 
-    @Test("pages of long values have fewer of them")
+    @Test("pages of large values have fewer rows")
     func longValues() {
         var cursor = CopyCursor(limitMax: 1_000)
         for _ in 0..<3 { cursor.onRead(CopyPage([])) }
@@ -105,7 +105,7 @@ struct ReplicaSenderTests {
         #expect(cursor.next == StorageRead(table: .sessions, after: nil, limit: 100))
     }
 
-    @Test("pages grow with what is written between them, so that they catch up with it")
+    @Test("pages grow with the bytes written between them, so that the fill catches up")
     func fastWriting() {
         let record = Array(repeating: 0 as UInt8, count: 1 << 10)
         var cursor = CopyCursor(limitMax: 1_000)
@@ -116,7 +116,7 @@ struct ReplicaSenderTests {
         #expect(cursor.next.map { 7_000...8_192 ~= $0.limit } == true)
     }
 
-    @Test("after a break only what the backup lacks is sent again")
+    @Test("after a reconnect, only the batches that the replica lacks are sent again")
     func resuming() throws {
         var sender = try Self.inStep()
         for number in 5...7 as ClosedRange<UInt64> {
@@ -133,7 +133,7 @@ struct ReplicaSenderTests {
     }
 
     @Test(
-        "a copy that lacks a batch which is not kept any more is given up",
+        "a replica that lacks a batch that is no longer buffered is abandoned",
         arguments: [
             CopyAnswer.copied(CopyPosition(generation: 3, batch: 4, page: 2)), .none(.noCopy),
             .copied(CopyPosition(generation: 2, batch: 9, page: 2)),
@@ -150,7 +150,7 @@ struct ReplicaSenderTests {
         #expect(sender.onStored(batch: 6, changes: ByteBuffer(), now: Self.start) == [])
     }
 
-    @Test("a backup that confirms nothing for two seconds is given up, however often it is connected anew")
+    @Test("a replica that confirms nothing for two seconds is abandoned, even if it reconnects")
     func silence() throws {
         var sender = try Self.inStep()
         _ = sender.onStored(batch: 5, changes: ByteBuffer(), now: Self.at(100))
@@ -162,7 +162,7 @@ struct ReplicaSenderTests {
         #expect(sender.onTime(Self.at(3_000)) == [.givenUp(.silent)])
     }
 
-    @Test("an idle backup is asked for a sign of life, and given up without one")
+    @Test("an idle replica is sent an empty batch, and is abandoned if it does not respond")
     func idle() throws {
         var sender = try Self.inStep()
         #expect(sender.onTime(Self.at(999)) == [])
@@ -173,14 +173,14 @@ struct ReplicaSenderTests {
         #expect(sender.onTime(Self.at(4_000)) == [.givenUp(.silent)])
     }
 
-    @Test("a member that cannot be reached is given up after ten seconds")
+    @Test("an unreachable member is abandoned after ten seconds")
     func unreachable() {
         var sender = Self.sender()
         #expect(sender.onTime(Self.at(9_999)) == [])
         #expect(sender.onTime(Self.at(10_000)) == [.givenUp(.silent)])
     }
 
-    @Test("at 8 MiB unconfirmed the storage must wait, until some of it is confirmed")
+    @Test("storage writes must wait while 8 MiB are unconfirmed")
     func full() throws {
         var sender = try Self.inStep()
         let changes = ByteBuffer(repeating: 0, count: 5 << 20)
@@ -204,19 +204,22 @@ struct ReplicaSenderTests {
         #expect(sent == parts.map { .send($0) })
     }
 
-    @Test("a refusal ends the copy", arguments: [CopyRefusal.missingBatch, .diskShort, .unwilling, .different])
+    @Test(
+        "a refusal makes the primary abandon the replica",
+        arguments: [CopyRefusal.missingBatch, .diskShort, .unwilling, .different]
+    )
     func refusal(refusal: CopyRefusal) throws {
         var sender = try Self.inStep()
         #expect(try sender.onAnswer(.none(refusal), now: Self.start) == [.givenUp(.refused(refusal))])
     }
 
-    @Test("a node without room is not filled")
+    @Test("no fill starts on a node without space")
     func noRoom() throws {
         var sender = Self.sender()
         #expect(try sender.onAnswer(.none(.memoryShort), now: Self.start) == [.givenUp(.refused(.memoryShort))])
     }
 
-    @Test("nobody can confirm what was not sent")
+    @Test("a confirmation beyond the last batch sent is an error")
     func impossible() throws {
         var sender = try Self.inStep()
         #expect(throws: LinkError.self) { try sender.onAnswer(.copied(Self.position(5, 2)), now: Self.start) }
@@ -224,7 +227,7 @@ struct ReplicaSenderTests {
         #expect(throws: LinkError.self) { try sender.onAnswer(.copied(later), now: Self.start) }
     }
 
-    @Test("what a backup says of an earlier copy does not count")
+    @Test("a confirmation for an earlier generation is ignored")
     func earlierGeneration() throws {
         var sender = try Self.inStep()
         let earlier = CopyPosition(generation: 2, batch: 9, page: 9)

@@ -6,9 +6,9 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-/// One owner with two members that can be its backup, over connections that break. All follows from the seed.
+/// Simulates one primary and two possible replica nodes over connections that break. The seed determines a run.
 struct ReplicaSimulation {
-    /// What a member's store is to do.
+    /// An operation for a member's replica store.
     private enum Job {
         case apply(ReplicaReceiver.Batch)
         case compare(CopyComparison)
@@ -18,20 +18,20 @@ struct ReplicaSimulation {
     private struct Node {
         var receiver = ReplicaReceiver(epoch: 1)
         var copy = ModelStore()
-        /// How much of the owner's storage is in the copy.
+        /// How far the replica has come.
         var position: CopyPosition?
-        /// Given to the store and not done yet.
+        /// The operations that the store has not yet run.
         var pending: [Job] = []
         var isWanted = false
         var isConnected = false
         var isDraining = false
-        /// What it had is gone, and the owner may not know that yet.
+        /// Whether the member has no replica. The primary may not know that yet.
         var isEmpty = true
         var toNode: [ByteBuffer] = []
         var toOwner: [ByteBuffer] = []
     }
 
-    /// What the storage's writer has handed over and the owner's loop has not taken yet.
+    /// An item that the storage writer has submitted and the primary's loop has not yet taken.
     private enum Handed {
         case stored(UInt64, ByteBuffer)
         case page(CopyPage, generation: UInt64)
@@ -44,12 +44,12 @@ struct ReplicaSimulation {
     private var nodes = ["b": Node(), "c": Node()]
     private var store = ModelStore()
     private var batch: UInt64 = 7
-    /// What the owner had behind each batch.
+    /// The primary's replicated contents after each batch.
     private var history: [UInt64: ModelStore] = [:]
     private var handed: [Handed] = []
     private var reads: [(read: StorageRead, generation: UInt64)] = []
     private(set) var released: UInt64 = 7
-    /// How often a backup got in step, and how often one was given up.
+    /// How often a replica came into sync, and how often one was abandoned.
     private(set) var inStepCount = 0
     private(set) var givenUpCount = 0
     /// How many pages were compared, and how many of them differed.
@@ -69,7 +69,7 @@ struct ReplicaSimulation {
         self.history[self.batch] = self.store.copied
     }
 
-    /// Runs with faults for so many steps, and then without until a backup has everything.
+    /// Runs `steps` steps with faults, and then runs without faults until a replica has everything.
     mutating func run(steps: Int) throws {
         try self.changeMembers()
         for _ in 0..<steps {
@@ -83,7 +83,7 @@ struct ReplicaSimulation {
         try self.settle()
     }
 
-    /// Takes a value out of a copy in step, and runs until there is a whole one again.
+    /// Deletes a row from an in-sync replica, and runs until there is a correct replica again.
     mutating func loseValue() throws {
         let names = self.owner.phases.filter { $0.phase == .inStep }.map(\.name)
         let name = try #require(names.first)
@@ -106,7 +106,7 @@ struct ReplicaSimulation {
 
     private var names: [String] { ["b", "c"] }
 
-    /// A backup is in step, and has applied the last batch.
+    /// Whether a replica is in sync and has applied the last batch.
     private var isSettled: Bool {
         !self.owner.isAlone && self.released == self.batch && self.handed.isEmpty
             && self.owner.phases.allSatisfy { name, phase in
@@ -168,7 +168,7 @@ struct ReplicaSimulation {
             switch instruction {
             case .connect(let name): self.nodes[name]?.isWanted = true
             case .disconnect(let name):
-                // What was sent before may still arrive.
+                // Frames that were sent earlier may still arrive.
                 if self.random.number(0...1) == 0 {
                     while self.nodes[name]?.toNode.isEmpty == false { try self.deliverToNode(name) }
                 }
@@ -185,14 +185,14 @@ struct ReplicaSimulation {
         }
     }
 
-    /// Nothing is reported copied that a backup in step does not have.
+    /// Checks that every in-sync replica has the batches that are reported as replicated.
     private mutating func check(_ through: UInt64) {
         #expect(through > self.released && through <= self.batch)
         self.released = through
         for (name, phase) in self.owner.phases where phase == .inStep {
             guard let node = self.nodes[name], !node.isEmpty else { continue }
             guard let applied = node.receiver.applied else {
-                // It has refused the copy since, which the owner is about to hear.
+                // The member has refused the replica since, and the primary is about to learn that.
                 continue
             }
             #expect(applied.batch >= through)
@@ -209,7 +209,7 @@ struct ReplicaSimulation {
         self.nodes[name] = node
     }
 
-    /// All that is on its way is lost.
+    /// Closes the connection and loses all frames in flight.
     private mutating func disconnect(_ name: String) {
         self.nodes[name]?.isConnected = false
         self.nodes[name]?.toNode = []

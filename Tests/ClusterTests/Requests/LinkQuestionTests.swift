@@ -5,7 +5,7 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Questions over real links", .serialized)
+@Suite("Requests over real links", .serialized)
 struct LinkQuestionTests {
     private func ask(
         _ node: RunningNode,
@@ -27,7 +27,7 @@ struct LinkQuestionTests {
         return nodes
     }
 
-    @Test("an answer comes whole, also in many parts", arguments: [0, 5, 32_767, 32_768, 1_048_575])
+    @Test("a response arrives intact, even in many parts", arguments: [0, 5, 32_767, 32_768, 1_048_575])
     func answers(count: Int) async throws {
         let nodes = try await self.pair()
         try await nodes[1].run { _, hub in
@@ -43,12 +43,12 @@ struct LinkQuestionTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("a node that does not answer is waited for once, and then only for a moment until it answers again")
+    @Test("after one timeout, requests wait only briefly for an unresponsive node until it responds again")
     func silent() async throws {
         let nodes = try await self.pair()
         let silent = [PeerAnswer(name: "b", outcome: .silent)]
         #expect(try await self.ask(nodes[0], within: .milliseconds(100)) == silent)
-        // With an hour to wait it would not return in time.
+        // If this request waited for its full timeout, the test would hang.
         #expect(try await self.ask(nodes[0], within: .hours(1)) == silent)
         try await nodes[1].run { _, hub in hub.requests.answerer = { $0 } }
         let answer = [PeerAnswer(name: "b", outcome: .answer(ByteBuffer(string: "how are you?")))]
@@ -56,7 +56,7 @@ struct LinkQuestionTests {
         for node in nodes { try await node.stop() }
     }
 
-    @Test("nobody waits for a node without a link")
+    @Test("a request does not wait for a node without a link")
     func unanswerable() async throws {
         let nodes = try await self.pair()
         try await nodes[1].stop()
@@ -65,7 +65,7 @@ struct LinkQuestionTests {
         try await nodes[0].stop()
     }
 
-    @Test("a question ends with the links")
+    @Test("a pending request completes without a response when the links stop")
     func stop() async throws {
         let nodes = try await self.pair()
         async let answers = self.ask(nodes[0], within: .hours(1))

@@ -3,7 +3,7 @@ import Protocol
 import Synchronization
 import TestSupport
 
-/// A client of MQTT 3.1.1 that acknowledges all it gets, and keeps it over the connections of its session.
+/// An MQTT 3.1.1 client that acknowledges every message and records them across the connections of its session.
 final class AnsweringClient: Sendable {
     struct Message: Hashable, Sendable {
         var topic: String
@@ -21,12 +21,12 @@ final class AnsweringClient: Sendable {
         var messages: [Message] = []
         var connAck: ConnAck?
         var subscriptions = 0
-        /// Own publishes whose PUBACK or PUBCOMP came.
+        /// The number of this client's messages whose PUBACK or PUBCOMP has arrived.
         var completed = 0
         var nextPacketID: UInt16 = 1
         /// QoS 2 messages received and not yet released.
         var unreleased: Set<UInt16> = []
-        /// No message is taken or acknowledged any more.
+        /// Whether incoming messages are neither recorded nor acknowledged.
         var isSilent = false
 
         mutating func answer(_ packet: Packet) -> Packet? {
@@ -128,7 +128,7 @@ final class AnsweringClient: Sendable {
         return try await eventually { self.memory.state.withLock { $0.subscriptions > before } }
     }
 
-    /// Publishes and waits for nothing.
+    /// Publishes without waiting for an acknowledgement.
     func publish(_ topic: String, _ payload: String, qos: UInt8, retain: Bool = false) {
         let id = qos > 0 ? self.nextPacketID() : 0
         self.client.post(
@@ -140,7 +140,7 @@ final class AnsweringClient: Sendable {
         try await self.client.abort()
     }
 
-    /// From now on no message is taken or acknowledged.
+    /// Stops recording and acknowledging incoming messages.
     func beSilent() {
         self.memory.state.withLock { $0.isSilent = true }
     }
@@ -150,10 +150,10 @@ final class AnsweringClient: Sendable {
     var isConnected: Bool { self.connAck?.reason == .success && !self.client.isClosed }
     var isSessionPresent: Bool { self.connAck?.sessionPresent == true }
 
-    /// Own messages of QoS 1 and 2 that have been acknowledged to the end.
+    /// The number of this client's QoS 1 and 2 messages that have been fully acknowledged.
     var completed: Int { self.memory.state.withLock { $0.completed } }
 
-    /// Without a copy of all of them.
+    /// The number of messages received. Unlike `messages`, it does not copy them.
     var messageCount: Int { self.memory.state.withLock { $0.messages.count } }
 
     var messages: [Message] { self.memory.state.withLock { $0.messages } }

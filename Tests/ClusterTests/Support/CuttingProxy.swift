@@ -9,8 +9,8 @@ import Glibc
 import Darwin
 #endif
 
-/// A proxy between an opener and a node. It can reset all its connections at any moment, which loses the bytes on their
-/// way. It keeps what it has passed on.
+/// A proxy between the initiator of a link and a node. It can reset all its connections at any moment, which loses the
+/// bytes in flight. It records the bytes that it forwards.
 final class CuttingProxy: Sendable {
     private let target: SocketAddress
     private let connections = Mutex<[any Channel]>([])
@@ -23,7 +23,7 @@ final class CuttingProxy: Sendable {
         self.target = target
     }
 
-    /// - Parameter port: the earlier port, to start there again.
+    /// - Parameter port: the port to listen on, such as the previous one for a restart, or 0 for any.
     @discardableResult
     func start(port: Int = 0) async throws -> SocketAddress {
         self.isStopped.store(false, ordering: .sequentiallyConsistent)
@@ -31,7 +31,7 @@ final class CuttingProxy: Sendable {
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelInitializer { channel in
                 self.connections.withLock { $0.append(channel) }
-                // The listener closes on its own loop, and a node that was cut off may be back before that.
+                // The listener closes on its own loop, and a disconnected node may reconnect before it has.
                 guard !self.isStopped.load(ordering: .sequentiallyConsistent) else { return channel.close() }
                 return ClientBootstrap(group: channel.eventLoop)
                     .connect(to: self.target)
@@ -62,7 +62,7 @@ final class CuttingProxy: Sendable {
         self.relayed.withLock { $0.contains(Array(text.utf8)) }
     }
 
-    /// Whether anybody has a connection through it.
+    /// Whether a connection has been made since the last reset.
     var isConnected: Bool { self.connections.withLock { !$0.isEmpty } }
 
     /// How many bytes have gone through.
@@ -75,7 +75,7 @@ final class CuttingProxy: Sendable {
             return connections
         }
         for channel in connections {
-            // Without lingering a close is a reset.
+            // A linger time of zero turns the close into a reset.
             let reset = linger(l_onoff: 1, l_linger: 0)
             let set = (channel as? any SocketOptionProvider)?.setSoLinger(reset)
             if let set { set.whenComplete { _ in channel.close(promise: nil) } } else { channel.close(promise: nil) }

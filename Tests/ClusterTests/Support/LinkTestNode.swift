@@ -9,16 +9,16 @@ import Testing
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// A node that has only links. It records what they would do with a broker.
+/// A node that has only links. It records the calls that they would make to a broker.
 ///
 /// Everything but `state` is owned by its link loop.
 final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
-    /// What a test may look at from outside.
+    /// The observations that a test can inspect.
     struct Seen {
         var numbers: [(number: UInt64, qos: UInt8)] = []
         var messages = 0
         var dismissed: [String] = []
-        /// When those expire that do.
+        /// The expiry times of the received messages that have one.
         var expiries: [UInt64] = []
         var routes: [String: [String: UInt8]] = [:]
         var retained: [UInt64] = []
@@ -29,11 +29,11 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         var linked: [String: Bool] = [:]
         var detached: [String] = []
         var lost: [String] = []
-        /// How many bytes of messages for share groups were given to other members, as theirs was gone.
+        /// The bytes of share group messages that were redispatched because their peer was gone.
         var redispatched = 0
-        /// For each peer, how many messages it has or will never get.
+        /// For each peer, the number of messages that it has acknowledged or will never get.
         var finished: [String: UInt64] = [:]
-        /// What was to be stored last.
+        /// The last position that a link asked to store.
         var position: PeerPosition?
         var controls: [String] = []
         var linkChanges: [String] = []
@@ -41,17 +41,17 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     let seen = Mutex(Seen())
     var keepsNumbers = true
-    /// Whether messages that come must be stored, and what to call when they are.
+    /// Whether incoming messages wait to be stored. `unstored` holds the callbacks that report them as stored.
     var storesLater = false
     var unstored: [() -> Void] = []
     var peers: [String: PeerOutlet] = [:]
-    /// Retained messages: the stamp of each, in the bucket with its number.
+    /// The retained messages, each modelled as a number. Its bucket is that number modulo 256.
     var retained: Set<UInt64> = []
     private var partsInTurn = 0
     /// Called after each control message.
     var onControlTaken: () -> Void = {}
 
-    /// What was seen so far. On the link loop.
+    /// The observations so far. Read this on the link loop.
     var seenSoFar: Seen {
         var seen = self.seen.withLock { $0 }
         seen.finished = self.peers.mapValues(\.finished).filter { $0.value > 0 }
@@ -149,7 +149,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     var retainedCount: Int { self.retained.count }
 
-    /// Its clocks, if they do not show the time.
+    /// Fixed clock readings that replace the real time.
     var clocksSet: LinkClocks?
 
     let wills = WillRegistry()
@@ -178,7 +178,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         return digests
     }
 
-    /// Three values at a time.
+    /// Supplies retained messages, three at a time.
     final class Source: RetainedSource {
         private var values: ArraySlice<UInt64>
         private let onPart: () -> Void
@@ -217,7 +217,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         self.seen.withLock { $0.retained = all }
     }
 
-    // MARK: What a link observer hears
+    // MARK: Link observer
 
     func attached(peer: String, slot: PeerSlot) {}
     func detached(peer: String) {}
@@ -313,7 +313,7 @@ struct RunningNode: Sendable {
         try await self.loop.submit { try body(self.bound.value.0, self.bound.value.1) }.get()
     }
 
-    /// For what takes time. On the loop.
+    /// Gives direct access to the hub, for calls that return a future. Call this on the link loop.
     func hub<Result>(_ body: (LinkHub) -> Result) -> Result { body(self.bound.value.1) }
 
     func meet(_ name: String, epoch: UInt64 = 1, at address: SocketAddress) async throws {
@@ -330,7 +330,7 @@ struct RunningNode: Sendable {
         }
     }
 
-    /// Publishes what every peer wants that messages are collected for.
+    /// Publishes the records to every peer for which messages are being collected.
     func publishToAll(_ records: ByteBuffer, count: Int) async throws {
         let names = try await self.run { node, _ in node.peers.filter { $0.value.onPending != nil }.keys.sorted() }
         for name in names { try await self.publish(records, count: count, to: name) }
@@ -365,7 +365,7 @@ struct RunningNode: Sendable {
         }
     }
 
-    /// The same of what the hub says.
+    /// Waits for a condition on the hub, which is checked on the loop.
     func waitForHub(_ condition: @escaping @Sendable (LinkHub) -> Bool) async throws -> Bool {
         try await eventually { try await self.run { _, hub in condition(hub) } }
     }

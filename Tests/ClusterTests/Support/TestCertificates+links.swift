@@ -2,7 +2,7 @@ import Cluster
 import TestSupport
 
 extension TestCertificates {
-    /// Files for a node: a certificate of this authority, its key, and this authority as the one that it asks of others.
+    /// Writes a node's files: a certificate signed by this CA, its key, and this CA's certificate for verifying peers.
     func linkFiles(_ name: String, daysLeft: Double = 10) throws -> LinkCredentials.CertificateFiles {
         let signed = try self.sign(name, daysLeft: daysLeft)
         let files = LinkCredentials.CertificateFiles(

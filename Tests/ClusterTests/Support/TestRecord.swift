@@ -11,7 +11,7 @@ var fuzzInputs: Int {
 
 /// Message records as the broker makes them.
 enum TestRecord {
-    /// Appends one record behind its length.
+    /// Appends one record with its length prefix.
     static func append(
         topic: String = "t",
         qos: UInt8,
@@ -54,7 +54,7 @@ enum TestRecord {
         return numbers
     }
 
-    /// When the messages of a batch expire, of those that do.
+    /// The expiry times of the messages in a batch that have one.
     static func expiries(in batch: RecordBatch) -> [UInt64] {
         batch.records.withUnsafeReadableBytes { bytes in
             var expiries: [UInt64] = []

@@ -4,11 +4,11 @@ import Testing
 @testable import Cluster
 @testable import DunlinClusterCore
 
-@Suite("Waiting for the peers to follow the table")
+@Suite("Waiting for peers to acknowledge table changes")
 struct TableBarrierTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("releases in order what every peer has acknowledged, and nothing before")
+    @Test("waiters are released in order, once every peer has acknowledged their change")
     func acknowledged() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 1, deadline: self.start + .milliseconds(100))
@@ -19,7 +19,7 @@ struct TableBarrierTests {
         #expect(barrier.isEmpty)
     }
 
-    @Test("releases at the deadline whoever does not answer")
+    @Test("a waiter is released at its deadline if a peer does not respond")
     func deadline() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 9, deadline: self.start + .milliseconds(100))
@@ -30,7 +30,7 @@ struct TableBarrierTests {
         #expect(barrier.release(acknowledged: 0, now: self.start + .milliseconds(150)) == ["b"])
     }
 
-    @Test("without linked peers nobody waits")
+    @Test("a waiter is released at once when no peer is linked")
     func alone() {
         var barrier = TableBarrier<String>()
         barrier.add("a", sequence: 9, deadline: self.start + .milliseconds(100))

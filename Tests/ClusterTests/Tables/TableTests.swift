@@ -11,7 +11,7 @@ struct TableTests {
         TableChange(filter: Array(filter.utf8), interest: qos)
     }
 
-    @Test("the digest of an entry is the documented one and does not depend on the order of changes")
+    @Test("a table's digest depends on its entries, but not on the order of changes")
     func digests() {
         // FNV-1a over "a" and 1, through the finaliser of MurmurHash3.
         #expect(TableDigest.hash(filter: [0x61], interest: 1) != TableDigest.hash(filter: [0x61], interest: 2))
@@ -35,7 +35,7 @@ struct TableTests {
         #expect(one.digest == other.digest)
     }
 
-    @Test("the log of changes is bounded by their number and by their bytes; before it there is a snapshot")
+    @Test("the change log is bounded by count and by bytes, and a peer that is further behind gets a snapshot")
     func log() {
         for (filterBytes, kept) in [(10, 100), (1_000, 20)] {
             var owner = OwnTable(logMax: 100, logBytesMax: 20_000)
@@ -71,7 +71,7 @@ struct TableTests {
         #expect(owner.catching(after: owner.sequence - 2 * kept - 1, bytesMax: .max) == .snapshot)
     }
 
-    /// One owner and one replica, with connections that break, frames that are lost, and heartbeats.
+    /// One table and its replica on a peer, with broken connections, lost frames and heartbeats.
     private struct Run {
         var generator: SplitMix64
         var owner = OwnTable(logMax: 32)
@@ -171,7 +171,7 @@ struct TableTests {
         #expect(run.routes == Dictionary(uniqueKeysWithValues: expected))
     }
 
-    @Test("a delta that leaves a gap asks once for a snapshot; one seen before changes nothing")
+    @Test("a delta that leaves a gap requests one snapshot, and a repeated delta changes nothing")
     func gap() throws {
         var table = PeerTable()
         #expect(try table.onDelta(firstSequence: 1, [self.change("a", 1)]) == .changed([self.change("a", 1)]))
@@ -185,7 +185,7 @@ struct TableTests {
         #expect(table.sequence == 2)
     }
 
-    @Test("a snapshot that does not add up is refused and the replica stays")
+    @Test("a snapshot with a wrong digest or count is rejected, and the replica is unchanged")
     func badSnapshot() throws {
         var table = PeerTable()
         _ = try table.onDelta(firstSequence: 1, [self.change("a", 1)])
@@ -199,7 +199,7 @@ struct TableTests {
         #expect(throws: LinkError.self) { try table.onSnapshotEntries([self.change("z", 1)]) }
     }
 
-    @Test("retained messages are asked for at the first difference, later only at a lasting one, ever less often")
+    @Test("retained messages are requested at the first difference, then only for lasting ones, with backoff")
     func retainedPatience() {
         var sync = RetainedSync()
         var asked = [sync.onHeartbeat(peerDigest: 1, ownDigest: 2)]

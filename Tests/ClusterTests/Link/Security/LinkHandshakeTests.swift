@@ -69,7 +69,9 @@ struct LinkHandshakeTests {
     }
 
     @Test(
-        "link traffic is readable in transit without a cluster key, and unreadable with one", arguments: [false, true])
+        "link traffic is readable in transit without a cluster key, and unreadable with one",
+        arguments: [false, true]
+    )
     func secrecy(hasKey: Bool) async throws {
         let credentials = hasKey ? try Self.credentials([0]) : .none
         try await Pair.run(credentials, credentials) { pair in

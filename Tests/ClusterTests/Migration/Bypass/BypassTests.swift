@@ -130,7 +130,9 @@ struct BypassTests {
 
     @Test(
         "a client whose session may be on the frozen peer waits",
-        arguments: ["s", "2abcdefghijkl-7", "$bridge/x"], [false, true])
+        arguments: ["s", "2abcdefghijkl-7", "$bridge/x"],
+        [false, true]
+    )
     func related(client: String, discards: Bool) {
         let nodes = Nodes()
         #expect(nodes.isAccepted(nodes.connect("s", to: "c", epoch: 1)))

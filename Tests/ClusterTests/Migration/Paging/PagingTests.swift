@@ -142,7 +142,7 @@ struct PagingTests {
             Int.random(in: milliseconds, using: &random)
         }
         #expect(bytes > 16_000)
-        // The other work ends, and the pages do not take up all of its time.
+        // When the other work ends, the pages do not grow to fill all the time that it took.
         #expect(self.meanPageBytes(&window, bytesPerMillisecond: 1_000) { 10 } < 400_000)
     }
 
@@ -195,7 +195,7 @@ struct PagingTests {
         node.expect(.finish(1, oldOwners: [], .interrupted))
     }
 
-    @Test("of a paged and an inline session, only the newer one moves", arguments: [true, false])
+    @Test("of a paged and an inline session, only the newer one migrates", arguments: [true, false])
     func twoHolders(isPagedNewer: Bool) {
         var node = PagingNode()
         node.play(0...0)

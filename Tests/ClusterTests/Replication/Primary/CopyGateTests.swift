@@ -14,7 +14,7 @@ struct CopyGateTests {
         func add() { self.passed.add(1, ordering: .acquiringAndReleasing) }
     }
 
-    @Test("the writer waits while too much is unconfirmed, or not taken by the link loop")
+    @Test("the writer waits while too many bytes are unconfirmed or not yet taken by the link loop")
     func waiting() async throws {
         let gate = CopyGate()
         let passes = Passes()
@@ -38,7 +38,7 @@ struct CopyGateTests {
         #expect(passes.count == 2)
     }
 
-    @Test("what several copies want is read in the order in which they asked")
+    @Test("reads for several replicas are served in the order of their requests")
     func reads() {
         let gate = CopyGate()
         #expect(gate.wantedRead == nil)

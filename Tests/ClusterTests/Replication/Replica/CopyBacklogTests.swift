@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-@Suite("A backup whose disk stalls")
+@Suite("A replica node whose disk stalls")
 struct CopyBacklogTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private var late: NIODeadline { self.start + CopyBacklog.patience }
@@ -28,7 +28,7 @@ struct CopyBacklogTests {
         )
     }
 
-    @Test("it confirms from memory after a moment, then at once, and knows the sessions in there")
+    @Test("batches are confirmed from memory after a delay, then at once, and their sessions are known")
     func confirms() {
         var backlog = CopyBacklog()
         let first = backlog.add(self.batch(1), isOfWholeCopy: true, now: self.start)
@@ -41,7 +41,7 @@ struct CopyBacklogTests {
         #expect(backlog.lastConfirmed == 2)
     }
 
-    @Test("it knows a session from when it comes until it is written for the last time")
+    @Test("a session is in the backlog until the last batch that contains it is written")
     func sessions() {
         var backlog = CopyBacklog()
         let numbers = [1, 1].map { backlog.add(self.batch($0), isOfWholeCopy: true, now: self.start) }
@@ -51,7 +51,7 @@ struct CopyBacklogTests {
         #expect(Array(backlog.clients).isEmpty)
     }
 
-    @Test("beyond a bound it confirms only as much as the disk takes")
+    @Test("beyond a size limit, batches are confirmed only as fast as the disk writes them")
     func bound() {
         var backlog = CopyBacklog()
         let numbers = (1...4).map {
@@ -63,7 +63,7 @@ struct CopyBacklogTests {
         #expect(backlog.takeLate(now: self.late)?.position.batch == 3)
     }
 
-    @Test("a copy that is being filled goes at the disk's pace")
+    @Test("a replica that is being filled confirms nothing from memory")
     func filling() {
         var backlog = CopyBacklog()
         let number = backlog.add(self.batch(1), isOfWholeCopy: false, now: self.start)

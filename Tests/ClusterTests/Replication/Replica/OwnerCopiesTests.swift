@@ -7,7 +7,7 @@ import Testing
 @testable import DunlinClusterCore
 @testable import DunlinStorage
 
-@Suite("Copies that a node keeps for another one")
+@Suite("The replicas that a node holds for one primary")
 struct OwnerCopiesTests {
     private static let logger = Logger(label: "test")
 
@@ -37,7 +37,7 @@ struct OwnerCopiesTests {
         } ?? []
     }
 
-    @Test("a copy counts as whole before its owner is told so")
+    @Test("a replica counts as complete before its last batch is confirmed to the primary")
     func wholeBeforeAnswer() async {
         let store = ReplicaStore(OwnerCopies(of: "a", in: nil), logger: Self.logger)
         let owner = await withCheckedContinuation { continuation in
@@ -49,7 +49,7 @@ struct OwnerCopiesTests {
         await store.stop()
     }
 
-    @Test("an older whole copy stays until the new one is whole", arguments: [false, true])
+    @Test("an older complete replica is kept until the new one is complete", arguments: [false, true])
     func older(isOnDisk: Bool) async throws {
         try await TemporaryDirectory.with { directory async throws in
             var copies = OwnerCopies(of: "a", in: isOnDisk ? directory : nil)
@@ -59,7 +59,7 @@ struct OwnerCopiesTests {
             #expect(try await copies.apply(Self.batch(2, generation: 1), epoch: 7) == true)
             #expect(try await copies.apply(Self.batch(3, generation: 2, isFirst: true), epoch: 7) == true)
             #expect(try await self.sessions(copies.best) == [1, 2])
-            // Nothing of the earlier generation counts any more.
+            // Batches of the earlier generation are now ignored.
             #expect(try await copies.apply(Self.batch(3, generation: 1), epoch: 7) == false)
             #expect(try await copies.apply(Self.batch(4, page: 2, generation: 2, isLast: true), epoch: 7) == true)
             #expect(try await self.sessions(copies.best) == [3, 4])
@@ -72,7 +72,7 @@ struct OwnerCopiesTests {
         }
     }
 
-    @Test("what another process has left is found, whatever the owner's name")
+    @Test("replicas that an earlier process left on disk are found, whatever the primary's name")
     func found() async throws {
         try await TemporaryDirectory.with { directory async throws in
             for (number, owner) in ["a", "../a b ß"].enumerated() {
@@ -94,7 +94,7 @@ struct OwnerCopiesTests {
         }
     }
 
-    @Test("each owner has a file name of its own that is allowed everywhere")
+    @Test("each primary gets a distinct, portable file name")
     func fileNames() {
         let long = String(repeating: "ß", count: 120)
         let owners = ["a", "A", ".", "..", "a.b", "a/b", "a%2fb", "a b", "ß", long, long + "a", long + "b"]
