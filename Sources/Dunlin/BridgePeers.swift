@@ -13,7 +13,7 @@ import Foundation
 
 /// Connects bridge placement to the cluster's links and membership.
 struct BridgePeers: BridgeCluster {
-    /// Asks a peer for its part in each bridge.
+    /// Asks a peer for its role in each bridge.
     struct Question: ControlQuestion {
         static let command: String = "bridge-placement"
 
@@ -22,7 +22,7 @@ struct BridgePeers: BridgeCluster {
         }
     }
 
-    /// A question without fields can always be encoded.
+    /// A request without fields can always be encoded.
     private static let request: ByteBuffer = ByteBuffer(
         bytes: (try? ControlMessage.encode(ControlMessage.Question(command: Question.command, body: Question()))) ?? []
     )

@@ -5,14 +5,14 @@ import Support
 
 /// Where the members of a cluster serve clients.
 enum ClientServers {
-    /// The nodes that take clients and go on.
+    /// The live Dunlin nodes that are not draining.
     static func members(_ members: [Member]) -> [Member] {
         members.filter { member in
             member.state == .alive && member.tags["role"] == "dunlin" && member.tags[ClusterService.drainingTag] == nil
         }
     }
 
-    /// Addresses with ports by listener, without listeners that none of the members has.
+    /// The members' addresses and ports, by listener name. Listeners that no member has are omitted.
     static func addresses(_ listeners: [String], of members: [Member]) -> [String: [String]] {
         var servers: [String: [String]] = [:]
         for listener in Set(listeners) {
@@ -24,7 +24,8 @@ enum ClientServers {
         return servers
     }
 
-    /// The topics `$SYS/broker/servers/<listener>`, which tell clients of them, in the form of MQTT 5's server reference.
+    /// The topics `$SYS/broker/servers/<listener>`, which list these addresses in the format of MQTT 5's Server
+    /// Reference.
     static func topics(_ listeners: [String], members: [Member]) -> [(name: String, value: String)] {
         Self.addresses(listeners, of: Self.members(members)).sorted { $0.key < $1.key }.map { listener, addresses in
             ("servers/\(listener)", addresses.sorted().joined(separator: " "))

@@ -3,10 +3,10 @@ import Gossip
 import Support
 import Synchronization
 
-/// The file with the keys of the gossip ring. The keys in force are always those that were last read from it.
+/// The file with the cluster keys. The keys in use are always those that were last read from it.
 final class ClusterKeyFile: Sendable {
     let path: String
-    /// Held while the file is read and put in force, or changed, so that these do not interfere.
+    /// Serializes reading and applying the file with changing it.
     private let access = Mutex(())
 
     private static let bytesMax = 64 * 1024
@@ -22,7 +22,7 @@ final class ClusterKeyFile: Sendable {
 
     private func text() throws -> String { try TextFile.read(self.path, bytesMax: Self.bytesMax) }
 
-    /// Reads the keys for a start, which fails if they are wrong.
+    /// Reads the keys at startup. An invalid file prevents the start.
     func readAtStart() throws(ClusterNodeError) -> KeyRing {
         do {
             return try self.read()
@@ -36,10 +36,10 @@ final class ClusterKeyFile: Sendable {
         try self.access.withLock { _ in try use(self.read()) }
     }
 
-    /// Changes the keys in the file and keeps its form. The file is replaced in one step or not at all.
+    /// Changes the keys in the file and preserves its format. The file is replaced atomically.
     ///
-    /// - Returns: the keys in the file after that.
-    /// - Throws: an error that names the file without its folder, as other nodes are told.
+    /// - Returns: the keys in the changed file.
+    /// - Throws: an error that omits the file's directory, because it is sent to other nodes.
     func change(_ operation: KeyOperation) throws -> KeyRing {
         try self.access.withLock { _ in
             do {
@@ -64,7 +64,7 @@ final class ClusterKeyFile: Sendable {
         return ring
     }
 
-    /// Whether other users of this host, who need not, can read the file.
+    /// Whether the file is world-readable.
     var isOpenToEveryone: Bool {
         // This is only for a warning, so ignore files without permissions, such as pipes.
         (FileFacts(self.path)?.mode ?? 0) & 0o004 != 0

@@ -70,7 +70,7 @@ public struct ClusterMemberEvent: Sendable, Hashable {
     public var kind: Kind
     public var member: ClusterMember
 
-    /// Nil for what concerns only the node itself.
+    /// Nil for renumberings and name conflicts, which do not change the membership.
     init?(_ event: MembershipEvent) {
         switch event {
         case .joined(let member): (self.kind, self.member) = (.joined, ClusterMember(member))

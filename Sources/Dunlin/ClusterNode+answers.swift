@@ -6,7 +6,7 @@ import NIOCore
 import Synchronization
 
 extension ClusterNode {
-    /// Answers questions: to commands, by HTTP and to other nodes.
+    /// The handlers for requests from commands and the HTTP API.
     package var answers: ControlAnswers {
         var answers = self.reports
         self.addActions(to: &answers)
@@ -50,7 +50,7 @@ extension ClusterNode {
         )
     }
 
-    /// Answers what changes nothing.
+    /// The handlers for read-only requests.
     private var reports: ControlAnswers {
         let status = self.statusCollector
         let (identity, broker) = (status.identity, status.broker)
@@ -156,7 +156,7 @@ extension ClusterNode {
         }
     }
 
-    /// Nil if none differ.
+    /// The settings that differ between nodes; nil if there are none.
     private func differingSettings() async throws -> [String]? {
         guard let cluster: ClusterService = self.cluster else { return nil }
         let own = SettingsQuestion.Answer(node: self.name, settings: self.state.withLock(\.settings))
@@ -180,13 +180,13 @@ extension ClusterNode {
         }
     }
 
-    /// Sets how the node is stopped if somebody asks for that: its process decides, not the node.
+    /// Sets the handler for a request to stop. The process decides how to stop, not the node.
     package func onStopRequest(_ stop: @escaping @Sendable () -> Void) {
         self.state.withLock { $0.requestStop = stop }
         self.answerOtherNodes()
     }
 
-    /// Tells who asks which settings the node was started with.
+    /// Records the settings with which the node was started, for responses to `SettingsQuestion`.
     package func show(_ settings: [SettingsQuestion.Item]) {
         self.state.withLock { $0.settings = settings }
         self.answerOtherNodes()
@@ -207,8 +207,8 @@ extension ClusterNode {
         answers.add(DrainQuestion.self) { _ in throw refusal }
     }
 
-    /// Answers the questions of other nodes from now on. What changes something only if they have proven that they belong to the
-    /// cluster.
+    /// Installs the handlers for requests from other nodes. Most requests that change state are accepted only over
+    /// authenticated links.
     func answerOtherNodes() {
         let isProven = self.configuration.authenticatesLinks
         var answers = self.reports

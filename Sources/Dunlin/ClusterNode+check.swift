@@ -6,7 +6,7 @@ import LocalBroker
 extension ClusterNode {
     /// Checks the settings, their files and the data directory. Changes nothing.
     ///
-    /// - Throws: the error that a start would end with.
+    /// - Throws: the error that a start would fail with.
     package static func check(_ configuration: ClusterNodeConfiguration) async throws {
         try configuration.validate()
         let secrets = try ClusterSecurity(configuration).readAtStart(logger: configuration.logger)
@@ -33,8 +33,8 @@ extension ClusterNode {
     ///
     /// - Parameters:
     ///   - ports: ports that will be free by the start.
-    ///   - sockets: the same of Unix sockets.
-    /// - Throws: the error that a start would end with.
+    ///   - sockets: Unix sockets that will be free by the start.
+    /// - Throws: the error that a start would fail with.
     package static func checkListeners(
         _ configuration: ClusterNodeConfiguration,
         skipping ports: Set<Int> = [],

@@ -45,7 +45,7 @@ extension ClusterNode {
         return false
     }
 
-    /// Carries out `DiskFaultPolicy` until the node has to stop or the task is cancelled.
+    /// Applies `DiskFaultPolicy` until the node has to stop or the task is cancelled.
     func watchDisk() async {
         guard self.configuration.dataPath != nil else { return }
         let faults = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))

@@ -6,18 +6,20 @@ import Logging
 package import NIOCore
 import Synchronization
 
-/// A node that stops first sends its clients to other nodes.
+/// Draining: a stopping node first redirects its clients to other nodes.
 extension ClusterNode {
-    /// How long a stop may take behind its notice, except for the last writes to the disk. Whoever stops a node must not kill it before.
+    /// The maximum duration of a stop after the drain notice, excluding the final disk writes. A supervisor must not
+    /// kill the node sooner.
     ///
-    /// Moving many sessions takes additional time. If the node is killed meanwhile, they remain in its storage and replica.
+    /// Migrating many sessions takes additional time. If the node is killed meanwhile, they remain in its storage and
+    /// replica.
     package static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
         let links = LinkConfiguration(name: "", epoch: 0).stopTimeout
         let clients = .seconds(Int64(drainSeconds)) + Broker.finishingTimeMax
         return clients + NodeLifecycle.handoverTimeout + links + GossipProfile.leaveTimeMax
     }
 
-    /// Whether the node still takes clients, and will not for long.
+    /// Whether the node still accepts clients, but is about to stop or to release the virtual address.
     package var isLeaving: Bool { self.state.withLock(\.isLeaving) || self.virtualAddress?.isReleasing == true }
 
     /// Lets keepalived or a load balancer direct new clients elsewhere, before the node refuses them. Ends at once if
@@ -34,10 +36,10 @@ extension ClusterNode {
         try? await Task.sleep(for: .seconds(seconds))
     }
 
-    /// Returns when no client is left and other nodes have the sessions. Without another node, it only completes the
-    /// clients' exchanges. If cancelled, sends away all remaining clients and waits for nothing.
+    /// Returns when all clients have left and the sessions have migrated. Without another node, it only completes the
+    /// clients' exchanges. If cancelled, it disconnects all remaining clients without waiting.
     ///
-    /// - Parameter hint: for the log, how to end the wait.
+    /// - Parameter hint: text for the log that explains how to end the wait.
     func drain(hint: String) async {
         let servers = self.servers(await self.ring?.members() ?? [])
         guard !servers.isEmpty else {
@@ -53,13 +55,13 @@ extension ClusterNode {
     /// How many sessions a drain has failed to migrate, although other nodes could have taken them.
     package var strandedSessions: Int { self.handover.handover.map { $0.hasFailed ? $0.sessionsLeft : 0 } ?? 0 }
 
-    /// Whether a session, or a page of a queue, has moved recently.
+    /// Whether a session, or a page of a queue, has been transferred recently.
     package func isTransferringSessions() async -> Bool { await self.cluster?.transferTimeLeft() != nil }
 
     /// The other nodes' addresses for the clients of each listener, by its name.
     package func servers(_ members: [Member]) -> [String: [String]] {
         var others = ClientServers.members(members).filter { !$0.isLocal }
-        // A client takes its session along.
+        // A client's session migrates with it, so nodes with a data directory are preferred.
         let durable = others.filter { $0.tags[ClusterService.directoryTag] != nil }
         if self.configuration.dataPath != nil, !durable.isEmpty { others = durable }
         return ClientServers.addresses(self.configuration.broker.listeners.map(\.name), of: others)

@@ -6,9 +6,9 @@ import LocalBroker
 import Logging
 import NIOCore
 
-/// A node tells the others of itself.
+/// How a node announces itself to the cluster.
 extension ClusterNode {
-    /// - Returns: nil if the node is to be alone.
+    /// - Returns: nil for a standalone node.
     static func startGossip(
         _ configuration: ClusterNodeConfiguration,
         _ keyRing: KeyRing?,
@@ -31,7 +31,8 @@ extension ClusterNode {
         if case .directory = configuration.broker.storage { Self.addAcquaintances(to: &gossip, broker) }
         gossip.prepareListener = { [logger = configuration.logger] in try AcceptPause.add(to: $0, logger: logger) }
         let ring = try await GossipNode.start(gossip) { event in
-            // Precedes the link to the member, over which open clients could otherwise reach its topics.
+            // This must precede the link to the member, over which unauthenticated clients could otherwise reach its
+            // topics.
             if configuration.authenticatesLinks, DirectoryService.announcesUsers(event) { broker.onUsersAnnounced() }
             cluster?.onMembership(event)
             onEvent(event)
@@ -43,12 +44,12 @@ extension ClusterNode {
         return ring
     }
 
-    /// Tells other nodes something of this one.
+    /// Adds a gossip tag to this node.
     package func addTag(_ name: String, _ value: String) async throws {
         try await self.ring?.addTag(name, value)
     }
 
-    /// What other nodes must know: where this one takes clients and links.
+    /// The gossip tags, which include the ports on which this node accepts clients and links.
     private static func tags(
         _ configuration: ClusterNodeConfiguration,
         _ broker: Broker,

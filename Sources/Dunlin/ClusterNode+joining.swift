@@ -11,8 +11,8 @@ import Support
 extension ClusterNode {
     private static let namesOfLineMax = 8
 
-    /// Waits until this node has the others' data, so that its first clients miss nothing. For a bounded time, as the
-    /// others may be gone.
+    /// Waits until this node is in sync with its peers, so that its first clients miss nothing. The wait is bounded,
+    /// since the peers may be down.
     func waitForOthers(_ cluster: ClusterService, _ ring: GossipNode) async {
         let known = self.broker.keptMembers
         let knowsOthers = !self.configuration.join.isEmpty || !known.isEmpty
@@ -42,9 +42,10 @@ extension ClusterNode {
         )
     }
 
-    /// A node that is its own only seed may replace the seed of a running cluster, and must give that time to find it.
+    /// Waits to be contacted if this node is its own only seed. It may be replacing the seed of a running cluster,
+    /// which needs time to find it.
     ///
-    /// - Returns: whether it has waited in vain.
+    /// - Returns: whether the node is still alone after the wait.
     private func staysAloneAsSeed(_ ring: GossipNode) async -> Bool {
         let start = NIODeadline.now()
         while !self.isEnding {
@@ -59,7 +60,7 @@ extension ClusterNode {
         return false
     }
 
-    /// Runs `body`, which waits for other nodes, but not for longer than this one is to go on.
+    /// Runs `body`, which waits for other nodes. The wait ends early if this node is stopped or fails.
     private func untilEnd<Result: Sendable>(
         _ cluster: ClusterService,
         _ body: @Sendable () async -> Result

@@ -11,7 +11,7 @@ extension ClusterNode {
     /// The loops without which the node serves neither its clients nor its cluster.
     package var eventLoops: [any EventLoop] { self.broker.eventLoops + (self.ring.map { [$0.loop] } ?? []) }
 
-    /// - Parameter drainHint: for the log, how to end the wait for a drain.
+    /// - Parameter drainHint: text for the log that explains how to end the wait for a drain.
     func lifecycle(drainHint: String = "") -> NodeLifecycle {
         let delegate = LifecycleDelegate(node: self, drainHint: drainHint)
         return NodeLifecycle(broker: self.broker, cluster: self.cluster, delegate: delegate, logger: self.logger)

@@ -5,10 +5,10 @@ import Protocol
 import Support
 import Synchronization
 
-/// What has happened lately, for who asks later.
+/// The node's recent events and log lines, kept for later requests.
 package struct RecentHistory: Sendable {
     package let events = RecentEntries<EventsQuestion.Noted>(countMax: 4096, bytesMax: 1 << 20)
-    /// The lines of the log, if whoever writes it adds them.
+    /// The recent log lines, if the log handler adds them.
     package let lines: RecentEntries<String>
 
     package init(lines: RecentEntries<String> = Self.makeLines()) {
@@ -19,7 +19,7 @@ package struct RecentHistory: Sendable {
 }
 
 extension ClusterNode {
-    /// Events are noted from now on, unless they are already.
+    /// Starts recording events into a history. Does nothing if the node already has one.
     package func keep(_ history: RecentHistory) {
         let isFirst = self.state.withLock { state in
             guard state.history == nil else { return false }
@@ -37,7 +37,7 @@ extension ClusterNode {
         let events = history.events
         self.broker.onClientChange { events.note(.change($1), of: $0) }
         let clients = self.broker.events([.refused])
-        // Both end with the node.
+        // Both tasks end when the node stops.
         Task { for await event in clients { events.add(event) } }
         let members = self.memberFeed.events()
         Task {
@@ -55,7 +55,7 @@ extension RecentEntries<EventsQuestion.Noted> {
     fileprivate func add(_ event: BrokerEvent) {
         switch event {
         case .refused(let info, let reason):
-            // Not all that the client has said of itself.
+            // Only the client ID is kept, not the rest of the client's details.
             let id = info.clientID
             self.note(.other(kind: "refused") { "refused: \(id.logged), \(reason.meaning) (\(reason))" }, of: id)
         case .missed: self.note(.other(kind: "missed") { "\(event)" }, of: nil)

@@ -53,10 +53,10 @@ extension ClusterNodeStatus.Link {
 }
 
 extension ClusterNode {
-    /// It has begun to serve clients. It may have ended since.
+    /// Whether the node has begun to serve clients. It may have stopped since.
     package var isServing: Bool { self.state.withLock(\.isServing) }
 
-    /// keepalived has asked whether the node is ready.
+    /// Records that keepalived has checked the node's readiness.
     package func onReadinessCheck() { self.virtualAddress?.onReadinessCheck() }
 
     /// Whether a mismatched key or certificate excludes the node from its cluster.
@@ -75,7 +75,7 @@ extension ClusterNode {
         return addresses.merging(self.state.withLock(\.otherAddresses)) { own, _ in own }
     }
 
-    /// Tells an address at which something else answers for the node. Before anybody asks it for its state.
+    /// Records the address of another service of this node. Call it before the node's status is first requested.
     package func add(address: String, of name: String) {
         self.state.withLock { $0.otherAddresses[name] = address }
         self.answerOtherNodes()

@@ -24,7 +24,7 @@ public final class ClusterNode: Service {
     public let broker: Broker
     /// Nil for a node without links.
     package let cluster: ClusterService?
-    /// Nil for a node that is alone.
+    /// Nil for a standalone node.
     package let ring: GossipNode?
     let configuration: ClusterNodeConfiguration
     let fate: NodeFate
@@ -43,19 +43,19 @@ public final class ClusterNode: Service {
 
     struct State {
         var isServing = false
-        /// Where it answers that is none of its own listeners.
+        /// The addresses of the node's services other than its own listeners, by name.
         var otherAddresses: [String: String] = [:]
-        /// Nil unless somebody wants to know what has happened.
+        /// Nil unless recent events are recorded.
         var history: RecentHistory?
-        /// Empty if the application has made the configuration itself.
+        /// Empty if an application created the configuration in code.
         var settings: [SettingsQuestion.Item] = []
-        /// It will send its clients away in a moment.
+        /// The node has announced its stop and will soon redirect its clients.
         var isLeaving = false
-        /// Nil if the application stops the node itself, and nobody else can.
+        /// Handles a request to stop. Nil if only the application can stop the node.
         var requestStop: (@Sendable () -> Void)?
         /// Adds the console's handlers for requests from authenticated peers.
         var consoleAnswers: (@Sendable (inout ControlAnswers) -> Void)?
-        /// The end, once it has begun.
+        /// The task that stops the node, once it has started.
         var stop: Task<Void, Never>?
     }
 
@@ -117,7 +117,7 @@ public final class ClusterNode: Service {
         throw node.fate.error ?? CancellationError()
     }
 
-    /// Opens everything, and tells other nodes of this one. `serve` or `run` must follow.
+    /// Starts the broker, links and gossip, and announces this node to the cluster. `serve` or `run` must follow.
     ///
     /// - Parameter bindsListeners: false for a node that is only opened to import data, and then stopped.
     package static func open(
@@ -210,9 +210,9 @@ public final class ClusterNode: Service {
         ProcessMemory.tuneAllocator(shards: shards)
     }
 
-    /// Waits for the others' data, then takes clients.
+    /// Synchronizes with the peers, then accepts clients.
     ///
-    /// - Returns: false if the node has to stop already, and so serves nobody.
+    /// - Returns: false if the node must stop before it has accepted any.
     package func serve() async -> Bool {
         if let cluster, let ring { await self.waitForOthers(cluster, ring) }
         if !self.isEnding { await self.replayService?.start(self.configuration, on: self.statusCollector) }
@@ -232,18 +232,18 @@ public final class ClusterNode: Service {
         return true
     }
 
-    /// Whether the present task, or the node, is to end.
+    /// Whether the current task is cancelled or shutting down, or the node has failed.
     var isEnding: Bool { Task.isShuttingDownGracefully || Task.isCancelled || self.fate.error != nil }
 
     // MARK: Running
 
-    /// What somebody else does while a node runs.
+    /// Hooks through which the caller takes part in `run`.
     package struct Conduct: Sendable {
         /// Called when the node serves clients.
         package var onServing: @Sendable () async -> Void = {}
-        /// Runs what sends the clients away, and cancels it when nobody should wait any more.
+        /// Runs the drain, and may cancel it to stop waiting.
         package var drain: @Sendable (@escaping @Sendable () async -> Void) async -> Void = { await $0() }
-        /// How to end that wait, for the log: a part of a sentence.
+        /// A phrase for the log that explains how to end that wait.
         package var drainHint = ""
         /// Called when no client is left, before the node leaves the cluster.
         package var onClientsGone: @Sendable () async -> Void = {}
@@ -261,7 +261,7 @@ public final class ClusterNode: Service {
     ///   or retired.
     public func run() async throws { try await self.run(Conduct()) }
 
-    /// The same for a node that may not serve clients yet.
+    /// Like `run()`, but first starts serving clients if necessary.
     package func run(_ conduct: Conduct) async throws {
         var isServing = self.state.withLock(\.isServing)
         if !isServing { isServing = await self.serve() }
@@ -276,8 +276,8 @@ public final class ClusterNode: Service {
             await self.abandon()
             throw error
         }
-        // A node that has not served clients has none. It keeps the sessions of its storage, as does one that has lost
-        // its name, because no peer would accept them.
+        // A node that never served clients has none to drain, and keeps its stored sessions. So does a node that has
+        // lost its name, because no peer would accept them.
         if isServing, self.fate.error?.code != .nameTaken {
             await conduct.drain {
                 await self.announceEnd(hint: conduct.drainHint)
@@ -295,7 +295,7 @@ public final class ClusterNode: Service {
     ///
     /// You can call this method more than once. Every call returns when the node has stopped.
     public func stop() async {
-        // The task is not the caller's, whose end must not keep the node from leaving in order.
+        // A separate task, so that cancelling the caller cannot interrupt the graceful leave.
         let task = self.state.withLock { state in
             let task = state.stop ?? Task { await self.end() }
             state.stop = task

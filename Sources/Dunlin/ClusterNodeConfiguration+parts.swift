@@ -7,7 +7,7 @@ import Support
 
 /// What the settings mean for the parts of a node.
 extension ClusterNodeConfiguration {
-    /// Without `bindHost` the node listens on every address, for IPv4 and IPv6 as far as the host has them.
+    /// Without `bindHost`, the node listens on all of the host's IPv4 and IPv6 addresses.
     package var linkHost: String { self.bindHost ?? Self.anyAddress }
 
     package var gossipHost: String { self.bindHost ?? "0.0.0.0" }
@@ -26,8 +26,8 @@ extension ClusterNodeConfiguration {
 
     var replicaCount: Int { self.replicas ?? (self.dataPath != nil && self.hasLinks ? 1 : 0) }
 
-    /// Whether another node may have taken over the stored sessions, so that they are loaded only when the others have said
-    /// that none has.
+    /// Whether another node may have adopted the stored sessions. If so, they are loaded only after the peers have been
+    /// asked.
     func asksForSessions(of broker: Broker) -> Bool { self.replicaCount > 0 && broker.hasHadCopies }
 
     var replicaConfiguration: ReplicaConfiguration {
@@ -42,7 +42,8 @@ extension ClusterNodeConfiguration {
         return replicas
     }
 
-    /// The broker's settings. Without a data directory a node with replicas stores in memory, so that there is something to copy.
+    /// The broker's settings. A node with replicas but no data directory uses memory storage, so that there is
+    /// something to replicate.
     ///
     /// - Parameter defaultName: the name if neither the settings nor the data directory have one.
     func brokerConfiguration(defaultName: String) -> BrokerConfiguration {
@@ -86,7 +87,7 @@ extension ClusterNodeConfiguration {
         return configuration
     }
 
-    /// - Throws: `ClusterNodeError` if an address in `join` or `advertise` is none.
+    /// - Throws: `ClusterNodeError` if an address in `join` or `advertise` is invalid.
     package func gossipConfiguration(
         name: String,
         port: Int,

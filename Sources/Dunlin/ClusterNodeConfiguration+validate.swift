@@ -4,7 +4,7 @@ import Gossip
 import LocalBroker
 import Support
 
-/// Wrong settings are found before anything is opened.
+/// Validates the settings before anything is opened.
 extension ClusterNodeConfiguration {
     /// - Throws: `ClusterNodeError` for the first setting that is wrong or has no effect.
     func validate() throws(ClusterNodeError) {

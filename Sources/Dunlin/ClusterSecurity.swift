@@ -17,7 +17,7 @@ struct ClusterSecurity: Sendable {
     let secret: ClusterSecret?
     let certificates: LinkCredentials.CertificateFiles?
 
-    /// The content at the start.
+    /// The keys and credentials that were read at startup.
     struct Content: Sendable {
         var keyRing: KeyRing?
         var links: LinkCredentials
@@ -31,7 +31,7 @@ struct ClusterSecurity: Sendable {
         }
     }
 
-    /// Reads the files, and logs doubts about them.
+    /// Reads the files, and logs warnings about them.
     ///
     /// - Throws: an error that prevents the start.
     func readAtStart(logger: Logger) throws(ClusterNodeError) -> Content {
@@ -67,9 +67,9 @@ struct ClusterSecurity: Sendable {
         cluster.setCredentials(try LinkCredentials(keys: keyRing))
     }
 
-    /// Changes the keys in the file on a ring member's request; nil without keys.
+    /// The handler that changes the key file at a member's request; nil without keys.
     func changeKeys(_ cluster: ClusterService?) -> (@Sendable (KeyOperation) throws -> KeyRing)? {
-        // A restart would undo the change and could cut this node off.
+        // A restart would undo the change and could exclude this node from the cluster.
         if self.secret != nil { return { _ in throw KeyRefusal(ClusterSecret.keyChangeRefusal) } }
         guard let keyFile = self.keyFile else { return nil }
         return { operation in

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Hands changes among the members to everybody who reads them.
+/// Delivers membership changes to all readers.
 final class MemberFeed: Sendable {
     private struct State {
         var readers: [Int: AsyncStream<ClusterMemberEvent>.Continuation] = [:]
@@ -8,7 +8,7 @@ final class MemberFeed: Sendable {
         var isOver = false
     }
 
-    /// How many events may wait for a reader; the oldest are lost.
+    /// The maximum number of buffered events per reader. Beyond it, the oldest are dropped.
     private static let eventsMax = 10_000
 
     private let state = Mutex(State())
@@ -34,7 +34,7 @@ final class MemberFeed: Sendable {
         }
     }
 
-    /// The node has stopped.
+    /// Ends all streams, because the node has stopped.
     func end() {
         let readers = self.state.withLock { state in
             state.isOver = true

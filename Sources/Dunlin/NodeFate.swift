@@ -2,11 +2,11 @@ import Logging
 import ServiceLifecycle
 import Synchronization
 
-/// Whether a node can go on: the first error that it cannot survive.
+/// Records the first fatal error of a node.
 final class NodeFate: Sendable {
     private struct State {
         var error: ClusterNodeError?
-        /// Called at the first error, so that nobody waits in vain.
+        /// Called at the first error, to end waits that can no longer succeed.
         var onError: [@Sendable () -> Void] = []
         var isOver = false
     }
@@ -46,12 +46,12 @@ final class NodeFate: Sendable {
         if hasFailed { body() }
     }
 
-    /// Returns at the first error, or when the task is to end.
+    /// Returns at the first error, when the node stops, or when the task is cancelled or shut down.
     func wait() async {
         for await _ in self.errors.stream.cancelOnGracefulShutdown() {}
     }
 
-    /// The node has stopped.
+    /// Records that the node has stopped. Later errors are ignored.
     func end() {
         self.state.withLock { state in
             state.isOver = true

@@ -14,8 +14,8 @@ package enum StorageHealth: Sendable, Equatable {
     }
 }
 
-/// Derives `StorageHealth` from a database's calls and their results. The caller may be blocked, so whoever asks computes
-/// how long a call has taken.
+/// Derives `StorageHealth` from a database's calls and their results. A call may be blocked, so its duration is
+/// computed when the health is read.
 struct HealthTracker: Sendable {
     enum Operation: Sendable {
         case read
@@ -33,7 +33,8 @@ struct HealthTracker: Sendable {
     private static let callTimeMax: Duration = .seconds(10)
     /// Large writes get extra time at this rate.
     private static let slowestBytesPerSecond: Int = 1 << 20
-    /// Failed reads are repeated every second while they are needed, and nothing reports that they no longer are.
+    /// How long a read fault counts. A failed read is retried every second while its data is needed, but nothing
+    /// reports when the data is no longer needed.
     private static let readFaultLifetime: Duration = .seconds(5)
 
     private var faults: [Operation: Fault] = [:]

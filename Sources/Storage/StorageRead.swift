@@ -1,7 +1,7 @@
-/// Asks for some values of a table: the next ones behind a key.
+/// A request for the values of a table that follow a key.
 package struct StorageRead: Hashable, Sendable {
     package var table: StorageTable
-    /// Nil for the first ones.
+    /// Nil to start at the beginning.
     package var after: StorageKey?
     /// How many values to read at most. Messages can be large.
     package var limit: Int

@@ -1,4 +1,4 @@
-/// What a start needs to know of a session's deliveries that stay in the storage.
+/// A summary of a session's deliveries that stay in storage when the broker starts.
 package struct TailSummary: Sendable, Equatable {
     /// Their messages, in order.
     package var messages: [UInt64] = []

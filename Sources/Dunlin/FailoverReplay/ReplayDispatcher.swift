@@ -8,7 +8,8 @@ struct ReplayDispatcher: Sendable {
     private typealias Process = ReplaySubscriber.Process
     private typealias Uses = [ReplayTickets.Key: ReplayTickets.Use]
 
-    /// A node that takes longer over a lookup counts as failed for the clients that have left it.
+    /// If a node does not respond to a lookup within this time, it counts as failed for the clients that were connected
+    /// to it.
     private static let lookupTimeout: TimeAmount = .seconds(1)
     /// How long SUBACK waits for a peer's messages.
     private static let fetchTimeout: TimeAmount = .seconds(5)
@@ -16,7 +17,7 @@ struct ReplayDispatcher: Sendable {
     private let replay: FailoverReplay
     private let cluster: ClusterService
     private let node: StatusCollector
-    /// For the further subscriptions of each connection.
+    /// The granted tickets, kept for each connection's further subscriptions.
     private var granted: [ReplayTickets.Key: (ticket: ReplayTicket, time: UInt64)] = [:]
     private var mirrors: [Process: ReplayMirror] = [:]
     private var nextSweep: UInt64 = 0
@@ -88,9 +89,11 @@ struct ReplayDispatcher: Sendable {
         return uses
     }
 
-    /// A client can be quicker than its node's update, and a restarted node has had none.
+    /// Asks a peer for the clients' tickets. A client can reconnect before its old node's update arrives, and a
+    /// restarted node has received no updates.
     ///
-    /// - Returns: whether the peer has responded. One without the setting does not, but has reported no subscribers either.
+    /// - Returns: whether the peer responded. A peer without failover replay does not, but it has reported no
+    ///   subscribers either.
     private func lookUp(_ clients: [ReplaySubscriber], at peer: Process) async -> Bool {
         let asked = self.now
         guard

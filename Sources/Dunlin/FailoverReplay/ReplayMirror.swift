@@ -16,7 +16,7 @@ struct ReplayMirror: Sendable {
     private(set) var position: Int = 0
     private var buffer: ReplayBuffer = ReplayBuffer()
     private var partialEntry: [UInt8] = []
-    /// The quickest response gives the best estimate.
+    /// The offset from the peer's clock to this node's. The fastest response gives the best estimate.
     private var shift: Int64 = .max
     private var contacts: ReplayTickets.Failures = [:]
 

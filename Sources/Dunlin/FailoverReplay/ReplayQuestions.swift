@@ -15,7 +15,7 @@ struct ReplayUpdate: ControlQuestion {
 
     var process: ReplaySubscriber.Process
     var now: UInt64
-    /// The list starts over.
+    /// Whether this update starts a new list of subscribers.
     var isFirst: Bool
     var changed: [ReplaySubscriber] = []
     var closed: [ReplaySubscriber.Key] = []
@@ -54,6 +54,7 @@ struct ReplayFetch: ControlQuestion {
 }
 
 extension UInt64 {
-    /// What converts the times of a peer, whose clock showed `other` when this node's showed `self`.
+    /// The offset that converts a peer's times to this node's, if the peer's clock showed `other` when this node's
+    /// showed `self`.
     func lead(over other: UInt64) -> Int64 { Int64(clamping: self) - Int64(clamping: other) }
 }

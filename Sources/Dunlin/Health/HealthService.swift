@@ -56,7 +56,7 @@ actor HealthService {
         for task in self.tasks { await task.value }
     }
 
-    /// Something has changed, here or on another node.
+    /// Requests a survey of all nodes, because something has changed on one of them.
     func requestSurvey() {
         self.surveys.onChange(now: .now())
         self.requests.continuation.yield()

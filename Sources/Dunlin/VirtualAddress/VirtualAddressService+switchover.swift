@@ -91,7 +91,8 @@ extension VirtualAddressService {
                     "\(partner) has not taken \(self.address); see 'journalctl -u keepalived' on both hosts"
                 )
             }
-            // The condition has two sources, this host and the partner, and the clients do not wait for this loop.
+            // Polling is simplest, because the condition depends on both this host and the partner. No client waits for
+            // this loop.
             try await Task.sleep(for: .milliseconds(20))
         }
     }

@@ -1,15 +1,15 @@
 package import NIOCore
 import Protocol
 
-/// Sending clients elsewhere before the broker ends.
+/// Redirecting clients to other servers before the broker stops.
 extension Broker {
     /// Closes the listeners and sends the clients to other servers, one after another. Returns when none is left.
     ///
     /// DISCONNECT with 0x9C and a server reference tells MQTT 5 clients where to go. ([MQTT5] 4.13.2) If the task is
-    /// cancelled, all remaining clients are sent away at once.
+    /// cancelled, all remaining clients are redirected immediately.
     ///
     /// - Parameters:
-    ///   - time: the clients are spread evenly over it, so that they do not all connect elsewhere at once.
+    ///   - time: the period over which the clients are spread evenly, so that they do not all reconnect at once.
     ///   - servers: addresses for the clients of each listener, by its name. They are used in turn.
     package func drainClients(over time: TimeAmount, to servers: [String: [String]]) async {
         await self.closeListeners()
@@ -40,7 +40,7 @@ extension Broker {
     }
 }
 
-/// The clients of one shard on their way to other servers. Owned by the shard's event loop.
+/// Redirects the clients of one shard to other servers. Owned by the shard's event loop.
 private final class Drain {
     private static let pause = TimeAmount.milliseconds(20)
 
@@ -52,7 +52,7 @@ private final class Drain {
     private var next = 0
     /// The positions in `connections` of the clients that are completing their exchanges, and since when.
     private var finishing: [(index: Int, since: NIODeadline)] = []
-    /// The remaining clients are sent away at once.
+    /// Whether to redirect all remaining clients immediately.
     var isHurried = false
     private let done: () -> Void
 
@@ -66,7 +66,7 @@ private final class Drain {
         shard.isDraining = true
     }
 
-    /// Sends away the clients whose time has come.
+    /// Redirects the clients that are due.
     func step() {
         self.shard.beginTick()
         let now = self.shard.eventLoop.now

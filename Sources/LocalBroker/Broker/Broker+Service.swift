@@ -5,7 +5,7 @@ extension Broker: Service {
     ///
     /// The broker accepts clients as soon as it is started, even before this call.
     public func run() async throws {
-        // This fails if the task is cancelled, which is the other way to end.
+        // This throws if the task is cancelled, which also stops the broker.
         try? await gracefulShutdown()
         await self.stop()
     }

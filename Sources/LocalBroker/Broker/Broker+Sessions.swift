@@ -1,4 +1,4 @@
-/// Sessions of an earlier process, in a cluster where another node may have taken them over.
+/// Loads the sessions of an earlier process, which another node may have adopted in a failover.
 extension Broker {
     /// The boot epoch of the last process that had the stored sessions; 0 for none.
     package var lastBootEpoch: UInt64 {
@@ -12,10 +12,11 @@ extension Broker {
     /// Loads the stored sessions. Call it once, before there are peers, if `make` has not done so.
     ///
     /// - Parameters:
-    ///   - taken: the last batch of the copy with which another node has taken the sessions over; nil if none has. If that
-    ///     copy was complete, they end here.
-    ///   - isOld: that copy may lack what was acknowledged last, so it must have all that is stored here to be complete.
-    /// - Returns: how many have ended so.
+    ///   - taken: the last batch of the replica that another node has promoted; nil if none has. If that replica was
+    ///     complete, the stored sessions are discarded here.
+    ///   - isOld: whether that replica may lack acknowledged writes. It then counts as complete only if it has every
+    ///     batch that is stored here.
+    /// - Returns: the number of discarded sessions.
     /// - Throws: `BrokerError` if they cannot be read.
     package func loadSessions(taken: UInt64?, isOld: Bool = false) async throws -> Int {
         guard let storage = self.storage?.host else { return 0 }

@@ -3,19 +3,19 @@ import NIOPosix
 import Synchronization
 
 extension Broker {
-    /// Makes another broker in this process, with the sessions of a dead node. It has no listeners: its sessions stay
-    /// until other nodes claim them.
+    /// Creates a promoted replica: a second broker in this process, with the sessions of a failed primary. It has no
+    /// listeners, and keeps the sessions until other nodes claim them.
     ///
     /// - Parameters:
-    ///   - name: by which peers know it.
-    ///   - storage: what the node had stored. The new broker changes it, and closes it when it stops.
-    ///   - nowMilliseconds: what the node's clock for message expiry shows now.
-    ///   - willsHeldSeconds: how much later its wills are due, as the node may be alive, with its clients.
-    ///   - epoch: the node's boot epoch.
-    ///   - freed: what became free in the storage.
+    ///   - name: the name by which peers know it.
+    ///   - storage: the replica of the primary's storage. The new broker modifies it, and closes it when it stops.
+    ///   - nowMilliseconds: the current time on the primary's clock for message expiry.
+    ///   - willsHeldSeconds: how long wills may be postponed, since the primary may still be serving their clients.
+    ///   - epoch: the primary's boot epoch.
+    ///   - freed: the packet identifiers that the replica saw being released.
     ///   - batch: the last batch in the replica.
-    ///   - turn: how many of the node's backups come before this one.
-    ///   - lastContact: when the replica last heard from the node; nil if that is not known.
+    ///   - turn: how many of the primary's replica nodes come before this one.
+    ///   - lastContact: when the replica last heard from the primary; nil if that is not known.
     package func makeStandIn(
         name: String,
         storage: any Storage,
@@ -67,18 +67,18 @@ extension Broker {
         ProcessMemory.trim()
     }
 
-    /// How many wills a stand-in has published: it has only one shard. On the link loop.
+    /// The number of wills that a promoted replica has published. It has only one shard. Must be read on the link loop.
     package var willCount: UInt64 { self.linkShard.willStore.publishedCount }
 
-    /// How many messages a promoted replica has stored since its promotion. On the link loop.
+    /// How many messages a promoted replica has stored since its promotion. Must be read on the link loop.
     package var storedMessageCount: UInt64 { self.linkShard.journal.messageCount }
 
-    /// Whether a stand-in has wills that are not published yet. On the link loop.
+    /// Whether a promoted replica has unpublished wills. Must be read on the link loop.
     package var hasWills: Bool {
         self.linkShard.willStore.hasOrphans || self.linkShard.sessions.values.contains { $0.delayedWill != nil }
     }
 
-    /// The limits are this broker's.
+    /// The configuration of a promoted replica, which inherits this broker's limits.
     func standInConfiguration(
         _ name: String,
         _ storage: any Storage,
@@ -116,27 +116,27 @@ extension Broker {
     }
 }
 
-/// What is different in a broker that stands in for a dead node.
+/// The settings that are specific to a promoted replica.
 struct StandInSettings: Sendable {
-    /// The dead node's clock is known only so well, in milliseconds. A client may already have connected to another node,
-    /// and no session here may count as newer than the one that it has there.
+    /// The uncertainty of the failed primary's clock, in milliseconds. A client may already have connected to another
+    /// node, and no session here may count as newer than its session there.
     static let clockError: Int64 = 5_000
 
     /// How many of the primary's replicas come before this one.
     var turn: Int
     /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelaySeconds` is set; 0 for none.
     var willsHeldSeconds: UInt32
-    /// What its sessions take along.
+    /// The sessions' state at the failed primary, which migrates with them.
     var former: FormerNodes
     /// The last batch in the replica.
     var batch: UInt64 = 0
-    /// The host's, in milliseconds, if the replica is from before its boot.
+    /// The host's unconfirmed downtime in milliseconds, if the replica dates from before the host's boot.
     var unconfirmedDowntime: UInt64 = 0
     /// When the replica last heard from the primary, by the host's clock; nil if that is not known.
     var lastContactStamp: UInt64?
     /// The replica is in a data directory.
     var hasDisk: Bool = false
-    /// The host's, so that reloads apply here too.
+    /// The host's registry, so that reloads apply here too.
     var bridges: BridgeRegistry?
     /// Nil if the host has no users.
     var access: OfflineAccess?

@@ -8,7 +8,7 @@ public enum BrokerVersion {
 }
 
 extension Broker {
-    /// The broker's figures. Takes time in proportion to the sessions, but blocks no event loop.
+    /// Returns the broker's statistics. Takes time in proportion to the sessions, but blocks no event loop.
     ///
     /// - Throws: an error if the broker has been stopped.
     public func status() async throws -> BrokerStatus {
@@ -21,13 +21,13 @@ extension Broker {
         self.shared.configuration.showsStorage ? self.storage?.host.status : nil
     }
 
-    /// Also publishes figures under `$SYS/broker` that are not the broker's own. Must be called before `acceptClients`.
-    /// The names must be few and always the same.
+    /// Adds statistics from outside the broker to the topics under `$SYS/broker`. Must be called before
+    /// `acceptClients`. The names must be few and constant.
     package func addSystemFigures(_ figures: @escaping @Sendable () async -> [(name: String, value: Int)]) {
         self.addSystemTopics { await figures().map { ($0.name, "\($0.value)") } }
     }
 
-    /// The same for what is no number.
+    /// Like `addSystemFigures`, for text values.
     package func addSystemTopics(_ topics: @escaping @Sendable () async -> [(name: String, value: String)]) {
         self.shared.systemTopics.withLock { $0.append(topics) }
     }
@@ -52,7 +52,7 @@ extension Broker {
         }
         try await publish().get()
         self.periodicWork.add(every: .seconds(interval)) {
-            // The broker stops only when this is done, so the loops are there.
+            // The broker waits for this work before it stops, so the event loops still exist.
             try? await publish().get()
         }
     }

@@ -23,7 +23,7 @@ public final class Broker: Sendable {
     let periodicWork = PeriodicWork()
     let statusRecorder: StatusRecorder = StatusRecorder()
     private let isAccepting = Atomic(false)
-    /// The work of `stop`, once it has been called.
+    /// Tracks the progress of `stop`.
     private let ending = BrokerEnding()
 
     private struct BoundListener: Sendable {
@@ -79,7 +79,7 @@ public final class Broker: Sendable {
         return broker
     }
 
-    /// Makes a broker that does not listen yet, so that more can be set up before clients come.
+    /// Creates a broker that does not listen yet, so that more can be set up before clients connect.
     ///
     /// - Parameter loadsSessions: false if `loadSessions` follows, before there are peers.
     /// - Throws: `BrokerError` if a file or the storage cannot be used.
@@ -237,8 +237,8 @@ public final class Broker: Sendable {
         }
     }
 
-    /// Serves clients from now on. Must be called once. Also publishes wills that an earlier process left: only now, so
-    /// that peers get them too.
+    /// Starts accepting clients. Must be called once. Also publishes the wills that an earlier process left, which wait
+    /// until now so that peers receive them too.
     package func acceptClients() async {
         // This fails only if the broker has been stopped.
         try? await self.publishStatus()
@@ -330,11 +330,11 @@ public final class Broker: Sendable {
 
     var listenerContexts: [ListenerContext] { self.listeners.withLockedValue { $0.map(\.context) } }
 
-    /// Also reads other files of this process again, when they change and in `reload()`.
+    /// Adds further files to be reloaded when they change and in `reload()`.
     ///
     /// - Parameters:
     ///   - name: what they contain, for the log.
-    ///   - reload: puts the new content in force as a whole, or throws and changes nothing. Called on a thread that may
+    ///   - reload: applies the new content completely, or throws and changes nothing. Called on a thread that may
     ///     block.
     package func watchFiles(_ name: String, _ files: [String], reload: @escaping @Sendable () throws -> Void) {
         self.shared.reloader.add(name, files: files, reload: reload)
@@ -378,7 +378,7 @@ public final class Broker: Sendable {
     /// You can call this method more than once. Every call returns when the broker has stopped.
     public func stop() async {
         guard self.ending.begin() else { return await self.ending.wait() }
-        // In the caller's task, as simulated clusters have executors of their own.
+        // This runs in the caller's task, because simulated clusters have their own executors.
         await self.shutDown()
         self.ending.finish()
     }
@@ -388,7 +388,7 @@ public final class Broker: Sendable {
         await self.periodicWork.stop()
         await self.shared.access.stop()
         if let storage = self.storage {
-            // By then the shards have what the others posted, and have stored it.
+            // After two rounds, each shard has received what the others posted and has submitted it to storage.
             for _ in 0..<2 {
                 for shard in self.shards { await self.onLoop(shard) { $0.handInJournal() } }
             }

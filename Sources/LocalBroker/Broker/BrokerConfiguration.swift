@@ -88,7 +88,7 @@ public struct BrokerConfiguration: Sendable {
     /// ``queueFullPolicy`` applies at the limit. Unless you assign this property, the queues of persistent sessions in
     /// a data directory are limited by free disk space instead.
     public var maximumQueuedBytes = 64 * 1024 * 1024 { didSet { self.hasQueueByteLimit = true } }
-    /// Whether those two limits were set, even if to their default values.
+    /// Whether the two queue limits were set explicitly, even if to their default values.
     package var hasQueueCountLimit: Bool = false
     package var hasQueueByteLimit: Bool = false
     /// The memory for each offline client's queue when storage is enabled, in bytes. Defaults to 64 KiB.
@@ -133,18 +133,17 @@ public struct BrokerConfiguration: Sendable {
     /// How long the disk must be full or failing before MQTT 5 messages are refused instead of delayed, in seconds.
     /// Defaults to 20.
     public var refusalDelaySeconds: Int = 20
-    /// Whether status and `$SYS` have the storage's figures. Not where it is in memory and only feeds copies at other
-    /// nodes: then nothing outlives the process.
+    /// Whether the status and `$SYS` include storage statistics. False for memory storage that only feeds replicas on
+    /// other nodes, since nothing in it outlives the process.
     package var showsStorage = true
     /// The policies of bridge sessions at the start, by bridge name.
     package var bridgePolicies: [String: BridgeSessionPolicy] = [:]
-    /// Set for a broker that stands in for a dead node.
+    /// Set for a promoted replica.
     var standsIn: StandInSettings?
     /// The name that other nodes know the broker by. Nil for the one in the storage, or `defaultName` if there is none.
     package var name: String?
     package var defaultName = ""
-    /// How long a publisher waits for peers that are linked or were a moment ago. Nobody waits for a peer that is
-    /// declared dead.
+    /// How long a publisher waits for peers that are linked or were linked recently. Dead peers are not waited for.
     var peerWaitMax = TimeAmount.seconds(5)
     /// The time between checks for stalled peers, while retained messages that a second node has are waiting for others.
     var peerStallCheckInterval: TimeAmount = .milliseconds(40)

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Who stops the broker, and who waits for that.
+/// Lets the first caller stop the broker, while later callers wait.
 final class BrokerEnding: Sendable {
     private enum State {
         case running
@@ -10,14 +10,14 @@ final class BrokerEnding: Sendable {
 
     private let state = Mutex(State.running)
 
-    /// Whether somebody stops the broker, or has done so.
+    /// Whether the broker is stopping or has stopped.
     var hasBegun: Bool {
         self.state.withLock { state in
             if case .running = state { false } else { true }
         }
     }
 
-    /// - Returns: true for the first who calls this: it has to stop the broker, and to call `finish` then.
+    /// - Returns: true for the first caller, which must stop the broker and then call `finish`.
     func begin() -> Bool {
         self.state.withLock { state in
             guard case .running = state else { return false }
@@ -35,7 +35,7 @@ final class BrokerEnding: Sendable {
         for waiter in waiting { waiter.resume() }
     }
 
-    /// Returns when the broker has stopped. Somebody must have begun with that.
+    /// Returns when the broker has stopped. `begin` must have been called.
     func wait() async {
         await withCheckedContinuation { waiter in
             let isStopped = self.state.withLock { state in

@@ -8,11 +8,11 @@ import Musl
 import Darwin
 #endif
 
-/// Where a copy is being made, and its final place. If the copy is interrupted, nothing has the final name.
+/// The temporary and final locations of a backup. An interrupted backup never has the final name.
 struct BackupPlace {
     let path: String
-    /// The directory in which it is made, readable for its owner only. It lies beside the final place, so that one step
-    /// can rename it.
+    /// The temporary directory, readable only by its owner. It is next to the final location, so that it can be renamed
+    /// atomically.
     let draft: String
 
     /// - Throws: `BackupError` if something has that name already, or nothing can be created there.
@@ -20,7 +20,7 @@ struct BackupPlace {
         var path = path
         while path.count > 1, path.hasSuffix("/") { path.removeLast() }
         guard !path.isEmpty else { throw BackupError("a backup directory is required") }
-        // A link that leads nowhere also takes the name.
+        // A dangling symbolic link also occupies the name.
         var end: CChar = 0
         guard access(path, F_OK) != 0, readlink(path, &end, 1) < 0 else {
             throw BackupError("\(path) already exists; specify a new directory")
@@ -32,11 +32,11 @@ struct BackupPlace {
         self.draft = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
     }
 
-    /// - Throws: `BackupError` if the file system lacks room for so many bytes. A copy must not fill it up: a node on
-    ///   the same one could store nothing more.
+    /// - Throws: `BackupError` if the file system has less free space than this. A backup must not fill it, because a
+    ///   node on the same file system could then store nothing.
     func requireRoom(for bytes: Int) throws {
         var status = statvfs()
-        // If the system does not tell, the copy will fail when there is no room.
+        // If the free space is unknown, the backup fails later if it runs out.
         guard statvfs(self.draft, &status) == 0 else { return }
         let (free, isHuge) = UInt64(status.f_bavail).multipliedReportingOverflow(by: UInt64(status.f_frsize))
         guard !isHuge, free < bytes else { return }

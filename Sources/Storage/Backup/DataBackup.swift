@@ -8,31 +8,32 @@ import Musl
 import Darwin
 #endif
 
-/// A copy of a data directory, with which a node can be started. The original node may run meanwhile, and is not slowed
-/// down.
+/// A backup of a data directory, from which a node can be started. The original node can keep running during the
+/// backup, and is not slowed down.
 package struct DataBackup: Sendable, Equatable {
     /// The absolute path of the copy.
     package var path: String
     /// The name of the original node.
     package var node: String
-    /// The size of its files together.
+    /// The total size of the backup's files.
     package var bytes: Int
 
-    /// All names that belong to the database begin with this: the file, its log, and damaged files that were set aside.
+    /// The prefix of the database's files: the database itself, its write-ahead log, and corrupt files that were set
+    /// aside.
     private static let database = SQLiteStorage.fileName
     /// The stored alerts and their temporary files, which concern only the original host.
     private static let alerts: String = "alerts.json"
-    /// Files that are left out, as every node or file system makes its own. Copies of other nodes' sessions would be
-    /// out of date. The change log is applied to the copy of the database. Old JWT keys may have been revoked.
+    /// Files that are omitted, because every node or file system creates its own. Replicas of other nodes would be out
+    /// of date. The change log is applied to the backup's database instead. Cached JWT keys may have been revoked.
     private static let left: Set<String> = [
         "copies", "jwks.cache", "lock", "lost+found", "release-address", ChangeFile.name, DataReplacement.draftName,
     ]
 
-    /// Makes the copy.
+    /// Creates the backup.
     ///
     /// - Parameters:
     ///   - directory: the data directory.
-    ///   - path: where the copy is to be. Nothing may be there yet.
+    ///   - path: the location of the backup, which must not exist yet.
     ///   - keepsRetained: whether to include the retained messages.
     /// - Throws: `BackupError`. Then there is no copy, and nothing else has changed.
     package static func make(of directory: String, at path: String, keepsRetained: Bool) throws -> DataBackup {
@@ -73,7 +74,7 @@ package struct DataBackup: Sendable, Equatable {
         }
     }
 
-    /// Otherwise each copy would contain the earlier ones.
+    /// Rejects a location inside the data directory, where each backup would contain the earlier ones.
     private static func requireApart(_ place: BackupPlace, from directory: String) throws {
         guard let draft = FileCopy.realPath(place.draft), let data = FileCopy.realPath(directory) else { return }
         guard draft.hasPrefix(data + "/") else { return }
@@ -104,7 +105,7 @@ package struct DataBackup: Sendable, Equatable {
     package static var reason: String { String(cString: strerror(errno)) }
 }
 
-/// Why no copy was made.
+/// Why a backup or restore failed.
 package struct BackupError: Error, Equatable, CustomStringConvertible {
     /// A sentence that says what to do.
     package var description: String

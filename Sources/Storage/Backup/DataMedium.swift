@@ -28,7 +28,7 @@ package enum DataMedium: Equatable, Sendable {
     /// raspi-config's initramfs puts the changes here, in a tmpfs that the running system does not see.
     private static let raspberryPiOverlay: String = "/upper/data"
 
-    /// Nil for an ordinary disk, or if the system does not tell. The directory need not exist yet.
+    /// Nil for an ordinary disk, or if the medium cannot be determined. The directory need not exist yet.
     package static func of(directory: String) -> DataMedium? {
         var existing = directory
         while FileCopy.realPath(existing) == nil, let slash = existing.lastIndex(of: "/") {

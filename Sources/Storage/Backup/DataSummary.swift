@@ -6,7 +6,7 @@ import Musl
 import Darwin
 #endif
 
-/// Whose data a directory holds. It can be read while a node uses the directory.
+/// A summary of a data directory and the node that it belongs to. It can be read while a node uses the directory.
 package struct DataSummary: Sendable {
     /// The prefix of the settings that hold users, roles and bans.
     private static let directoryPrefix: String = "directory/"

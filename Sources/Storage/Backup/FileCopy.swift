@@ -15,7 +15,7 @@ import Musl
 import Darwin
 #endif
 
-/// Copies files and directories for their new owner alone. Links are copied and not followed.
+/// Copies files and directories so that only their new owner can access them. Symbolic links are copied, not followed.
 package enum FileCopy {
     private static let partBytes = 1 << 20
 
@@ -40,7 +40,7 @@ package enum FileCopy {
 
     private static func copyFile(_ source: String, to target: String) throws -> Int {
         let input = open(source, O_RDONLY | O_NOFOLLOW | O_CLOEXEC)
-        // The file was only temporary.
+        // The file was deleted in the meantime.
         if input < 0, errno == ENOENT { return 0 }
         guard input >= 0 else { throw self.failure(source) }
         defer { close(input) }
@@ -79,7 +79,7 @@ package enum FileCopy {
     }
 
     package static func remove(_ directory: String) {
-        // If this fails, the name of what is left says what it is.
+        // A failure is harmless, since the name of the remaining directory shows its purpose.
         try? FileManager.default.removeItem(atPath: directory)
     }
 
@@ -88,7 +88,7 @@ package enum FileCopy {
         FileFacts(path)?.size ?? 0
     }
 
-    /// The path without links; nil if there is nothing.
+    /// The path with symbolic links resolved; nil if it does not exist.
     static func realPath(_ path: String) -> String? {
         guard let real = realpath(path, nil) else { return nil }
         defer { free(real) }

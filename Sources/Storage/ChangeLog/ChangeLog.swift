@@ -31,7 +31,8 @@ struct ChangeLog: Sendable {
         let contents: [UInt8]? = try ChangeFile.contents(in: directory)
         let commits: UInt64 = try ChangeLogTable.commits(of: database)
         let replay = ChangeLogReplay(contents ?? [], generation: generation, commits: commits)
-        // A log that is ignored must not be ahead later, in case its deletion does not reach the disk.
+        // The counter must exceed that of an ignored log. If the log's deletion does not reach the disk, the log could
+        // otherwise appear to be ahead of the database later.
         self.commits = max(commits, replay.foreignCommit)
         if case .corrupt(let reason) = replay.condition { throw DatabaseError.damage(reason) }
         self.directory = directory

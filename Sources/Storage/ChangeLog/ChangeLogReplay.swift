@@ -1,4 +1,4 @@
-/// What the contents of a change log say, given the state of its database.
+/// The writes that a change log contains and its condition, given the state of its database.
 struct ChangeLogReplay {
     enum Condition: Equatable {
         case complete
@@ -21,7 +21,7 @@ struct ChangeLogReplay {
 
     /// - Parameters:
     ///   - generation: the database's; 0 if its tables are complete.
-    ///   - commits: the database's commit counter; 0 if a later log says nothing about it, as for a backup.
+    ///   - commits: the database's commit counter; 0 to skip the check for a log that is ahead of it, as for a backup.
     init(_ log: [UInt8], generation: UInt64, commits: UInt64 = 0) {
         let named: UInt64 = ChangeRecord.generation(in: log, at: 0)
         let foreign: ChangeRecord? =
@@ -36,7 +36,7 @@ struct ChangeLogReplay {
             self.readFormat3(log, generation: generation)
         } else if generation != 0 {
             self.read(log, generation: generation)
-            // The process has ended between a commit and the first write of its generation.
+            // The process exited between a commit and the first write of its generation.
             if foreign != nil, self.condition == .incomplete { self.condition = .complete }
         }
     }

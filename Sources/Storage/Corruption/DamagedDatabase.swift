@@ -8,16 +8,16 @@ import Musl
 import Darwin
 #endif
 
-/// The names of a corrupt database and its replacement. At every moment one of the two is there in full.
+/// The file names of a corrupt database and its replacement. At every moment, at least one of the two exists in full.
 enum DamagedDatabase {
     /// The database's files, by their suffixes.
     private static let suffixes = ["", "-wal", "-shm"]
 
-    /// Where the new database is made, and where it is when it is complete.
+    /// The path of the new database while it is being written, and once it is complete.
     private static func draft(_ path: String) -> String { path + ".draft" }
     private static func successor(_ path: String) -> String { path + ".new" }
 
-    /// Prepares the place for a new database.
+    /// Removes any earlier draft, and returns the path for a new one.
     static func beginDraft(_ path: String) throws -> String {
         for suffix in Self.suffixes where access(Self.draft(path) + suffix, F_OK) == 0 {
             guard unlink(Self.draft(path) + suffix) == 0 else { throw Self.failure() }
@@ -36,9 +36,9 @@ enum DamagedDatabase {
 
     static func hasSuccessor(_ path: String) -> Bool { access(Self.successor(path), F_OK) == 0 }
 
-    /// Replaces the damaged database by the new one.
+    /// Replaces the corrupt database with the new one.
     ///
-    /// - Returns: the damaged one's new name, which contains the date.
+    /// - Returns: the corrupt database's new name, which contains the date.
     static func install(_ path: String, changeLog: String) throws -> String {
         let date = Self.dateText()
         var number = 1
@@ -88,7 +88,7 @@ enum DamagedDatabase {
 
     private static func failure() -> StorageError { .failed(reason: String(cString: strerror(errno))) }
 
-    /// As 20261127-201500, in UTC.
+    /// The current time in UTC, such as 20261127-201500.
     private static func dateText() -> String {
         var now = time(nil)
         var parts = tm()

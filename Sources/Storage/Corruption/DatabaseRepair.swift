@@ -38,8 +38,8 @@ struct DatabaseRepair: Sendable {
 
     // MARK: Repairing
 
-    /// Builds the new database beside the corrupt one, for `install`. If it does not fit, the database is repaired in place,
-    /// or as a last resort only its settings are copied.
+    /// Builds the new database next to the corrupt one, for `install`. If it does not fit, the database is repaired in
+    /// place, or as a last resort only its settings are copied.
     ///
     /// - Throws: `StorageError`. The corrupt database is then still in place.
     func rebuild() async throws {
@@ -148,7 +148,8 @@ struct DatabaseRepair: Sendable {
         try Self.markIncomplete(target)
     }
 
-    /// Applies what is intact in the change log, and removes the halves of lost messages.
+    /// Applies the intact part of the change log, then removes deliveries without a message and messages without a
+    /// delivery.
     private func complete(_ database: Database, generation: UInt64, commits: UInt64) throws {
         let log: [UInt8] = try ChangeFile.contents(in: self.directory) ?? []
         let replay = ChangeLogReplay(log, generation: generation, commits: commits)
@@ -184,7 +185,7 @@ struct DatabaseRepair: Sendable {
         }
     }
 
-    /// The number of rows in a repaired database, without the mark.
+    /// The number of rows in a repaired database, excluding the setting that marks it as incomplete.
     static func count(_ database: Database) throws -> Int {
         let name: String = Stored.Setting.incompleteMarkName
         let marks: Int = try database.integer("SELECT count(*) FROM setting WHERE name = '\(name)'") ?? 0

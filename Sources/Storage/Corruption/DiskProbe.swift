@@ -8,7 +8,7 @@ import Musl
 import Darwin
 #endif
 
-/// Tells a fault of one file, which a repair removes, from a fault of the whole disk, during which a repair would discard
+/// Distinguishes a fault in one file, which a repair removes, from a failing disk, on which a repair would discard
 /// intact data.
 package enum DiskProbe {
     /// Whether a new file can be written, synced and read. A full disk counts as working. This blocks.

@@ -1,4 +1,4 @@
-/// What is read must be what was written.
+/// Checks that reads return what was written.
 extension StorageExam {
     /// Checks everything that can be checked without closing the storage.
     mutating func checkAll() async {
@@ -27,7 +27,7 @@ extension StorageExam {
             let wanted = values.filter { $0.key.table == table }
             guard try await self.expect(wanted, in: table, "`read` must return values exactly as they were written")
             else { continue }
-            // Copies at other nodes are compared by their order, but not these two tables.
+            // Replicas are verified in key order, except for these two tables.
             guard table != .settings, table != .retained else { continue }
             if try await self.all(table) != wanted {
                 self.note(
@@ -119,7 +119,7 @@ extension StorageExam {
     private mutating func checkMessages() async throws {
         let values = [3, 7, 19_999, 1 << 40].map { Stored.Message(number: $0, record: [1]) }
         try await self.write(values.map { .put(.message($0)) }, "messages")
-        // So many are asked for when a broker starts.
+        // A starting broker requests this many messages at once.
         let found = try await self.messages(Array(1...20_000))
         if found.sorted(by: { $0.number < $1.number }) != Array(values.dropLast()) {
             self.note("`messages` must return each existing message once and omit missing ones")

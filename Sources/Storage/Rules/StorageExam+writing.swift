@@ -1,6 +1,6 @@
 import Synchronization
 
-/// A change must do what it says, and nothing else.
+/// Checks that each change has its intended effect and no other.
 extension StorageExam {
     mutating func checkReplacement() async throws {
         for table in StorageTable.allCases {
@@ -27,7 +27,7 @@ extension StorageExam {
         }
     }
 
-    /// Notes the rule once, however many tables show it.
+    /// Checks every table, and reports a violated rule only once.
     private mutating func expectAll(_ values: [StoredValue], _ rule: String) async throws -> Bool {
         for table in StorageTable.allCases {
             let wanted = values.filter { $0.key.table == table }
@@ -47,7 +47,7 @@ extension StorageExam {
             }
         }
         try await self.write(values.map { .put($0) }, "values of all tables")
-        // A broker may delete the session first, and later what it had.
+        // A broker may delete the session's row first, and its other rows later.
         try await self.write([.delete(.session(1))], "the deletion of a session that has subscriptions")
         for session in [1, 2, 99] as [UInt64] {
             try await self.write([.deleteSession(session)], "`deleteSession`, whether or not the session exists")
@@ -83,7 +83,8 @@ extension StorageExam {
         try await self.expect([], in: .retained, "`deleteRetained` must delete a message with the same `stamp`")
     }
 
-    /// A message to many clients, or what has come together while the disk was busy.
+    /// Checks a large write, as caused by a message to many clients or by changes that accumulated while the disk was
+    /// busy.
     mutating func checkLongWrite() async throws {
         let values = (1...10_000).map { StorageSamples.value(.deliveries, $0) }
         try await self.write(values.map { .put($0) }, "10,000 changes at a time")
@@ -95,10 +96,10 @@ extension StorageExam {
         try await self.write([], isDurable: true, "an empty list of changes, which only flushes earlier writes to disk")
     }
 
-    // MARK: All or nothing
+    // MARK: Atomicity
 
-    /// A broker does not read while it writes. But nothing else shows from outside whether a write is one transaction: if
-    /// the process ends during another kind, a part of it is left.
+    /// Checks that a write is atomic by reading during it. A broker never does that, but there is no other way to
+    /// observe atomicity from outside. A non-atomic write would be partly applied after a crash.
     mutating func checkWholeness() async throws {
         let messages = (1...50).map { StorageSamples.value(.messages, $0) }
         let writes: [[StorageChange]] = [messages.map { .put($0) }, messages.map { .delete($0.key) }]
@@ -120,7 +121,7 @@ extension StorageExam {
         let value = Atomic(false)
     }
 
-    /// Reads messages until they are written; nil if there were always all or none.
+    /// Reads the messages repeatedly until the write has finished. Returns the count if a read saw only some of them.
     @concurrent
     private static func findPart(of count: Int, in storage: any Storage, until isWritten: Flag) async -> Int? {
         while !isWritten.value.load(ordering: .relaxed), !Task.isCancelled {

@@ -1,6 +1,6 @@
-/// One run of `StorageRules.check`: puts values into a storage, and notes what is not as it must be.
+/// One run of `StorageRules.check`. It writes values to a storage and records each violated rule.
 struct StorageExam {
-    /// A rule cannot be checked any further. Why, has been noted.
+    /// Ends the check of a rule. The reason has already been recorded.
     private struct Stop: Error {}
 
     /// How many values are read or deleted at a time.
@@ -8,7 +8,7 @@ struct StorageExam {
 
     private(set) var storage: any Storage
     private(set) var broken: [String] = []
-    /// The storage has values that cannot be deleted, or must not be.
+    /// Whether the remaining checks are skipped, because the storage has values that cannot or must not be deleted.
     private var isOver = false
 
     init(_ storage: any Storage) {
@@ -21,7 +21,8 @@ struct StorageExam {
 
     // MARK: Rules
 
-    /// Makes sure that nobody's values are touched. Each rule is then checked in an empty storage.
+    /// Verifies that the storage is empty, so that no existing data is deleted. Each rule is then checked in an empty
+    /// storage.
     mutating func begin() async {
         for table in StorageTable.allCases {
             do {
@@ -47,7 +48,7 @@ struct StorageExam {
         do {
             try await rule(&self)
         } catch {
-            // The rule has noted it.
+            // The violation has already been recorded.
         }
         await self.clear()
     }
@@ -86,13 +87,13 @@ struct StorageExam {
     }
 
     func close() async {
-        // It may throw: the use of the storage ends all the same.
+        // The storage is not used again, even if closing throws.
         try? await self.storage.close()
     }
 
     // MARK: Calls
 
-    /// - Parameter kind: what is special about the changes.
+    /// - Parameter kind: describes the changes in a failure report.
     mutating func write(_ changes: [StorageChange], isDurable: Bool = false, _ kind: String) async throws {
         do {
             try await self.storage.write(changes, isDurable: isDurable)
@@ -124,7 +125,7 @@ struct StorageExam {
         }
     }
 
-    /// All values of a table, also if the storage cannot go on behind a key.
+    /// All values of a table. Terminates even if the storage fails to continue after a key.
     mutating func all(_ table: StorageTable) async throws -> [StoredValue] {
         var all: [StoredValue] = []
         var keys: Set<StorageKey> = []
@@ -138,7 +139,8 @@ struct StorageExam {
 
     // MARK: Comparing
 
-    /// A table must have these values, in any order. If not, the rule is noted with the first difference.
+    /// Checks that a table has exactly these values, in any order. Otherwise, records the rule with the first
+    /// difference.
     @discardableResult
     mutating func expect(_ wanted: [StoredValue], in table: StorageTable, _ rule: String) async throws -> Bool {
         guard let difference = Self.difference(try await self.all(table), wanted) else { return true }
@@ -186,7 +188,7 @@ struct StorageExam {
 }
 
 extension StorageKey {
-    /// For people.
+    /// A description of the key for failure reports.
     fileprivate var words: String {
         switch self {
         case .setting(let name): "setting '\(name)'"

@@ -1,6 +1,7 @@
 /// Values for `StorageExam`.
 enum StorageSamples {
-    /// A value whose key has these numbers. Those of different versions differ in something else, if the table has that.
+    /// A value whose key has these numbers. Values of different versions differ in a non-key field, if the table has
+    /// one.
     static func value(
         _ table: StorageTable,
         _ number: UInt64,
@@ -68,8 +69,8 @@ enum StorageSamples {
         .retained(Stored.Retained(topic: topic, record: record, stamp: stamp))
     }
 
-    /// Values of all tables, in the order of their keys, with the smallest and largest that the fields have. Those with text
-    /// for a key come in another order if it is compared as words, and so do numbers that are compared as text.
+    /// Values of all tables in key order, with the smallest and largest field values. The keys are chosen to sort
+    /// differently if text is collated alphabetically or numbers are compared as text.
     static var extremes: [StoredValue] {
         var values: [StoredValue] = [
             .setting(Stored.Setting(name: "a", value: "")), .setting(Stored.Setting(name: "b", value: "é'\"%")),
@@ -101,7 +102,7 @@ enum StorageSamples {
         return values + [
             .will(Stored.Will(session: 9, record: [], expirySeconds: nil, delaySeconds: .max, dueAt: 1 << 50)),
             .will(Stored.Will(session: 10, record: [0], expirySeconds: 0, delaySeconds: 0, dueAt: 0)),
-            // That session is not stored.
+            // A will whose session is not stored.
             self.value(.wills, 11),
             self.retained(Array("a".utf8), record: [], stamp: .max), self.retained(Array("b".utf8), stamp: 0),
         ]

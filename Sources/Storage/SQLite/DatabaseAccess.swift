@@ -1,7 +1,7 @@
 /// A connection to the database of a data directory.
 struct DatabaseAccess: Sendable {
     let queue: DatabaseQueue
-    /// Nil if the connection can only read, as there was no room for the files that SQLite needs to write.
+    /// Nil if the connection is read-only, because there was no space for the files that SQLite needs for writing.
     var log: DatabaseLog?
     /// The database was copied from a running node without its log, so the last changes are missing.
     let lacksLog: Bool
@@ -34,7 +34,7 @@ struct DatabaseAccess: Sendable {
         }
     }
 
-    /// Opens a database for reading only, as there is no room for SQLite's files beside it: the log and its index.
+    /// Opens a database for reading only, when there is no space for SQLite's write-ahead log and its index.
     ///
     /// - Returns: nil if there is no database, or it would have to be migrated first.
     static func openToRead(_ path: String) -> DatabaseAccess? {
@@ -42,7 +42,7 @@ struct DatabaseAccess: Sendable {
         let isWithoutLog = DatabaseLog.isMissing(of: path)
         let first = FileCopy.size(of: path + "-wal") > 0 ? path : Self.unchanging(path)
         for (path, access) in [(first, Database.Access.readOnly), (path, .readWrite)] {
-            // The reason for a failure is known: there is no room.
+            // The error is ignored because its cause, the lack of space, is known.
             guard let queue = try? DatabaseQueue(path: path, access) else { continue }
             // With exclusive access the index needs no file.
             if access == .readWrite { try? queue.inDatabase { try $0.execute(sql: "PRAGMA locking_mode = EXCLUSIVE") } }
@@ -53,7 +53,7 @@ struct DatabaseAccess: Sendable {
         return nil
     }
 
-    /// A name that tells SQLite that nobody writes to the database, so that it looks for no log.
+    /// A URI that marks the database as immutable, so that SQLite does not look for a write-ahead log.
     private static func unchanging(_ path: String) -> String {
         let name = path.utf8.map { ($0 < 16 ? "%0" : "%") + String($0, radix: 16) }.joined()
         return "file:\(name)?immutable=1"

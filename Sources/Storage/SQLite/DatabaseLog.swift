@@ -12,10 +12,10 @@ import Darwin
 /// The write-ahead log of a database, `dunlin.db-wal`. Changes go there first. A *checkpoint* moves them into the
 /// database, some megabytes at a time.
 ///
-/// If somebody copies the database of a running node without its log, the copy looks complete but lacks the last
-/// changes, and SQLite cannot tell. So at each checkpoint a flag is set in the database, and the log that begins then
-/// clears it. Whoever reads both finds no flag: a node that was killed, and SQLite's own means to copy. A node that
-/// stops normally moves the whole log and leaves no flag.
+/// If the database of a running node is copied without its log, the copy looks complete but lacks the latest changes,
+/// and SQLite cannot detect that. So each checkpoint sets a flag in the database, and the first write to the new log
+/// clears it. A reader of both files sees no flag, as after a crash or in a backup through SQLite's API. A normal stop
+/// checkpoints the whole log and leaves no flag.
 final class DatabaseLog: Sendable {
     private struct State {
         /// The pages in the log after the last write, and how many of them the last checkpoint has moved.
@@ -28,14 +28,14 @@ final class DatabaseLog: Sendable {
 
     /// SQLite's own default.
     private static let pagesMax = 1000
-    /// With few writes, the file would otherwise grow for hours, and one damaged page would hide all later ones.
+    /// With few writes, the file would otherwise grow for hours, and one corrupt page would hide all later ones.
     private static let intervalMax: Duration = .seconds(600)
 
     private let state = Mutex(State())
     /// The number of pages after which a checkpoint is due.
     let checkpointPages: Int
 
-    /// Does the checkpoints from now on, in place of SQLite.
+    /// Takes over checkpointing from SQLite.
     ///
     /// - Parameters:
     ///   - database: must be in WAL mode.
@@ -43,8 +43,7 @@ final class DatabaseLog: Sendable {
     init(of database: Database, sizeLimit: Int) throws {
         self.checkpointPages = min(Self.pagesMax, sizeLimit / 2 / 4096)
         try database.execute(sql: "PRAGMA journal_size_limit = \(sizeLimit)")
-        // The connection may outlive everything that knows this object. So it keeps the object, which is small, for
-        // ever.
+        // The connection may outlive every other reference to this object, so the object, which is small, is leaked.
         let context = Unmanaged.passRetained(self).toOpaque()
         sqlite3_wal_hook(
             try database.connection,
@@ -64,7 +63,7 @@ final class DatabaseLog: Sendable {
     /// Whether it is time for a checkpoint.
     var isDue: Bool {
         self.state.withLock { state in
-            // The log has begun again since.
+            // The log has restarted since the last checkpoint.
             if state.pages < state.checkpointed { state.checkpointed = 0 }
             return !state.isFlagged || state.pages - state.checkpointed >= self.checkpointPages
                 || ContinuousClock.now - state.lastCheckpoint >= Self.intervalMax
@@ -73,7 +72,7 @@ final class DatabaseLog: Sendable {
 
     /// Moves the log into the database. Until that is complete, the flag says that the database lacks something.
     ///
-    /// - Throws: `DatabaseError`. Nothing is lost then, as the log still has it.
+    /// - Throws: `DatabaseError`. No data is lost, since the changes are still in the log.
     func checkpoint(_ database: Database) throws {
         self.state.withLock { state in
             state.checkpointed = state.pages
@@ -112,7 +111,7 @@ final class DatabaseLog: Sendable {
         }
     }
 
-    // MARK: A log that is missing
+    // MARK: Detecting a missing log
 
     /// Whether a database has no log although it was in use. That is often normal. Must be called before the database
     /// is opened.
@@ -126,7 +125,7 @@ final class DatabaseLog: Sendable {
         return header[18] == 2 && header[19] == 2
     }
 
-    /// Whether a database without its log lacks something.
+    /// Whether a database is incomplete without its log.
     static func isNeeded(by database: Database) throws -> Bool {
         var tables: [String?] = []
         try database.forEachRow("SELECT name FROM sqlite_master WHERE type = 'table'") { tables.append($0.text(0)) }

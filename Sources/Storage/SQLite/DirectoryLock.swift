@@ -9,13 +9,13 @@ import Musl
 import Darwin
 #endif
 
-/// Keeps other processes out of a data directory, which is created if need be. The lock ends with the process, however
-/// that ends.
+/// Keeps other processes out of a data directory, which is created if necessary. The lock is released when the process
+/// exits, even by a crash.
 package final class DirectoryLock: Sendable {
     private struct State {
         /// Negative after the release.
         var descriptor: CInt
-        /// The directory itself is locked, as there was no room for the lock file that other processes look for.
+        /// The directory itself is locked, because there was no space for the lock file that other processes look for.
         var isMakeshift = false
     }
 
@@ -84,7 +84,7 @@ package final class DirectoryLock: Sendable {
     ///
     /// - Throws: `StorageError` if not.
     package static func check(_ directory: String) throws(StorageError) -> Use {
-        // The dot makes sure that it is a directory. A start works even if nothing can be written for a while.
+        // The dot ensures that the path is a directory. A node can start even if the disk is temporarily unwritable.
         if access(directory + "/.", R_OK | W_OK | X_OK) != 0, WriteObstacle(errno) == nil {
             let number = errno
             guard number == ENOENT, access(Self.parent(of: directory), W_OK | X_OK) == 0 else {
@@ -126,7 +126,7 @@ package final class DirectoryLock: Sendable {
         self.release()
     }
 
-    /// Throws unless the files belong to this process's user: files that root has restored belong to root.
+    /// Throws if this process's user may not read and write the files, as happens after root has restored them.
     static func requireOwnership(of files: [String], in directory: String) throws(StorageError) {
         for file in files where access("\(directory)/\(file)", R_OK | W_OK) != 0 && errno == EACCES {
             throw .notUsable(path: directory, reason: Self.reason(EACCES, directory))

@@ -20,7 +20,7 @@ struct MessageCompaction: Sendable {
         afterStep: () throws -> Void
     ) throws {
         let used: Int = try database.usedBytes
-        // While the rest fits on the volume a second time, there is nothing to gain.
+        // There is nothing to gain while the volume has ample space for a second copy of the remaining data.
         guard freeBytes < 2 * used else {
             self = MessageCompaction()
             return

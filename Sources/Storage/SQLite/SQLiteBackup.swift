@@ -1,9 +1,8 @@
-/// Copies the database of a data directory as it is at one moment, while any process may write to it.
+/// Takes a consistent snapshot of a data directory's database, while another process may be writing to it.
 enum SQLiteBackup {
-    /// Copies 16 MiB at a time and then waits until they are on the disk. With much more, a running node's writes would
-    /// have to wait behind them.
+    /// Each step copies 16 MiB and syncs it. Much larger steps would delay a running node's writes.
     private static let pagesPerStep: CInt = 4096
-    /// The room that SQLite may need beside an unfinished copy.
+    /// The extra space that SQLite may need next to an unfinished backup.
     private static let bytesBeside = 1 << 20
 
     /// - Parameters:
@@ -67,10 +66,10 @@ enum SQLiteBackup {
         return pages * pageSize
     }
 
-    /// Makes the copy independent of a log, and removes what would be wrong in an older state.
+    /// Makes the backup independent of any log, and removes the data that would be wrong after a later restore.
     private static func settle(_ copy: Database, changeLog: [UInt8], keepsRetained: Bool) throws {
         try DatabaseCheck.run(on: copy)
-        // No log beside it.
+        // The backup must be a single file, without a write-ahead log.
         _ = try copy.text("PRAGMA journal_mode = DELETE")
         let replay = ChangeLogReplay(changeLog, generation: try ChangeLogTable.generation(of: copy))
         try ChangeLogTable.fold(replay.writes, into: copy)
@@ -80,8 +79,8 @@ enum SQLiteBackup {
             changes.append(.put(.setting(Stored.Setting(name: Stored.Setting.directoryOriginName, value: id))))
             try ChangeLogTable.fold([changes], into: copy)
         }
-        // Wills would say that clients are gone which may still be connected. And with old receipts, a new message with
-        // the same packet identifier would be taken for a repeated one and dropped.
+        // Wills would report clients as disconnected that may still be connected. With old receipts, a new message with
+        // the same packet identifier would be mistaken for a duplicate and dropped.
         for table in ["will", "receipt"] + (keepsRetained ? [] : ["retained"]) {
             try copy.execute(sql: "DELETE FROM \(table)")
         }

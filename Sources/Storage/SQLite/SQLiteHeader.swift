@@ -6,12 +6,12 @@ import Musl
 import Darwin
 #endif
 
-/// What a database's header says.
+/// The fields of a database's header.
 struct SQLiteHeader: Equatable {
     var applicationID: Int32
     /// The format's version.
     var version: Int
-    /// Nothing was ever written into it.
+    /// Whether the database has never had a schema.
     var isEmpty: Bool
 
     init(applicationID: Int32, version: Int, isEmpty: Bool) {
@@ -20,7 +20,7 @@ struct SQLiteHeader: Equatable {
         self.isEmpty = isEmpty
     }
 
-    /// Reads the header from the file, without opening the database: SQLite would create files beside it, and another
+    /// Reads the header from the file, without opening the database: SQLite would create files next to it, and another
     /// process may be using it.
     ///
     /// - Returns: nil if there is no file or it is not a database.

@@ -67,7 +67,7 @@ enum SQLiteRows {
         }
     }
 
-    /// Sums up a session's deliveries after a message. That is much quicker than reading them.
+    /// Summarizes a session's deliveries after a message, which is much faster than reading them.
     ///
     /// - Parameter verifies: false if the rows will be read before anything is sent or deleted because of them.
     static func tail(

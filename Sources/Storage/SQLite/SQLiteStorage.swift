@@ -26,8 +26,8 @@ public final class SQLiteStorage: Storage {
     package static let fileName = "dunlin.db"
     /// The database, SQLite's files and the change log.
     private static let files: [String] = [fileName, fileName + "-wal", fileName + "-shm", ChangeFile.name]
-    /// How long a start may wait for the check of the database. Corruption that it does not find in time shows when
-    /// it is read, and the next start repairs it.
+    /// How long a start may wait for the database check. Corruption that the check misses is detected when the data is
+    /// read, and repaired by the next start.
     private static let checkTime = Duration.milliseconds(500)
 
     /// The corruption found when the database was opened, if any.
@@ -127,7 +127,7 @@ public final class SQLiteStorage: Storage {
         let state = try DirectoryLock.check(directory)
         let path = directory + "/" + Self.fileName
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
-        // If it is not a database, a start will treat it as damaged and rename it.
+        // If it is not a database, a start will treat it as corrupt and rename it.
         if let header = SQLiteHeader(ofFile: path) { try SQLiteSchema.judge(header, path: path) }
         return state
     }
@@ -216,7 +216,8 @@ public final class SQLiteStorage: Storage {
         }
     }
 
-    /// SQLite reports a failed read as corruption too. It counts as such only if it recurs on a disk that works otherwise.
+    /// Runs `body`, and requests a repair if it finds corruption. SQLite also reports a failed read as corruption, so
+    /// the error counts only if it recurs on a disk that otherwise works.
     private func confirmingCorruption<Value: Sendable>(
         bytes: Int = 0,
         _ body: @escaping @Sendable (inout ChangeLog, Database) throws -> Value
@@ -339,14 +340,14 @@ public final class SQLiteStorage: Storage {
         }
     }
 
-    /// The connection. A read-only one is replaced as soon as there is room.
+    /// The connection for writing. A read-only connection is replaced as soon as the disk is writable.
     private func accessToWrite() throws -> DatabaseAccess {
         let access = self.access
         guard access.log == nil else { return access }
         self.reserve.releaseIfFull()
         if let obstacle = WriteObstacle.find(in: self.directory) { throw obstacle }
         try self.lock.settle()
-        // Nothing was written with it, so nothing can be lost.
+        // The old connection has written nothing, so a failure to close it loses nothing.
         try? access.queue.close()
         let path = self.directory + "/" + Self.fileName
         do {
@@ -417,7 +418,7 @@ public final class SQLiteStorage: Storage {
             changeLog.close()
         }
         if let log = access.log {
-            // If this fails, the data are complete all the same, and the next start gives no warning.
+            // If this fails, the data is still complete, and the next start gives no warning.
             try? await access.queue.run { try log.end($0) }
         }
         do {
@@ -433,7 +434,7 @@ public final class SQLiteStorage: Storage {
         var reason: String = plainDescription(of: error)
         if let error = error as? DatabaseError {
             reason = Self.reason(error)
-            // SQLite knows only one of the errors that mean a lack of space.
+            // SQLite recognises only one of the errors that indicate a lack of space.
             if operation != .read { obstacle = error.kind == .full ? .full : WriteObstacle.find(in: self.directory) }
         } else if error is SystemCallError {
             reason = "cannot write \(ChangeFile.name): \(reason)"

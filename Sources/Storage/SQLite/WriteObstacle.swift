@@ -6,14 +6,14 @@ import Musl
 import Darwin
 #endif
 
-/// Why nothing can be written to a readable directory at present. It may go away without a change to the node.
+/// Why a readable directory cannot be written at present. The cause may disappear while the node runs.
 enum WriteObstacle: Error, Equatable {
     /// The file system is full, or the user's quota is used up.
     case full
     /// The system or an administrator has made the file system read-only.
     case readOnly
 
-    /// The room that SQLite needs beside a database before anything is stored.
+    /// The space that SQLite needs next to a database before it can store anything.
     private static let bytes = 128 * 1024
 
     /// Nil if the error has another reason.
@@ -40,8 +40,8 @@ enum WriteObstacle: Error, Equatable {
         }
     }
 
-    /// Tries to write, as nothing else tells for sure: the user's quota may be used up although the file system has
-    /// room.
+    /// Attempts a write, which is the only reliable test: the user's quota may be exhausted although the file system
+    /// has free space.
     static func find(in directory: String) -> WriteObstacle? {
         let path = "\(directory)/\(SQLiteStorage.fileName).room"
         let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o640)
@@ -52,7 +52,7 @@ enum WriteObstacle: Error, Equatable {
         }
         let bytes = [UInt8](repeating: 0, count: Self.bytes)
         let count = write(file, bytes, bytes.count)
-        // If only a part fits, that part is written.
+        // A short write means that the rest did not fit.
         return count < 0 ? WriteObstacle(errno) : count < bytes.count ? .full : nil
     }
 }

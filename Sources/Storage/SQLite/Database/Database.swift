@@ -2,8 +2,8 @@ import CDunlinSQLite
 
 /// A connection to an SQLite database, for one thread at a time.
 ///
-/// This is SQLite's C interface and little more. The Swift libraries for it need all of Foundation, which doubles the size
-/// of the program.
+/// This is a thin wrapper around SQLite's C interface. The Swift libraries for SQLite need all of Foundation, which
+/// would double the size of the executable.
 final class Database {
     enum Access {
         /// Creates the file if there is none.
@@ -23,19 +23,19 @@ final class Database {
 
     /// How long a statement waits for other connections.
     private static let busyMilliseconds: CInt = 5000
-    /// How many instructions of its virtual machine SQLite carries out between two looks at a `StopCondition`.
+    /// The number of SQLite virtual machine instructions between two checks of a `StopCondition`.
     private static let progressSteps: CInt = 1000
 
     private var handle: OpaquePointer?
     private var statements: [String: Statement] = [:]
-    /// By the addresses of their texts, which saves hashing these for each row.
+    /// Keyed by the address of the SQL literal, which avoids hashing the text for each row.
     private var literalStatements: [UnsafePointer<UInt8>: Statement] = [:]
     /// A list, because hashing a key for each row would cost more than the search.
     private var insertions: [(table: StorageTable, statement: Statement, hasChecksum: Bool)] = []
     private var syncsCommits: Bool?
     private var knownChecksums: Bool?
 
-    /// Nothing is read yet, so a file that is no database fails at the first statement.
+    /// Opening reads nothing, so a file that is not a database fails only at the first statement.
     init(path: String, _ access: Access = .readWrite) throws {
         let flags =
             switch access {
@@ -51,11 +51,11 @@ final class Database {
     }
 
     deinit {
-        // It closes when its last statement is gone.
+        // SQLite closes the connection once its last statement has been finalized.
         sqlite3_close_v2(self.handle)
     }
 
-    /// For SQLite's functions.
+    /// The handle for SQLite's C functions.
     var connection: OpaquePointer {
         get throws {
             guard let handle = self.handle else { throw DatabaseError(SQLITE_MISUSE, "the database is closed") }
@@ -143,7 +143,7 @@ final class Database {
         self.syncsCommits = syncs
     }
 
-    /// Commits what `body` has done, or nothing of it.
+    /// Runs `body` in a transaction, which is rolled back if it throws.
     func inTransaction(_ kind: Transaction = .immediate, _ body: () throws -> Void) throws {
         try self.execute(sql: kind.rawValue)
         do {
@@ -178,7 +178,7 @@ final class Database {
         guard let backup = sqlite3_backup_init(try target.connection, "main", try self.connection, "main") else {
             throw DatabaseError(sqlite3_extended_errcode(target.handle), of: target.handle)
         }
-        // It only repeats the error of a step.
+        // Its result only repeats the error of a step, so it is ignored.
         defer { sqlite3_backup_finish(backup) }
         var code = SQLITE_OK
         while code != SQLITE_DONE {

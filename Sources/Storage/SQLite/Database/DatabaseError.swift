@@ -21,7 +21,7 @@ struct DatabaseError: Error, CustomStringConvertible {
         self.message = message
     }
 
-    /// - Parameter connection: has just failed, and knows more than the code says.
+    /// - Parameter connection: the connection that has just failed, which has a more detailed message than the code.
     init(_ code: CInt, of connection: OpaquePointer?) {
         self.init(code, String(cString: connection == nil ? sqlite3_errstr(code) : sqlite3_errmsg(connection)))
     }

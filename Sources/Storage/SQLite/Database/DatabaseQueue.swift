@@ -1,7 +1,7 @@
 import Dispatch
 import Synchronization
 
-/// A connection for tasks, whose threads must not wait for a disk.
+/// A connection for use from tasks, whose threads must not block on the disk.
 final class DatabaseQueue: Sendable {
     private let database: Mutex<Database>
     private let queue = DispatchQueue(label: "dunlin.storage")

@@ -68,7 +68,8 @@ final class Statement {
     }
 }
 
-/// A row of a query's result. A column is nil if it is missing, has another type or is out of range, as in a damaged database.
+/// A row of a query's result. A column is nil if it is missing, has another type or is out of range, as in a corrupt
+/// database.
 struct Row {
     fileprivate let statement: OpaquePointer?
 
