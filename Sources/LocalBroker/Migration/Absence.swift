@@ -1,8 +1,8 @@
-/// When the session of an offline client ends and its will is due, by the broker's clock.
+/// When an offline client's session expires and when its will is due, by the broker's clock.
 final class Absence: Sendable {
-    /// Nil if the session does not end.
+    /// Nil if the session never expires.
     let endsAt: UInt64?
-    /// The will that waits for its delay.
+    /// The will whose Will Delay Interval is running.
     let will: StoredWill?
     let willDueAt: UInt64
 

@@ -1,7 +1,7 @@
 package import NIOCore
 
-/// A session on its way from its old owner to this node. It has its routes already, and queues the messages that it
-/// takes.
+/// A session that is migrating to this node. It already has its routes, and queues the messages that it accepts while
+/// its state is in transit. `TakeoverCore` describes the migration as a whole.
 ///
 /// Owned by the link loop.
 package final class ArrivingSession {
@@ -9,9 +9,9 @@ package final class ArrivingSession {
     let session: Session
     private let crossing: Crossing
     private var image = ByteBuffer()
-    /// How many of the waiting messages have come from the old owner. They are before those that have come directly.
+    /// How many of the waiting messages came from the source. They precede those that were routed here directly.
     private var movedCount = 0
-    /// All of it has come from the old owner.
+    /// The session's state has arrived from the source and has been decoded.
     package private(set) var isWhole = false
 
     init(_ session: Session, _ crossing: Crossing, shard: Shard) {
@@ -20,30 +20,30 @@ package final class ArrivingSession {
         self.crossing = crossing
     }
 
-    /// A marker has come, from a peer or from this node (nil): the session takes what that node sends from now on.
+    /// Records the marker of a peer, or of this node (nil). The session accepts that node's messages from now on.
     package func onMarker(from origin: PeerSlot?) {
         self.crossing.onMarker(from: origin ?? Crossing.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
         self.crossing.connectionSerial = self.shard.shared.wills.serial
     }
 
-    /// Another node has the slot from now on, and has not sent its marker.
+    /// Another node has taken over the peer slot, and has not sent its marker yet.
     package func forgetMarker(from origin: PeerSlot) {
         self.crossing.forgetMarker(from: origin)
     }
 
     /// Adds a part of the encoded session.
     ///
-    /// - Returns: false if it is longer than any session can be.
+    /// - Returns: false if the parts so far exceed the size that any session can have.
     package func add(_ part: ByteBuffer) -> Bool {
         self.image.writeImmutableBuffer(part)
         let extra: Int = BridgeQueue(self.session, shard: self.shard)?.extraImageBytes ?? 0
         return self.image.readableBytes <= SessionImage.bytesMax(self.shard.configuration) + extra
     }
 
-    /// Decodes the session: all parts are here.
+    /// Decodes the session once all parts have arrived.
     ///
-    /// - Parameter shift: how far this node's clock for message expiry is ahead of the old owner's.
-    /// - Returns: false if they cannot be read.
+    /// - Parameter shift: how far this node's clock for message expiry is ahead of the source's.
+    /// - Returns: false if the encoded session is malformed.
     package func complete(shift: Int64 = 0) -> Bool {
         let early = self.session.state
         let isPaged: Bool = self.image.readableBytesView.first == SessionImage.afterPages
@@ -72,12 +72,12 @@ package final class ArrivingSession {
         return true
     }
 
-    /// Adds messages that stragglers have sent to the old owner before their markers. After `complete`.
+    /// Adds messages that lagging peers sent to the source before their markers. Call it after `complete`.
     ///
     /// - Parameters:
-    ///   - image: as `DepartingSession.takeRest` makes it.
+    ///   - image: the result of `DepartingSession.takeRest`.
     ///   - shift: as for `complete`.
-    /// - Returns: false if it cannot be read.
+    /// - Returns: false if the image is malformed.
     package func addRest(_ image: ByteBuffer, shift: Int64 = 0) -> Bool {
         guard let rest = SessionImage.decodeMessages(image, shift: shift) else { return false }
         if rest.waitingCount > 0, self.movedCount == self.session.state.log.waitingCount {
@@ -91,7 +91,7 @@ package final class ArrivingSession {
         return true
     }
 
-    /// The move has come to nothing.
+    /// Discards the session because the migration was cancelled.
     package func abandon() {
         self.shard.migration.abandon(self.session)
     }

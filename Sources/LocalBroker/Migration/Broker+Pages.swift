@@ -11,7 +11,7 @@ extension SessionClaim {
 /// pages are open at `finish`, the first arrived session must be the one that they belong to.
 extension Broker {
     /// - Parameters:
-    ///   - head: as `DepartingSession.head` makes it.
+    ///   - head: the result of `DepartingSession.head`.
     ///   - shift: how far this node's clock for message expiry is ahead of the source's.
     ///   - requiresClient: whether to fail if the claim's client has closed its connection.
     ///   - done: gets false if the head is malformed or the queue is no longer wanted.

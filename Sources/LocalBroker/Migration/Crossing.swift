@@ -1,11 +1,10 @@
-/// Which messages a session takes while it moves between two nodes.
+/// Decides which messages a session accepts while it migrates between two nodes. See `TakeoverCore` for the protocol.
 ///
-/// Both nodes are subscribed meanwhile, so both get the same messages. Each publishing node puts a *marker* at the same
-/// place into what it sends to them: the old owner takes what comes before it, the new owner what follows. So no
-/// message is lost or taken twice, whatever the delays.
+/// The source and the destination are both subscribed during a migration, so both receive the same messages. Each
+/// publishing node inserts a *marker* at the same position in its streams to the two. The source accepts the messages
+/// before the marker, and the destination those after it. No message is lost or duplicated, whatever the delays.
 ///
-/// Markers do not matter for shared subscriptions. Each publishing node chooses one member, and that one takes the
-/// message.
+/// Markers do not apply to shared subscriptions. The publishing node chooses one member, which accepts the message.
 ///
 /// Owned by the link loop.
 final class Crossing {
@@ -15,24 +14,24 @@ final class Crossing {
     }
 
     let side: Side
-    /// Copies of messages that the new owner delivers, in case that node dies before it has the session.
+    /// Copies of the messages that the destination delivers, in case it fails before it has stored the session.
     var copies = OutboundLog()
-    /// What stragglers send after the session was encoded. It is passed on to the new owner later.
+    /// Messages that lagging peers sent after the session was encoded. They are forwarded to the destination later.
     var rest = OutboundLog()
-    /// What was passed on before the new owner had the session.
+    /// Messages of lagging peers that were forwarded before the destination had stored the session.
     var earlyRest = OutboundLog()
-    /// The numbers of messages that are stored for the session although it does not take them. They are for its copy at a backup.
+    /// The numbers of messages that are stored for the session without joining its queue. Its replica needs them.
     var storedBeside: Set<UInt64> = []
     /// The outbox segment with the session's new messages for share groups; nil if there are none.
     var shareSegment: UInt64?
     /// Protects `rest` against failures.
     weak var remnant: Remnant?
-    /// If set, every message after this one is taken, even from nodes without a marker. Messages to leave out are
-    /// filtered earlier.
+    /// If set, it serves as the marker of every node that has not sent one. `Stragglers` filters out the messages that
+    /// the session must refuse before they get here.
     var takesUnmarkedAfter: UInt64?
-    /// The session has been encoded for the new owner.
+    /// The session has been encoded for the destination.
     var isCaptured = false
-    /// The new owner has the session.
+    /// The destination has stored the session.
     var isLeft = false
     /// The position of the `ConnectionLog` when the last marker arrived.
     var connectionSerial: UInt64 = .max
@@ -40,14 +39,14 @@ final class Crossing {
     /// than the marker.
     private var markers: [PeerSlot: UInt64] = [:]
 
-    /// Stands for messages of this node's own clients.
+    /// The peer slot that represents this node's own clients.
     static let ownOrigin = PeerSlot.max
 
     init(_ side: Side) {
         self.side = side
     }
 
-    /// The messages that are kept beside the session, and their bytes. They have the limits of a queue.
+    /// The number and size of the messages that are held outside the session's queue. The queue limits apply to them.
     var keptCount: Int {
         let forwarded: Int = self.isLeft ? self.remnant?.chunkMessages ?? 0 : self.earlyRest.waitingCount
         return self.copies.waitingCount + self.rest.waitingCount + forwarded
@@ -78,7 +77,7 @@ final class Crossing {
         }
     }
 
-    /// Whether a message came from a node without a marker, so that only the old owner gets it.
+    /// Whether a message precedes its node's marker, so that only the source accepts it.
     func isOfStraggler(_ origin: PeerSlot, fanOut: UInt64, isShared: Bool) -> Bool {
         self.side == .departing && !isShared && !self.isMarked(origin, fanOut)
     }

@@ -1,15 +1,15 @@
 package import NIOCore
 
-/// A session on its way from this node to its new owner.
+/// A session that is migrating from this node to another. `TakeoverCore` describes the migration as a whole.
 ///
-/// Owned by the link loop, which keeps the session until the new owner has it.
+/// Owned by the link loop, which keeps the session until the destination has stored it.
 package final class DepartingSession {
     private let shard: Shard
     private let session: Session
     private let crossing: Crossing
     /// Nil unless its queue is sent in pages.
     private var pages: PageSource?
-    /// What it is subscribed to.
+    /// The session's subscriptions, encoded by `SessionImage`.
     package let subscriptions: ByteBuffer
     package var epoch: UInt64 { self.session.state.epoch }
 
@@ -20,16 +20,16 @@ package final class DepartingSession {
         self.subscriptions = SessionImage.encode(session.state.subscriptions)
     }
 
-    /// The move that brought it here, if stragglers may still have messages from before it.
+    /// The migration that brought the session here, if lagging peers may still have messages from before it.
     package var earlierMove: UInt64? { self.shard.shared.stragglers.move(at: self.session.subscriberID) }
 
-    /// A marker has come, from a peer or from this node (nil): the new owner takes what that node sends from now on.
+    /// Records the marker of a peer, or of this node (nil). The destination accepts that node's messages from now on.
     package func onMarker(from origin: PeerSlot?) {
         self.crossing.onMarker(from: origin ?? Crossing.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
         self.crossing.connectionSerial = self.shard.shared.wills.serial
     }
 
-    /// Another node has the slot from now on, and has not sent its marker.
+    /// Another node has taken over the peer slot, and has not sent its marker yet.
     package func forgetMarker(from origin: PeerSlot) {
         self.crossing.forgetMarker(from: origin)
     }
@@ -41,7 +41,7 @@ package final class DepartingSession {
             if let pages = self.pages { return self.captureRemainder(of: pages, done) }
             self.shard.readWholeTail(of: self.session) {
                 self.shard.whenReceiptsAreSafe(of: self.session) {
-                    // The session may have been taken back meanwhile.
+                    // The migration may have been rolled back in the meantime.
                     guard self.session.crossing === self.crossing else { return }
                     done(SessionImage.encode(self.session.state, nowMilliseconds: self.shard.nowMilliseconds))
                 }
@@ -49,28 +49,29 @@ package final class DepartingSession {
         }
     }
 
-    /// The new owner has stored the session.
+    /// Removes the session from this node once the destination has stored it.
     ///
-    /// - Parameter keepsRoutes: stragglers may still send messages for it here, so `takeRest` and `forget` follow.
-    ///   Otherwise nothing of it is kept.
+    /// - Parameter keepsRoutes: lagging peers may still send messages for the session here, so its routes stay until
+    ///   `forget`, and `takeRest` collects the messages. Otherwise the routes are removed at once.
     package func leave(keepsRoutes: Bool) {
         self.shard.migration.leaveDeparted(self.session, self.crossing, keepsRoutes: keepsRoutes)
     }
 
-    /// Whether stragglers have sent messages that `takeRest` has not handed out.
+    /// Whether lagging peers have sent messages that `takeRest` has not returned yet.
     package var hasRest: Bool { !self.crossing.rest.isEmpty }
 
     package var remnant: Remnant? { self.crossing.remnant }
 
-    /// The caller must retain the result until it ends.
+    /// The caller must retain the result until its `onEnded` is called.
     package func makeRemnant() -> Remnant { Remnant(of: self.session, self.crossing, shard: self.shard) }
 
-    /// Hands out what stragglers have sent since the session was encoded. A copy stays until the session has left.
+    /// Encodes the messages that lagging peers have sent since the session was encoded, or since the last call. A copy
+    /// is kept until the session has left, in case the migration is rolled back.
     ///
-    /// The remnant, if any, keeps the messages as `chunk`.
+    /// The `Remnant`, if there is one, keeps the messages under the number `chunk`.
     package func takeRest(chunk: Int = 1, _ done: @escaping (ByteBuffer) -> Void) {
         self.afterAdded {
-            // The session may have been taken back meanwhile.
+            // The migration may have been rolled back in the meantime.
             guard self.session.crossing === self.crossing else { return }
             let rest = self.crossing.rest
             if !self.crossing.isLeft { self.crossing.earlyRest.appendWaiting(of: rest) }
@@ -89,18 +90,19 @@ package final class DepartingSession {
         }
     }
 
-    /// The rest from the session's earlier owner may have come just now, and is added by way of the mailbox.
+    /// Defers `body` through the mailbox, where residual messages from the session's previous source may be waiting.
     private func afterAdded(_ body: @escaping () -> Void) {
         let bound = NIOLoopBound(body, eventLoop: self.shard.eventLoop)
         self.shard.shared.mailboxes[self.shard.index].post(.command { $0.delivery.afterFanOuts(bound.value) })
     }
 
-    /// Nothing more will come here for the session.
+    /// Removes the remaining routes, because no peer will send further messages for the session here.
     package func forget() {
         self.shard.migration.forgetLeft(self.session)
     }
 
-    /// The new owner is dead or does not want the session: it stays here, with all that has come for it meanwhile.
+    /// Rolls the migration back, because the destination has failed or declined the session. The session stays here
+    /// with all messages that arrived for it in the meantime.
     package func takeBack() {
         self.session.onWanted = nil
         self.pages?.cancel()
@@ -133,7 +135,7 @@ extension DepartingSession {
         }
     }
 
-    /// Encodes about `bytes` of the next messages. Calls may overlap, and are answered in order.
+    /// Encodes about `bytes` of the next messages. Calls may overlap, and complete in order.
     package func page(
         bytes: Int,
         _ done: @escaping (_ page: ByteBuffer, _ through: UInt64, _ isCaughtUp: Bool) -> Void

@@ -3,7 +3,9 @@ import Protocol
 
 /// Reads the queue of a fenced, stored session in pages, while new messages still join its end.
 ///
-/// The queue stays complete, so the session can be taken back at any time, unless the destination has released messages.
+/// The queue stays complete, so the migration can be rolled back, unless messages have been released: deleted here
+/// because they are durable at the destination.
+///
 /// Owned by the link loop.
 final class PageSource {
     private struct Request {
@@ -13,7 +15,7 @@ final class PageSource {
 
     private static let countMax: Int = 2_000
     private static let remainderReadBytes: Int = 1 << 20
-    /// A destination that has released none of this many messages has declined to do so.
+    /// If this many messages were read and not released, the destination is taken to have declined releasing.
     private static let unreleasedMax: Int = 400_000
 
     private let shard: Shard
@@ -26,9 +28,9 @@ final class PageSource {
     private var inFlightRead: Int = 0
     /// Messages with higher numbers arrived after the session was captured.
     private var end: UInt64 = .max
-    /// The first one is being served.
+    /// The open requests. The first one is being served.
     private var requests: CircularBuffer<Request> = CircularBuffer(initialCapacity: 4)
-    /// The start of the tail, as far as it was read.
+    /// The deliveries at the start of the tail that have been read but not released.
     private var unreleased: CircularBuffer<Stored.Delivery> = CircularBuffer(initialCapacity: 1)
 
     init(_ session: Session, _ crossing: Crossing, shard: Shard, releases: Bool) {
@@ -41,7 +43,7 @@ final class PageSource {
 
     private var isActive: Bool { self.session.crossing === self.crossing && !self.crossing.isLeft }
 
-    /// Calls `body` from the mailbox, unless the session has been taken back by then.
+    /// Calls `body` from the mailbox, unless the migration has ended by then.
     func later(_ body: @escaping () -> Void) {
         let bound = NIOLoopBound((source: self, body: body), eventLoop: self.shard.eventLoop)
         self.shard.shared.mailboxes[self.shard.index].post(

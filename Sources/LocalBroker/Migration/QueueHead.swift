@@ -15,7 +15,8 @@ struct QueueHead {
     /// The routes that the session needs if its migration is never completed.
     let routes: [RouteOperation]
 
-    /// - Parameter subscriptions: exactly as the cut will send them, so that share groups get the same numbers twice.
+    /// - Parameter subscriptions: the same bytes that the migration sends later, so that the destination gives the
+    ///   share groups the same numbers both times.
     static func encode(
         _ state: SessionState,
         subscriptions: ByteBuffer,

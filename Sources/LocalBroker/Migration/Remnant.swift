@@ -4,7 +4,8 @@ import Protocol
 import Support
 import Synchronization
 
-/// The messages that the source of a migration still owes to the session, because unreachable peers sent them here.
+/// A residual queue: messages that the source of a migration still owes to the session, because lagging peers sent them
+/// here.
 ///
 /// They are stored as a provisional session with the same subscriptions. This process never uses that session. After a
 /// restart or failover it loads like any other, and merging delivers its messages.
@@ -31,7 +32,8 @@ package final class Remnant {
     package var onEnded: (Remnant) -> Void = { _ in }
     private let shard: Shard
     private let crossing: Crossing
-    /// The session as storage sees it, which has no slot or routes. Nil before the real one leaves, or without storage.
+    /// The provisional session that holds the messages in storage. It has no slot or routes. Nil until the real session
+    /// has left, and on a node without storage.
     private var provisional: Session?
     /// The stored numbers of the messages in `crossing.rest`.
     private var restNumbers: [UInt64] = []

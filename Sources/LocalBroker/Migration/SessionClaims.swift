@@ -2,23 +2,24 @@ package import NIOCore
 package import Protocol
 import Synchronization
 
-/// Fetches the sessions that this broker's clients have at other nodes.
+/// Fetches the sessions of this broker's clients from other nodes.
 package protocol SessionClaims: Sendable {
-    /// A client has connected. Called on any loop. `Broker.finish` must follow within a bounded time, on the link loop.
+    /// Starts a claim for a client that has connected. Called on any loop. `Broker.finish` must follow within a bounded
+    /// time, on the link loop.
     func claim(_ claim: SessionClaim)
 }
 
-/// A connected client's request for what other nodes have of its session.
+/// A request to other nodes for any session that they have for a client.
 package struct SessionClaim: Sendable {
     package let clientID: String
     package let userName: String?
     /// Distinguishes the user from deleted users of the same name; nil if this node has no directory users.
     package let deletionStamp: Int64?
-    /// The client starts anew, so its old session is to be discarded. [MQTT-3.1.2-4]
+    /// The client has set Clean Start, so its existing session must be discarded. [MQTT-3.1.2-4]
     package let discards: Bool
-    /// Orders the claims to one session: higher than every epoch that this node has seen.
+    /// Orders competing claims for one session. A client's claim has a higher epoch than any that this node has seen.
     package let epoch: UInt64
-    /// The slot in which the session continues, and the filters that have routes to it already.
+    /// The slot in which the session continues, and the filters whose routes must not be moved to that slot.
     let target: SubscriberID
     let filters: Set<FilterKey>
     /// The stored states that the session in that slot descends from.
@@ -31,17 +32,17 @@ package struct SessionClaim: Sendable {
     let reply: @Sendable (Shard, ClaimReply) -> Void
 }
 
-/// What to do if another node has a session of the same client.
+/// The action to take when another node has a session for the same client.
 package enum Union: Sendable {
-    /// The one here is newer: claim the other.
+    /// The local session is newer: claim the other one and merge it.
     case claim(SessionClaim)
-    /// The one here is being moved: ask again soon.
+    /// The local session is busy, as in a migration or another merge: try again soon.
     case later
-    /// The one here is older: tell the other node, which may not know of it.
+    /// The local session is older: report it to the other node, which may not know of it.
     case older(HeldSession)
 }
 
-/// What became of a claim.
+/// The result of a claim.
 struct ClaimReply: Sendable {
     /// The sessions that came from other nodes, the newest first.
     var states: [SessionState] = []
@@ -51,37 +52,37 @@ struct ClaimReply: Sendable {
     var onTaken: @Sendable () -> Void = {}
 }
 
-/// What this node has of a session that another one claims.
+/// The result of fencing a session that another node claims.
 package enum FenceOutcome {
-    /// No session is here, and the client is not connected any more.
+    /// This node has no session to transfer, and any connection of the client has been closed.
     case none
-    /// The client has connected here as well, and this node claims the session or is about to; or this node has yet to
-    /// apply the deletion of the session's user. Ask again soon.
+    /// The caller must try again soon. Either the client has also connected here and this node is claiming the session
+    /// itself, or this node has yet to apply the deletion of the session's user.
     case claiming
     /// The session belongs to another user.
     case notAuthorized
-    /// The session is here, and the client is not connected any more.
+    /// The session is ready to migrate, and any connection of the client has been closed.
     case held(DepartingSession)
 }
 
-/// Moving sessions between nodes. For the link loop only, unless a method says otherwise.
+/// Migrating sessions between nodes. For the link loop only, unless a method says otherwise.
 extension Broker {
-    /// Has connecting clients wait for the sessions that `claims` fetches. Safe on any loop.
+    /// Makes connecting clients wait until `claims` has fetched their sessions. Safe on any loop.
     package func setSessionClaims(_ claims: any SessionClaims) {
         self.shared.sessionClaims.withLock { $0 = claims }
     }
 
-    /// Has clients' sessions claimed also while there are no peers. Safe on any loop.
+    /// Makes the broker claim sessions even while it has no peers. Safe on any loop.
     package func claimWithoutPeers() {
         self.shared.alwaysClaims.store(true, ordering: .relaxed)
     }
 
-    /// Has this node's next claims be higher than a peer's.
+    /// Ensures that this node's later claims have higher epochs than a peer's.
     package func observeEpoch(_ epoch: UInt64) {
         self.shared.observe(epoch: epoch)
     }
 
-    /// All sessions that are here or about to be. Safe on any loop.
+    /// All sessions that are on this node or are being claimed by it. Safe on any loop.
     ///
     /// - Returns: a future on the link loop. It fails only if a loop is shut down.
     package func heldSessions() -> EventLoopFuture<[HeldSession]> {
@@ -89,18 +90,18 @@ extension Broker {
         return EventLoopFuture.whenAllSucceed(parts, on: self.linkLoop).map { $0.flatMap(\.self) }
     }
 
-    /// Sessions that are here, or on their way here or away. Safe on any thread.
+    /// The number of sessions on this node, including those that are migrating. Safe on any thread.
     package var sessionCount: Int { self.shared.directory.count }
 
-    /// The `StableHash` of their client identifiers. Safe on any thread.
+    /// The `StableHash` of the client ID of each session that `sessionCount` counts. Safe on any thread.
     package var clientHashes: [UInt64] { self.shared.directory.clientHashes }
 
-    /// Whether the client's session is one of those. Safe on any thread.
+    /// Whether the client has a session on this node, including one that is migrating. Safe on any thread.
     package func hasSession(of clientID: String) -> Bool {
         self.shared.directory.owner(of: ClientID(text: clientID)) != nil
     }
 
-    /// The sessions of clients that are not connected. Safe on any loop.
+    /// The sessions of offline clients. Safe on any loop.
     package func sessionsAway() async -> [OfferedSession] {
         var all: [OfferedSession] = []
         for shard in self.shards {
@@ -120,12 +121,12 @@ extension Broker {
         return count
     }
 
-    /// Makes an empty session for one that another node gives away.
+    /// Creates an empty session to receive one that another node offers.
     ///
-    /// - Parameter done: called on the link loop with the claim to make; nil if the client has a session here.
+    /// - Parameter done: called on the link loop with the claim to send; nil if the client has a session here.
     package func adopt(_ session: OfferedSession, done: @escaping @Sendable (SessionClaim?) -> Void) {
         let link = self.shared.mailboxes[Shard.linkShard]
-        // Spread them over the shards: it does not matter which one has a session before its client comes.
+        // Any shard can hold an offline session, so they are spread evenly.
         let hash: UInt64 = ClientID(text: session.clientID).withBytes { StableHash.hash($0) }
         self.shared.mailboxes[Int(hash % UInt64(self.shards.count))].post(
             .command { shard in
@@ -135,8 +136,8 @@ extension Broker {
         )
     }
 
-    /// Another node has a session of a client as well. Finds out which is newer, and so which node has to claim the
-    /// other's.
+    /// Compares a peer's session with the local session of the same client. The node with the newer one claims the
+    /// other and merges it.
     ///
     /// - Parameter done: called on the link loop, but not if the client has no session here.
     package func unite(
@@ -155,7 +156,7 @@ extension Broker {
         )
     }
 
-    /// Ends the connection of a client that has connected to another node, and brings its session to the link loop.
+    /// Closes the connection of a client whose session another node claims, and moves the session to the link loop.
     package func fence(
         clientID: String,
         userName: String?,
@@ -185,20 +186,20 @@ extension Broker {
         )
     }
 
-    /// Ends a stand-in's copy of a session that had moved to another node before the owner died.
+    /// Discards a promoted replica's copy of a session that had migrated to another node before the primary failed.
     package func discardMoved(clientID: String, userName: String?) {
-        // A remnant has messages that did not move with the session, so it must be merged.
+        // A `Remnant` has messages that did not migrate with the session, so it must be merged instead.
         guard !self.shared.reconciliation.loadedRemnants.withLock({ $0.contains(clientID) }) else { return }
         let userName = userName.map { UserName($0) }
         self.linkShard.migration.fence(ClientID(text: clientID), userName, discards: true, by: .earlier) { _ in }
     }
 
-    /// Makes a session for one that arrives from another node, with the same subscriptions.
+    /// Creates a session with the subscriptions of one that is migrating here.
     ///
     /// - Parameters:
-    ///   - subscriptions: as `DepartingSession.subscriptions` has them.
-    ///   - published: called on any loop, when publishers see the routes and the observer has been told of them.
-    /// - Returns: nil if they cannot be read.
+    ///   - subscriptions: the bytes of `DepartingSession.subscriptions`.
+    ///   - published: called on any loop, once publishers see the routes and the observer has been notified of them.
+    /// - Returns: nil if the subscriptions are malformed.
     package func receive(
         clientID: String,
         subscriptions: ByteBuffer,
@@ -207,15 +208,15 @@ extension Broker {
         self.linkShard.migration.receive(ClientID(text: clientID), subscriptions, published)
     }
 
-    /// Calls `done` on the link loop when no message is left that was published without the present routes: all such
-    /// messages have come to the links and to the link loop's sessions, or are in its fan-out queue.
+    /// Calls `done` on the link loop once every message that was matched against older routes has reached the links,
+    /// the link loop's sessions or its fan-out queue.
     package func whenRoutesQuiesced(_ done: @escaping () -> Void) {
         let bound = NIOLoopBound(done, eventLoop: self.linkLoop)
         let mailbox = self.shared.mailboxes[Shard.linkShard]
         self.shared.routes.apply([], quiesced: { mailbox.post(.command { _ in bound.value() }) })
     }
 
-    /// Ends a claim: the client is connected with the sessions that have arrived, or refused.
+    /// Completes a claim. The client is either connected with the sessions that have arrived, or refused.
     ///
     /// - Parameter onTaken: called on any loop, when the arrived sessions are stored.
     package func finish(
@@ -227,32 +228,33 @@ extension Broker {
         self.linkShard.migration.finish(claim, arrived[...], ClaimReply(refusal: refusal, onTaken: onTaken))
     }
 
-    // MARK: Stragglers
+    // MARK: Lagging peers
 
-    /// Before `finish`: has the session refuse messages of some nodes until `takeFrom`, and take those of all others.
+    /// Makes the session refuse the messages of lagging peers until `takeFrom`, and accept those of all other nodes.
+    /// Call it before `finish`.
     ///
     /// - Parameters:
     ///   - move: the number of the claim.
-    ///   - arrived: the session as it has arrived. It still queues messages until `finish`.
+    ///   - arrived: the session that has arrived. It continues to queue messages until `finish`.
     package func leaveOut(_ nodes: Set<String>, of claim: SessionClaim, move: UInt64, until arrived: ArrivingSession) {
         self.shared.stragglers.open(move, nodes: nodes, places: [arrived.session.subscriberID, claim.target])
         arrived.session.crossing?.takesUnmarkedAfter = self.linkShard.delivery.lastFanOut
     }
 
-    /// Calls `done` on the link loop when the messages added before are on their way to their sessions' shards. They
-    /// get there before anything that is published later.
+    /// Calls `done` on the link loop, after the messages of earlier `addRest` calls have been posted to their sessions'
+    /// shards. They arrive there before any message that is published later.
     package func afterAdded(_ done: @escaping @Sendable () -> Void) {
         self.shared.mailboxes[Shard.linkShard].post(.command { _ in done() })
     }
 
-    /// The session takes a node's messages from now on.
+    /// Makes the migrated session accept a lagging peer's messages from now on.
     package func takeFrom(_ node: String, move: UInt64) {
         self.shared.stragglers.close(move, node)
     }
 
-    /// Nothing more will be added to the session of a move.
+    /// Stops tracking a migration whose session will get no further residual messages.
     package func forgetMove(_ move: UInt64) {
-        // Its shard may not have taken in the last messages yet, so this goes there behind them.
+        // The session's shard may not have processed the last messages yet, so this follows them in its mailbox.
         guard let place = self.shared.stragglers.place(of: move) else { return self.shared.stragglers.end(move) }
         self.shared.mailboxes[Int(place.shard)].post(
             .command { _ in
@@ -262,13 +264,13 @@ extension Broker {
         )
     }
 
-    /// Adds messages to a session that stragglers have sent to its old owner.
+    /// Adds residual messages to a session: those that lagging peers sent to the source of its migration.
     ///
     /// - Parameters:
-    ///   - image: as `DepartingSession.takeRest` makes it.
-    ///   - shift: how far this node's clock for message expiry is ahead of the old owner's.
-    ///   - done: called later on the link loop, with whether the old owner may delete its copy of the messages.
-    /// - Returns: false if it cannot be read.
+    ///   - image: the result of `DepartingSession.takeRest`.
+    ///   - shift: how far this node's clock for message expiry is ahead of the source's.
+    ///   - done: called later on the link loop, with whether the source may delete its copy of the messages.
+    /// - Returns: false if the image is malformed.
     package func addRest(
         _ image: ByteBuffer,
         move: UInt64,
@@ -295,10 +297,10 @@ extension Broker {
         return true
     }
 
-    /// How often a session may change its shard while it is looked for.
+    /// How many times `add` follows a session that keeps changing shards.
     private static let placesMax = 16
 
-    /// On any loop.
+    /// Safe on any loop.
     private func add(
         _ rest: OutboundLog,
         _ move: UInt64,
@@ -307,7 +309,7 @@ extension Broker {
         _ done: (@Sendable (Bool) -> Void)?
     ) {
         let place = self.shared.stragglers.place(of: move)
-        // Only sessions that refuse stragglers are tracked. Others are found by their client, unless they have ended.
+        // Only sessions that refuse lagging peers are tracked. Others are found by client ID, unless they have ended.
         let owner = self.shared.stragglers.has(move) ? nil : self.shared.directory.owner(of: clientID)?.shard
         guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? owner else {
             return self.reportRest(isStored: false, to: done)
@@ -323,7 +325,7 @@ extension Broker {
         )
     }
 
-    /// On any loop.
+    /// Safe on any loop.
     private func reportRest(isStored: Bool, to done: (@Sendable (Bool) -> Void)?) {
         guard let done else { return }
         self.shared.mailboxes[Shard.linkShard].post(.command { _ in done(isStored) })

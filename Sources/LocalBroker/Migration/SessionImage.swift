@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// A session as bytes, to be sent to another node. Integers are big-endian.
+/// The encoding in which a session is sent to another node. Integers are big-endian.
 ///
 /// ```
 /// subscriptions   count u32, { options u8, identifier u32, filter }
@@ -14,7 +14,7 @@ import Protocol
 ///                 away u8, if 1: milliseconds until the end u64 (all ones: none), will u8,
 ///                          if 1: milliseconds until it is due u64, delay u32, expires u8, expiry u32,
 ///                                length u32, record
-///                 former u8, if 1: boot epoch u64, batch u64,                if its node has died: `FormerNode`
+///                 former u8, if 1: boot epoch u64, batch u64,                after a failover: `FormerNode`
 ///                          count u32, { packet identifier u16, batch u64, copied u8 }
 ///                 count u32, { packet identifier u16 }                     PUBREL is owed; twice if it is carried
 ///                 merge epoch u64
@@ -30,8 +30,7 @@ enum SessionImage {
     private static let version: UInt8 = 3
     static let afterPages: UInt8 = 0
 
-    /// More than a session can take with these limits. There is room to spare, as the other node's limits may be
-    /// higher.
+    /// An upper bound on the size of an encoded session. It is generous, because the other node's limits may be higher.
     static func bytesMax(_ configuration: BrokerConfiguration) -> Int {
         2 * configuration.maximumQueuedBytes + 64 * 1024 * 1024
     }
@@ -54,8 +53,8 @@ enum SessionImage {
         buffer.writeInteger(self.version)
         buffer.writeInteger(state.expirySeconds)
         buffer.writeInteger(state.log.lastPacketID)
-        // Packet identifiers from before this node's restart are left out: if such a message is sent again, the new
-        // owner has to take it.
+        // Unconfirmed packet identifiers, such as those from before this node's restart, are left out. If the client
+        // retransmits such a message, the destination must accept it.
         buffer.writePacketIDs(state.received.all.filter { !state.unconfirmed.contains($0) })
         buffer.writeInteger(UInt32(state.retained.count))
         for delivery in state.retained {
@@ -73,7 +72,7 @@ enum SessionImage {
         self.encode(state.log, into: &buffer)
         self.encode(state.absence, nowMilliseconds, into: &buffer)
         self.encode(state.former, into: &buffer)
-        // Release 0.3.0 ignores the repetition, and releases these too.
+        // A carried identifier is written twice. Release 0.3.0 ignores the repetition, and sends PUBREL for it too.
         let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
         buffer.writePacketIDs(state.owedReleases.all + carried + carried)
         buffer.writeInteger(state.mergeEpoch)
@@ -118,7 +117,7 @@ enum SessionImage {
         buffer.writeBuffer(&record)
     }
 
-    /// Messages alone, for a session that has left already.
+    /// Encodes messages without their session, for a page or a residual queue.
     static func encode(messages log: OutboundLog) -> ByteBuffer {
         var buffer = ByteBufferAllocator().buffer(capacity: 64 + log.byteCount)
         self.encode(log, into: &buffer)
@@ -158,9 +157,9 @@ enum SessionImage {
     }
 
     /// - Parameters:
-    ///   - subscribed: the session as it was made from its subscriptions, which came first. It gives the shared ones
-    ///     their numbers.
-    ///   - shift: how far this node's clock for message expiry is ahead of the old owner's.
+    ///   - subscribed: the session that was created from the subscriptions, which are sent first. It supplies the
+    ///     numbers of the shared subscriptions.
+    ///   - shift: how far this node's clock for message expiry is ahead of the source's.
     /// - Returns: nil if the bytes are not what `encode` writes.
     static func decode(
         _ bytes: ByteBuffer,
@@ -293,7 +292,7 @@ enum SessionImage {
         return true
     }
 
-    /// - Returns: this node's number for each of the other node's.
+    /// - Returns: this node's number for each of the other node's shared subscriptions.
     private static func decodeShares(_ bytes: inout ByteBuffer, into state: inout SessionState) -> [UInt16: UInt16]? {
         guard let count = bytes.readInteger(as: UInt16.self) else { return nil }
         var shares: [UInt16: UInt16] = [:]

@@ -2,7 +2,34 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// The destination side, on the shard that will own the session: creating claims and applying their replies.
+/// Creates claims and applies their replies, on the destination shard that will own the session.
+///
+/// A *claim* asks the other nodes for any session that they have for a client. This shard first reserves a slot for the
+/// session, and then passes a `SessionClaim` to the cluster. `TakeoverCore` carries out the migration. The result
+/// returns as a `ClaimReply` with zero or more session states, newest first. There are several only if a failure or a
+/// network partition has left copies on several nodes.
+///
+/// There are three reasons for a claim:
+///
+/// ```text
+/// reason                               creates the claim   applies the reply   phase while the claim is open
+/// a client connects                    claimElsewhere      onClaimed           arriving: CONNACK waits
+/// a node offers an offline session     adopt               onAdopted           arriving: there is no client
+/// a peer has an older duplicate        union               onUnited            present, with `isUniting` set
+/// ```
+///
+/// Each reply is applied in the same steps:
+///
+/// 1. `prepare` combines the reply with any pages of the queue that preceded it. For a merge, it also finds out which
+/// deliveries the local session has in its tail.
+/// 2. If the local session is new, it adopts the first state. Every other state is merged into it (`QueueMerge`).
+/// 3. The result is stored, and only then is `ClaimReply.onTaken` called. The source keeps its session until that call,
+/// so a failure in between leaves two copies, which are merged later.
+/// 4. Requests for the session that arrived in the meantime (`Session.heldHandOvers`) are resumed in order.
+///
+/// If no state arrives, a connecting client keeps its local session or gets a new one, and the empty session of an
+/// adoption is removed. If the reply has a refusal, the client is disconnected, and any session that was found stays
+/// here, offline.
 extension SessionMigration {
     // MARK: Connecting clients
 
@@ -12,22 +39,24 @@ extension SessionMigration {
             self.shard.shared.peerCount.load(ordering: .relaxed) > 0
                 || self.shard.shared.alwaysClaims.load(ordering: .relaxed)
         else { return nil }
-        // This process has just made the client identifier, so no other node can have a session for it.
+        // This process has just assigned the client ID, so no other node can have a session for it.
         if connection.connect.assignedClientID != nil, !connection.listener.configuration.usesUserNameAsClientID {
             return nil
         }
         return self.shard.shared.sessionClaims.withLock { $0 }
     }
 
-    /// Claims the client's session from other nodes, once this node's state for it has been collected.
+    /// Claims the client's session from other nodes, after any local session has been moved to this shard.
+    ///
+    /// - Parameter isPresent: this node already had a session for the client.
     func claimElsewhere(_ session: Session, _ connection: Connection, _ request: Shard.SessionRequest, isPresent: Bool)
     {
         session.state.epoch = self.shard.shared.makeEpoch()
         let claims: (any SessionClaims)? = self.sessionClaims(for: connection)
         guard connection.isOpen, let claims else {
             var request: Shard.SessionRequest = request
-            // The client has gone before other nodes were asked. One of them may have its session, so none is begun
-            // here.
+            // The client disconnected before the other nodes were asked. One of them may have its session, so a new
+            // session must not persist here.
             if !isPresent, claims != nil { request.expirySeconds = 0 }
             return self.shard.authorize(session, connection, request, isPresent: isPresent)
         }
@@ -35,7 +64,8 @@ extension SessionMigration {
             (session: session, connection: connection, request: request),
             eventLoop: self.shard.eventLoop
         )
-        // A claim can wait behind pages, which need the journal. A stored session has journalled its early messages.
+        // The journal submits nothing while a session is arriving, but a claim can wait for pages, which need the
+        // journal. A stored session has already added its early messages to the journal, so that wait can end now.
         if session.state.storedNumber != 0 { self.shard.onArrivalStored(session) }
         claims.claim(
             SessionClaim(
@@ -58,13 +88,14 @@ extension SessionMigration {
         )
     }
 
-    /// Calls `body` with the reply including any pages that preceded it, and the deliveries in the session's tail.
+    /// Calls `body` with the reply, including any pages that preceded it, and the deliveries in the session's tail.
     private func prepare(_ reply: ClaimReply, for session: Session, _ body: @escaping (ClaimReply, NumberRuns) -> Void)
     {
         if let sink = session.sink { return sink.finish(reply, body) }
         self.shard.reconciler.readTail(of: session, for: reply) { body(reply, $0) }
     }
 
+    /// Applies the reply to the claim of a connecting client, and continues its CONNECT.
     private func onClaimed(
         _ session: Session,
         _ connection: Connection,
@@ -91,10 +122,11 @@ extension SessionMigration {
             self.shard.reconciler.histories.onArrived(session)
         }
         if !isFound { self.shard.limitSessions(connection, &request) }
-        // The client has gone and does not know of a new session. It may find its old one when it comes again.
+        // The client disconnected without learning of the new session, so that must not persist. The client may still
+        // find its old session when it reconnects.
         if !isFound, !connection.isOpen { request.expirySeconds = 0 }
         if let reason = reply.refusal, connection.isOpen {
-            // The session here, if there is one, stays as it was.
+            // A refused CONNECT must not change the expiry interval of an existing session.
             request.expirySeconds = isFound ? session.state.expirySeconds : 0
             connection.refuseTakeover(of: session, reason)
         }
@@ -121,7 +153,7 @@ extension SessionMigration {
             userName: offered.userName,
             deletionStamp: self.shard.offlineAccess?.directory.appliedStamp(of: userName),
             discards: false,
-            // If the client connects anywhere meanwhile, that claim is higher and wins.
+            // The session keeps its epoch. If the client connects anywhere meanwhile, its claim is higher and wins.
             epoch: offered.epoch,
             target: session.subscriberID,
             filters: [],
@@ -133,12 +165,13 @@ extension SessionMigration {
         }
     }
 
+    /// Applies the reply to the claim for an offered session, which stays offline here.
     func onAdopted(_ session: Session, _ userName: UserName?, epoch: UInt64, _ reply: ClaimReply) {
         for (index, state) in reply.states.enumerated() {
             if index == 0 { self.adopt(state, into: session) } else { self.unite(state, into: session) }
         }
         guard !reply.states.isEmpty else {
-            // Another node has claimed it first.
+            // Another node has claimed the session first, so the empty one is removed.
             session.phase = .departing
             self.shard.shared.directory.release(session.clientID, owner: session.owner)
             return self.shard.retire(session, []) { self.shard.forget($0) }
@@ -205,7 +238,8 @@ extension SessionMigration {
     private func onUnited(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
         let redirections = session.heldRedirections.take()
         guard session.phase == .present, self.shard.sessions.contains(session) else {
-            // The session here has ended meanwhile, and the other node's ends with it.
+            // The local session ended during the claim. The older copy is discarded with it, and the routes that
+            // already lead to this slot are removed.
             let from: SubscriberID = session.subscriberID
             session.wasSubscribed = true
             let filters: [FilterKey] = reply.states.flatMap(\.subscriptions.keys)
@@ -219,7 +253,8 @@ extension SessionMigration {
         for state in reply.states {
             self.unite(state, into: session, tail: tail)
             session.isUnstored = true
-            // A provisional or restored copy cannot know that the will was published or withdrawn.
+            // A provisional or restored session may lack the will, so it takes the other copy's. For any other session,
+            // a missing will has been published or withdrawn.
             guard session.state.provisional != nil || session.mayLackWill, session.delayedWill == nil,
                 let absence: Absence = state.absence
             else { continue }
@@ -229,7 +264,7 @@ extension SessionMigration {
         if !reply.states.isEmpty {
             session.hasMergedCopy = true
             session.wasSubscribed = true
-            // Its new shared subscriptions do not know yet whether the client is connected.
+            // The routes of the merged shared subscriptions are marked offline, whether or not the client is connected.
             session.state.isAwayInGroups = true
             self.shard.setAwayInGroups(session, session.connection == nil)
             self.shard.storeEarly(session)
@@ -237,7 +272,7 @@ extension SessionMigration {
                 self.shard.shrinkQueue(of: session)
                 self.shard.evictQueue(of: session)
             }
-            // The other session may be from a time when the client had more rights.
+            // The other copy may date from a time when the client had more permissions.
             if session.connection == nil { session.readable = .unknown }
             session.connection?.reauthorizeTopics()
             BridgeQueue(session, shard: self.shard)?.missedRetained.correctPresumedWills()
@@ -249,7 +284,9 @@ extension SessionMigration {
         self.shard.goOn(withHeldHandOversOf: session)
     }
 
-    /// Merges the same client's state from another node into a session.
+    /// Merges another node's state for the same client into a session, and appends the messages that the session lacks.
+    ///
+    /// - Parameter tail: the session's deliveries that are only in storage.
     private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
         self.shard.reconciler.histories.willMerge(state, into: session)
         if let source: UInt64 = state.ledger?.homes.last?.node, source != state.former?.node {
@@ -259,14 +296,15 @@ extension SessionMigration {
         BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
         let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
         self.shard.retainedCatchUp.onMerged(messages, into: session)
-        // No client has read from a provisional copy, or from one that arrived without its state.
+        // The client may have received newer messages from the other copy, so superseded wills in this queue must not
+        // follow them. No client has read from a provisional copy, or from one that arrived without its state.
         if state.provisional == nil, state.expirySeconds > 0 {
             session.state.mergeEpoch = self.shard.shared.makeEpoch()
         }
         session.mayBeReplaying = true
         session.connection?.sendOwedReleases()
         if session.state.log.tail.count > 0 {
-            // They come after what is in the storage only.
+            // The merged messages must follow the tail, which is only in storage.
             self.shard.appendEarly(messages, to: session)
         } else {
             session.state.log.appendWaiting(of: messages)

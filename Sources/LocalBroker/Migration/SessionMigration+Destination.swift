@@ -53,14 +53,14 @@ extension SessionMigration {
         }
     }
 
-    /// Gives the messages that `protectShare` has stored to other members.
+    /// Reassigns the session's messages for share groups, and then deletes the copies that `protectShare` has stored.
     func redistributeShares(of session: Session) {
         self.shard.delivery.redistribute(session)
         guard let segment: UInt64 = session.crossing?.shareSegment.take() else { return }
         OutboxRouter(on: self.shard).whenHandedOver { OutboxStorage(on: self.shard).delete(segment) }
     }
 
-    /// Hands the arrived sessions to the client's shard, one after the other, and then answers the claim.
+    /// Passes the arrived sessions to the claiming shard one at a time, and then replies to the claim.
     func finish(_ claim: SessionClaim, _ arrived: ArraySlice<ArrivingSession>, _ reply: ClaimReply) {
         self.shard.beginTick()
         guard let session = arrived.first?.session else {
@@ -70,7 +70,7 @@ extension SessionMigration {
         session.phase = .departing
         let from: SubscriberID = session.subscriberID
         if arrived.first?.isWhole == false { session.lacksEarlier(self.shard.shared) }
-        // An earlier one of them may have brought the same subscription.
+        // A session that arrived earlier for this claim may have brought the same subscription.
         var known: Set<FilterKey> = reply.states.reduce(into: claim.filters) { $0.formUnion($1.subscriptions.keys) }
         let lineage: [SessionHome] = claim.lineage + reply.states.flatMap { $0.ledger?.homes ?? [] }
         known.formUnion(session.state.supersede(by: lineage, settled: known))
@@ -98,14 +98,15 @@ extension SessionMigration {
             if rest.isEmpty {
                 self.answer(claim, reply, group: group)
             } else {
-                // Several nodes had a session of the client, as after a partition.
+                // Several nodes had a session for the client, as after a network partition.
                 if let group { self.shard.join(group) }
                 self.finish(claim, rest, reply)
             }
         }
     }
 
-    /// Takes effect before any message that the arrived session no longer receives.
+    /// Starts holding redirected messages at the target. This takes effect before the first message that the arrived
+    /// session no longer receives.
     private func holdRedirections(at target: SubscriberID) {
         let hold: @Sendable (Shard) -> Void = { shard in
             guard let session = shard.sessions[slot: target.slot], session.isUniting else { return }
@@ -128,7 +129,7 @@ extension SessionMigration {
 
     // MARK: On the session's shard
 
-    /// Adds messages that an unreachable peer had sent to the source node.
+    /// Adds residual messages: those that a lagging peer had sent to the source node.
     ///
     /// - Parameter place: the session's last known slot.
     /// - Returns: the session, or nil if it has moved to another slot.
@@ -168,7 +169,7 @@ extension SessionMigration {
             )
             session.crossing = crossing
         }
-        // A session that was found by its client may be waiting for pages, which need the journal.
+        // A session that was found by its client ID may be waiting for pages, which need the journal.
         if place == nil, !holdsJournal { self.shard.onArrivalStored(session) }
         self.shard.flushes.flushOverdue()
         return session

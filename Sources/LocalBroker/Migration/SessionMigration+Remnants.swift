@@ -19,9 +19,10 @@ extension SessionMigration {
         }
     }
 
-    /// Moves the messages of a loaded remnant to the client's loaded session, and deletes the remnant in the same write.
+    /// Moves the messages of a `Remnant` that was loaded from storage to the client's loaded session, and deletes the
+    /// residual queue in the same write.
     func fold(_ remnant: LoadedSession) {
-        // The remnant of another user belongs to a session that has ended.
+        // A residual queue of another user belongs to a session that has ended.
         if let session = self.shard.sessions[remnant.clientID], session.state.userName == remnant.state.userName {
             var messages: OutboundLog = OutboundLog()
             remnant.state.log.forEachUnfinished { entry, record in

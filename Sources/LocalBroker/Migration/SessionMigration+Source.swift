@@ -25,7 +25,7 @@ extension SessionMigration {
 
     // MARK: On the link shard
 
-    /// Takes a client's session from its shard, as a new connection here would, and keeps it for another node.
+    /// Takes a client's session from its shard, as a new local connection would, and holds it for another node.
     func fence(
         _ clientID: ClientID,
         _ userName: UserName?,
@@ -103,7 +103,7 @@ extension SessionMigration {
         guard session.isBridge || crossing.keptCount < self.shard.configuration.maximumQueuedMessages,
             crossing.keptBytes + message.payload.count < bytesMax
         else {
-            // The destination receives the other messages itself, but this session lacks them if it is taken back.
+            // The destination receives the other messages itself, but this session lacks them after a rollback.
             session.lacksEarlier(self.shard.shared)
             guard isRest || share != 0 else { return }
             self.shard.statistics.droppedQueueFull += 1
@@ -122,7 +122,7 @@ extension SessionMigration {
 
     /// Removes a session that the destination has stored.
     ///
-    /// - Parameter keepsRoutes: whether unreachable peers may still send messages for the session to this node.
+    /// - Parameter keepsRoutes: whether lagging peers may still send messages for the session to this node.
     func leaveDeparted(_ session: Session, _ crossing: Crossing, keepsRoutes: Bool) {
         self.shard.beginTick()
         crossing.isLeft = true
@@ -135,8 +135,8 @@ extension SessionMigration {
         let from: SubscriberID = session.subscriberID
         let filters: [FilterKey] = session.state.subscriptions.keys.filter { !keepsRoutes || $0.isShared }
         self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
-            // Messages that it took for its share groups have gone with it. Those it was given since are for other
-            // members.
+            // The messages that it had queued for its share groups have migrated with it. Those that it was given after
+            // it had been encoded go to other members.
             session.state.log = crossing.copies
             crossing.copies = OutboundLog()
             self.redistributeShares(of: session)
@@ -166,7 +166,7 @@ extension SessionMigration {
         session.phase = .present
         self.forgetStoredBeside(session, crossing)
         self.shard.reconciler.onTakenBack(session)
-        // Of each node's messages `copies` has the newer ones, so `rest` comes first.
+        // For each publishing node, `copies` has the newer messages, so `rest` comes first.
         self.shard.appendEarly(crossing.earlyRest, to: session)
         self.shard.appendEarly(crossing.rest, to: session)
         let horizon: UInt64 = self.shard.wills.horizon(of: session, crossing)
@@ -179,7 +179,7 @@ extension SessionMigration {
 
     // MARK: Replication
 
-    /// Stores a message that a departing session leaves to the destination.
+    /// Stores a message that a departing session does not queue, because it is meant for the destination.
     ///
     /// The sender discards the message once this node acknowledges it. Without it the replica would have a gap, which
     /// the destination could not fill in order.
@@ -190,7 +190,7 @@ extension SessionMigration {
         _ crossing: Crossing
     ) {
         guard entry.qos != .atMostOnce else { return }
-        // A promoted replica discards a session that has migrated, and a remnant is not a member of its share groups.
+        // A promoted replica discards a session that has migrated, and a `Remnant` is no member of share groups.
         if entry.share != 0, crossing.isLeft || OutboxStorage(on: self.shard).isDurable {
             return self.protectShare(message, entry.share, of: session, crossing)
         }
@@ -204,7 +204,8 @@ extension SessionMigration {
         )
     }
 
-    /// Deletes those messages when the migration ends. They are at the destination, or join the session's queue.
+    /// Deletes the messages of `storeBeside` when the migration ends. Either the destination has them, or they join the
+    /// session's queue.
     private func forgetStoredBeside(_ session: Session, _ crossing: Crossing) {
         for message in exchange(&crossing.storedBeside, with: []).sorted() {
             self.shard.store(.delete(.delivery(session: session.state.storedNumber, message: message)))

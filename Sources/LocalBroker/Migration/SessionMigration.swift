@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// Carries out one shard's part in migrating sessions between nodes.
+/// Carries out one shard's part in migrating sessions between nodes. `TakeoverCore` describes the protocol.
 ///
 /// The state of a migration is in its session's `Crossing`, so this is a value that the shard creates on demand and
 /// never stores. The reference to the shard is strong: a pending callback keeps the shard alive.
@@ -34,7 +34,7 @@ struct SessionMigration {
         )
     }
 
-    /// A time of the loop's clock as one of `nowMilliseconds`, rounded up.
+    /// Converts a deadline of the event loop's clock to the broker's clock (`nowMilliseconds`), rounding up.
     private func time(of due: NIODeadline) -> UInt64 {
         due > self.shard.now
             ? self.shard.nowMilliseconds + UInt64((due - self.shard.now).nanoseconds) / 1_000_000 + 1

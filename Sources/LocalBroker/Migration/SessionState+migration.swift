@@ -20,8 +20,8 @@ extension SessionState {
                 subscriptionIdentifier: held.identifier
             )
             route.options.isStored = isStored
-            // How long it is kept is known only when the session is here. Until then no message may be dropped or
-            // acknowledged too early.
+            // The expiry interval is unknown until the session's state arrives. The route counts as persistent
+            // meanwhile, so that no message is dropped or acknowledged too early.
             route.options.isKept = true
             if filter.starts(with: "$share/".utf8), let share = self.shares.assign(filter) {
                 route.share = share

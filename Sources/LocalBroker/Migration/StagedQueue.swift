@@ -14,7 +14,7 @@ final class StagedQueue {
     private let holder: Session
     private var hasSessionRow: Bool = false
     private var lastStoredPacketID: UInt16 = 0
-    /// The deliveries so far; nil unless another queue will be merged into this one.
+    /// The identities of the deliveries so far; nil unless another queue will be merged with this one.
     private(set) var identities: NumberRuns?
 
     init(_ head: QueueHead, for session: Session, claim: SessionClaim, shard: Shard) {
@@ -22,7 +22,7 @@ final class StagedQueue {
         holder.state = head.state
         holder.state.userName = claim.userName.map { UserName($0) }
         holder.state.history = nil
-        // A part of a queue must not supersede the rest, or be superseded by it.
+        // A part of a queue must not supersede the remainder, or be superseded by it.
         holder.state.ledger?.forgetHomes()
         holder.state.provisional = head.state.provisional?.inheriting(OutboundLog())
         if shard.shared.storage != nil { holder.state.storedNumber = shard.shared.makeSessionNumber() }

@@ -1,23 +1,23 @@
 import Synchronization
 
-/// Which nodes' messages the sessions that have moved here must refuse for now.
+/// Lists the lagging peers whose messages each newly migrated session must refuse for now.
 ///
-/// Such a node, a straggler, was out of reach when the session moved, and still publishes to the session's old owner.
-/// That one passes the messages on. Only after the straggler's marker does the session take messages from it directly;
-/// else it would get some twice.
+/// A *lagging peer* was unreachable when the session migrated, and still publishes to the source, which forwards the
+/// messages. The session accepts messages directly from that peer only after its marker, or it would receive some
+/// twice.
 ///
-/// The link loop opens and closes entries. Before a session continues in another slot, its shard says so here, so that
-/// no route names a slot that is not listed.
+/// The link loop opens and closes entries. A shard registers a session's new slot here before the session moves to it,
+/// so that no route refers to a slot that is not listed.
 final class Stragglers: Sendable {
     fileprivate struct Move {
-        /// Names of the stragglers.
+        /// The names of the lagging peers.
         var nodes: Set<String>
-        /// The session's slots, the newest last. There are several while it goes from one shard to another.
+        /// The session's slots, newest last. There are several while it moves between shards.
         var places: [SubscriberID] = []
     }
 
     fileprivate struct State {
-        /// By the number of the claim.
+        /// Keyed by the number of the claim.
         var moves: [UInt64: Move] = [:]
         var byPlace: [SubscriberID: UInt64] = [:]
         var byNode: [String: Set<SubscriberID>] = [:]
@@ -28,13 +28,13 @@ final class Stragglers: Sendable {
 
     var isEmpty: Bool { self.count.load(ordering: .acquiring) == 0 }
 
-    // MARK: Moves
+    // MARK: Migrations
 
-    /// A session has come from another node and refuses messages of some nodes.
+    /// Registers a session that has migrated here and must refuse the messages of `nodes`.
     ///
     /// - Parameters:
     ///   - move: the number of the claim.
-    ///   - places: the session's slots, the last one being where it continues.
+    ///   - places: the session's slots. It continues in the last one.
     func open(_ move: UInt64, nodes: Set<String>, places: [SubscriberID]) {
         self.state.withLock { state in
             state.moves[move] = Move(nodes: nodes)
@@ -43,7 +43,7 @@ final class Stragglers: Sendable {
         }
     }
 
-    /// The session takes a node's messages from now on.
+    /// Lets the session accept a node's messages from now on.
     func close(_ move: UInt64, _ node: String) {
         self.state.withLock { state in
             guard let places = state.moves[move]?.places, state.moves[move]?.nodes.remove(node) != nil else { return }
@@ -52,7 +52,7 @@ final class Stragglers: Sendable {
         }
     }
 
-    /// No other node has anything for the session any more.
+    /// Removes a migration, once no other node has messages left for its session.
     func end(_ move: UInt64) {
         self.state.withLock { state in
             for place in state.moves[move]?.places ?? [] { state.remove(place) }
@@ -65,14 +65,14 @@ final class Stragglers: Sendable {
         self.state.withLock { $0.moves[move] != nil }
     }
 
-    /// Where a move's session is; nil if it has ended.
+    /// The current slot of a migration's session; nil if the session has ended.
     func place(of move: UInt64) -> SubscriberID? {
         self.state.withLock { $0.moves[move]?.places.last }
     }
 
-    // MARK: Places
+    // MARK: Slots
 
-    /// A session is about to continue in another slot.
+    /// Registers the slot to which a session is about to move.
     func follow(from place: SubscriberID, to next: SubscriberID) {
         guard !self.isEmpty else { return }
         self.state.withLock { state in
@@ -80,13 +80,13 @@ final class Stragglers: Sendable {
         }
     }
 
-    /// A slot is free again.
+    /// Removes a slot that has become free.
     func forget(_ place: SubscriberID) {
         guard !self.isEmpty else { return }
         self.state.withLock { $0.remove(place) }
     }
 
-    /// The move that brought the session in a slot here.
+    /// The migration that brought the session in this slot here.
     func move(at place: SubscriberID) -> UInt64? {
         guard !self.isEmpty else { return nil }
         return self.state.withLock { $0.byPlace[place] }

@@ -43,12 +43,13 @@ package struct OutboxRouter {
         self.shard.delivery.publishToGroups(OutboxRecords.select(records) { !$0.groups.isEmpty }.records)
     }
 
-    /// Passes `keep` the forwarded or reassigned records of groups without a known member. It returns whether it stores them.
+    /// Sets the handler for forwarded or reassigned records of share groups that have no known member. `keep` returns
+    /// whether it stores them.
     package func onUnassigned(_ keep: @escaping (ByteBuffer) -> Bool) {
         self.shard.delivery.keepUnassigned = keep
     }
 
-    /// Calls `done` when this tick's messages are with their next holders.
+    /// Calls `done` when this tick's messages are stored here or confirmed by the peers that they were routed to.
     package func whenHandedOver(_ done: @escaping () -> Void) {
         let shard: Shard = self.shard
         let storage: StoragePromise? = shard.shared.storage == nil ? nil : shard.awaitStorage()

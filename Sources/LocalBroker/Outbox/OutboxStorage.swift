@@ -26,7 +26,7 @@ package struct OutboxStorage {
 
     package var freeBytes: Int { self.shard.shared.volume?.free ?? .max }
 
-    /// Returns what was loaded with the sessions, once.
+    /// Returns the outbox that was loaded with the sessions. Later calls return nil.
     package func takeLoaded() -> StoredOutbox? { self.shard.loadedOutbox.take() }
 
     /// While it is true, messages for the peer's persistent sessions are refused if the disk is full.

@@ -2,23 +2,23 @@ package import NIOCore
 import Protocol
 import Synchronization
 
-/// Hears of changes in this broker that other nodes must know.
+/// Observes the changes in this broker that other nodes must learn of.
 package protocol BrokerObserver: Sendable {
-    /// This node's own clients have changed their subscriptions. Called in order, on any loop, and under a lock: it
-    /// must only post the values somewhere.
+    /// This node's own clients have changed their subscriptions. Called in order, on any loop, and under a lock, so it
+    /// must do no more than enqueue the values.
     func routesChanged(_ changes: [RouteChange])
     /// `Broker.pressuredFilters` has changed. Called on any loop.
     func pressureChanged()
     /// This retained message was recovered from a queue, and peers may lack it. Called on any loop.
     func retainedValueRecovered(_ record: [UInt8])
 
-    /// Calls `done` once, on any loop, when the peers know of all changes told before, or after a bounded time.
+    /// Calls `done` once, on any loop, when the peers have confirmed all changes reported so far, or after a timeout.
     ///
     /// - Parameter isPersistent: a persistent QoS 1 or 2 subscription depends on it, which justifies a longer wait.
     func whenPeersKnow(isPersistent: Bool, _ done: @escaping @Sendable (_ isConfirmed: Bool) -> Void)
 }
 
-/// The broker as the links to other nodes see it. For the link loop only, unless a method says otherwise.
+/// The broker's interface for the links to other nodes. For the link loop only, unless a method says otherwise.
 extension Broker {
     /// The loop of all links to peers, which is shard 0's.
     package var linkLoop: any EventLoop { self.shards[Shard.linkShard].eventLoop }
@@ -26,7 +26,7 @@ extension Broker {
     /// The loops of all shards, starting with the link loop.
     package var shardLoops: [any EventLoop] { self.shards.map(\.eventLoop) }
 
-    /// Where the links' long jobs take turns with the broker's.
+    /// The scheduler in which the links' long jobs take turns with the broker's.
     package var linkTurns: LoopTurns { self.linkShard.turns }
 
     /// The clock by which messages expire; on the link loop.
@@ -38,7 +38,7 @@ extension Broker {
     /// Retained messages; safe on any loop.
     package var retained: RetainedStore { self.shared.retained }
 
-    /// How far this broker had followed its peers when it was last stopped.
+    /// The position that this broker had reached in each peer's stream when it last stopped.
     package var peerPositions: [PeerPosition] { self.storage?.host.peerPositions ?? [] }
 
     /// Deletes the stored position of a peer that will not return.
@@ -47,10 +47,9 @@ extension Broker {
         self.linkShard.storeInBackground(.delete(.setting(PeerPosition.settingPrefix + peer)))
     }
 
-    /// Tells the observer of changes from now on. A broker without peers has no observer, and then spends nothing on
-    /// keeping track of changes.
+    /// Reports changes to the observer from now on. A broker without peers has no observer, and does not track changes.
     ///
-    /// - Returns: all that this node's clients subscribe to now.
+    /// - Returns: the current subscriptions of this node's clients.
     package func observe(_ observer: any BrokerObserver) -> [RouteChange] {
         self.shared.observer.withLock { $0 = observer }
         return self.shared.routes.observe { observer.routesChanged($0) }
@@ -61,13 +60,14 @@ extension Broker {
         self.linkShard.attachPeer(name: name, ownName: self.identity.name)
     }
 
-    /// The peer is gone for good: its routes are removed, and no more messages are collected for it.
+    /// Removes a peer permanently. Its routes are deleted, and no more messages are collected for it.
     package func detachPeer(_ peer: PeerSlot) {
         self.linkShard.detachPeer(peer)
     }
 
-    /// Says whether a peer is away and may come back. While it is, only QoS 1 and 2 is collected for it, and no
-    /// publisher waits for it. The caller leaves it only the routes of sessions that are kept.
+    /// Sets whether a peer is absent and may return. While it is absent, only QoS 1 and 2 messages are collected for
+    /// it, and no publisher waits for it unless `PeerOutlet.awaitedUntil` is set. The caller must remove all of its
+    /// routes except those of persistent sessions.
     package func setAway(_ peer: PeerOutlet, _ isAway: Bool) {
         peer.isAway = isAway
         guard isAway else {
@@ -91,15 +91,15 @@ extension Broker {
         self.shared.routes.apply([.replacePeer(Shard.subscriberID(ofPeer: peer), all)])
     }
 
-    /// Waits until publishers see all routes that were applied or replaced before. On any loop.
+    /// Waits until publishers see all earlier changes to the routes. Safe on any loop.
     package func peerRoutesApplied() async {
         await withCheckedContinuation { continuation in
             self.shared.routes.apply([], published: { continuation.resume() })
         }
     }
 
-    /// Says whether the link to a peer is full. While it is, clients that publish at QoS 1 and 2 to that peer are not
-    /// read from.
+    /// Sets whether the link to a peer is full. While it is, the broker stops reading from clients that publish to that
+    /// peer at QoS 1 or 2.
     package func setCongested(_ peer: PeerSlot, _ isCongested: Bool) {
         self.shared.congestedPeers.set(peer, isCongested)
     }
@@ -112,7 +112,7 @@ extension Broker {
         self.shared.pressure.replace(Set(filters), of: .peer(peer))
     }
 
-    /// Says whether there is a link to a peer. Without one, its members of share groups are chosen only if there are no
+    /// Sets whether there is a link to a peer. Without one, its members of share groups are chosen only if there are no
     /// others.
     package func setLinked(_ peer: PeerSlot, _ isLinked: Bool) {
         self.shared.unlinkedPeers.set(peer, !isLinked)
@@ -124,10 +124,11 @@ extension Broker {
     ///   - records: message records, each preceded by its length as a variable byte integer. Reading stops at the first
     ///     that is malformed.
     ///   - routed: the result of `route` for the same records. It is ignored if it is out of date.
-    ///   - position: how far the peer has been followed with them. It is stored in one step with QoS 2 messages, so
-    ///     that a restarted broker does not take them again. With QoS 1 it may be stored later, but never earlier.
-    ///   - stored: called later if some of QoS 1 or 2 are still to be stored, when they are stored or delivered.
-    /// - Returns: how many were read, and whether all that must be stored is.
+    ///   - position: the position in the peer's stream after these records. It is stored atomically with QoS 2
+    ///     messages, so that a restarted broker does not accept them again. With QoS 1 it may be stored later, but
+    ///     never earlier.
+    ///   - stored: called if `areStored` is false, once the QoS 1 and 2 messages have been stored or delivered.
+    /// - Returns: how many records were read, and whether they can be acknowledged at once.
     package func publishFromPeer(
         _ peer: PeerSlot,
         _ records: UnsafeRawBufferPointer,
@@ -149,14 +150,15 @@ extension Broker {
         self.linkShard.delivery.isCurrent(batch)
     }
 
-    /// Gives messages for share groups to other members: the peer that they were for is gone and has not taken them.
+    /// Reassigns messages for share groups to other members, because their peer has gone without confirming them.
     ///
     /// - Parameter records: records that name share groups, each preceded by its length.
     package func redispatch(_ records: ByteBuffer) {
         self.linkShard.delivery.redispatch(records)
     }
 
-    /// Stores a retained message that a peer sent to make the stores equal. Subscribers get it if they lack it.
+    /// Stores a retained message that a peer sent to synchronize the retained stores. Subscribers get it if they lack
+    /// it.
     ///
     /// - Returns: false if the record cannot be read.
     package func storeFromPeer(_ record: UnsafeRawBufferPointer) -> Bool {
@@ -187,7 +189,7 @@ extension Shard {
         Array(name.utf8).withUnsafeBytes { StableHash.hash($0) }
     }
 
-    /// Slots are never reused: a route or a record on its way to this shard may still name one.
+    /// Slots are never reused, because a route or a record in transit to this shard may still refer to one.
     fileprivate func detachPeer(_ slot: PeerSlot) {
         guard let outlet = self.delivery.outlets[Int(slot)] else { return }
         outlet.releaseAll()
@@ -207,8 +209,8 @@ extension Shard {
         stored: @escaping () -> Void
     ) -> (count: Int, areStored: Bool) {
         self.beginTick()
-        // Sessions may change their slots while the messages are delivered. Which nodes' messages they refuse is
-        // decided on this loop, so it stays the same.
+        // Sessions may change slots while the messages are delivered. Only this loop changes which peers they refuse,
+        // so that cannot change during the call.
         let isStraggler: Bool = !self.delivery.sessions(refusing: peer).isEmpty
         var intake = PeerIntake(context: PublishContext(scope: .clients, node: peer, isFromStraggler: isStraggler))
         if let routed, !isStraggler, self.delivery.isCurrent(routed) {
@@ -220,12 +222,12 @@ extension Shard {
         return (intake.count, intake.areStored)
     }
 
-    /// The delivery of a peer's records.
+    /// The progress of delivering one batch of a peer's records.
     private struct PeerIntake {
         let context: PublishContext
         var count: Int = 0
         var areStored: Bool = true
-        /// Some have QoS 2.
+        /// At least one record has QoS 2.
         var isExact: Bool = false
     }
 
@@ -245,7 +247,7 @@ extension Shard {
         }
     }
 
-    /// - Parameter records: read in place; whatever keeps a message copies it.
+    /// - Parameter records: read in place. Anything that keeps a message must copy it.
     private func publish(records: UnsafeRawBufferPointer, _ intake: inout PeerIntake) {
         let count: Int = MessageRecord.forEach(in: records) { message in
             if message.qos == .exactlyOnce { intake.isExact = true }

@@ -1,12 +1,12 @@
 package import NIOCore
 
-/// Numbers a peer among the subscribers of this node.
+/// The index of a peer among the subscribers of this node.
 package typealias PeerSlot = UInt32
 
 /// Collects the messages for one peer. Owned by the link loop, which is shard 0's event loop.
 ///
-/// To routing a peer is one more subscriber. The messages of a tick are handed to the link together, encoded as the
-/// link sends them.
+/// Routing treats a peer as one more subscriber. The messages of a tick are passed to the link together, already in its
+/// wire format.
 ///
 /// Fields used for every message are exempt from the exclusivity check, as those of `Shard` are: only the record encoder
 /// runs while one of them is being changed.
@@ -19,32 +19,32 @@ package final class PeerOutlet {
     @exclusivity(unchecked) package var pendingCount = 0
     /// Called at the end of a tick in which messages were added. May `take` them or leave them for later.
     package var onPending: (() -> Void)?
-    /// The peer is gone and may come back. Only QoS 1 and 2 messages for its persistent sessions are collected, and no
-    /// publisher waits until it has them.
+    /// The peer is absent and may return. Only QoS 1 and 2 messages for its persistent sessions are collected, and no
+    /// publisher waits for its confirmation.
     @exclusivity(unchecked) package internal(set) var isAway = false
-    /// The peer is away, and other nodes have adopted its sessions. No acknowledgement depends on it.
+    /// The peer is absent, and other nodes have adopted its sessions. No acknowledgement depends on it.
     package var isRedundant: Bool = false
-    /// Nil if unconfirmed messages are kept only in memory.
+    /// The peer's stored outbox; nil if unconfirmed messages are kept only in memory.
     package var backing: (any OutletBacking)?
-    /// New QoS 1 and 2 messages go to `backing` instead of `pending`, behind those that only it has.
+    /// New QoS 1 and 2 messages go to `backing` instead of `pending`, after the messages that are only stored there.
     @exclusivity(unchecked) package var isDiverted: Bool = false
-    /// Until then publishers wait though the peer is away, as another node is about to take its place.
+    /// Until this time publishers wait although the peer is absent, because a promoted replica is about to replace it.
     package var awaitedUntil: NIODeadline?
-    /// How many QoS 1 and 2 messages were collected, and how many of them, counted from the first, the peer has or will
-    /// never get.
+    /// `appended` counts the QoS 1 and 2 messages that were collected for the peer, and so gives each a position. The
+    /// peer has confirmed, or will never get, all messages up to position `finished`.
     @exclusivity(unchecked) package var appended: UInt64 = 0
     var finished: UInt64 = 0
     /// Publishers stopped waiting for the messages up to this position because the peer took too long.
     var timedOutThrough: UInt64 = 0
-    /// Waits for the peer, each until `finished` has reached its position.
+    /// The waits for this peer, oldest first. Each ends when `finished` reaches its position.
     var waits: CircularBuffer<PeerWait.Entry> = CircularBuffer()
     /// The number of stall checks that the peer has failed since it last confirmed a message.
     var failedStallChecks: Int = 0
-    /// `finished` comes from the peer's confirmation, and the peer has not been away since.
+    /// `finished` comes from the peer's confirmation, and the peer has not been absent since.
     var hasConfirmed: Bool = false
     /// Used only with a `backing`, which makes it safe not to wait.
     var responsiveness = PeerResponsiveness()
-    /// The last publish that reached this peer: it gets one copy, however many of its filters match.
+    /// The serial number of the last message that was added. A peer gets one copy, however many of its filters match.
     var lastPublish: UInt64 = 0
     var isDirty = false
 
@@ -59,10 +59,11 @@ package final class PeerOutlet {
     /// The peer has stopped confirming messages, and the outbox takes them in place of its full link.
     package var isBypassed: Bool { self.isDiverted && self.responsiveness.isOverdue }
 
-    /// Whether it gets retained messages without subscribing. Otherwise the comparison of retained stores repairs its own.
+    /// Whether the peer gets retained messages without subscribing. Otherwise it catches up when the retained stores
+    /// are synchronized.
     var takesAllRetained: Bool { !self.isAway && !self.isBypassed }
 
-    /// Starts counting again for another link, which holds this many messages. Publishers stop waiting.
+    /// Restarts the positions for a new link, which already holds `unconfirmed` messages. Publishers stop waiting.
     package func renumber(unconfirmed: UInt64) {
         self.releaseAll()
         self.appended = unconfirmed
@@ -70,7 +71,7 @@ package final class PeerOutlet {
         self.timedOutThrough = 0
     }
 
-    /// Takes all that was collected.
+    /// Removes and returns the collected records.
     package func take() -> (records: ByteBuffer, count: Int) {
         defer {
             self.pending = ByteBuffer()

@@ -1,4 +1,4 @@
-/// Up to where a peer's QoS 1 and 2 messages have been taken in.
+/// The position up to which this node has accepted a peer's QoS 1 and 2 messages.
 package struct PeerPosition: Sendable, Hashable {
     /// The names of the settings that hold positions begin with this.
     package static let settingPrefix = ReplicatedSettings.linkPosition
@@ -16,7 +16,7 @@ package struct PeerPosition: Sendable, Hashable {
         self.sequence = sequence
     }
 
-    /// Nil if the setting is another one.
+    /// Fails if the setting is not a valid position.
     init?(_ setting: Stored.Setting) {
         guard setting.name.hasPrefix(Self.settingPrefix) else { return nil }
         let numbers = setting.value.split(separator: " ").compactMap { UInt64($0) }

@@ -9,7 +9,7 @@ struct PeerQuorum: Sendable {
     private var stalled: Int = 0
     /// Another node has confirmed the messages.
     var hasSecondCopy: Bool = false
-    /// No peer was given up on, other than optional ones after `hasSecondCopy`.
+    /// No wait has ended without a confirmation, except for optional peers after `hasSecondCopy` was set.
     var isConfirmed: Bool = true
 
     enum Role: Sendable {

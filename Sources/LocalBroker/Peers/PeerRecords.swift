@@ -9,7 +9,7 @@ struct PeerRecords: Sendable {
     var count: Int = 0
     /// The number of QoS 1 and 2 records.
     var sequenced: UInt64 = 0
-    /// The last publish that was added. A peer gets one copy, however many of its filters match.
+    /// The serial number of the last message that was added. A peer gets one copy, however many of its filters match.
     var lastPublish: UInt64 = 0
 }
 

@@ -2,8 +2,8 @@ import NIOCore
 
 /// Decides how long publishers wait for a peer that is linked, but slow to confirm messages.
 ///
-/// After one timeout the peer is *overdue*: nobody waits for it until it has confirmed what it owed then. Because a failing
-/// disk stalls repeatedly, a *probation* with a short timeout follows.
+/// After one timeout the peer is *overdue*: no publisher waits for it until it has confirmed the messages that were
+/// outstanding then. Because a failing disk stalls repeatedly, a *probation* with a short timeout follows.
 struct PeerResponsiveness: Sendable {
     private static let probationTime: TimeAmount = .minutes(5)
     private static let shortTimeout: TimeAmount = .milliseconds(500)

@@ -6,7 +6,7 @@ final class PeerSet: Sendable {
     private let count = Atomic<Int>(0)
     private let slots = Mutex<Set<PeerSlot>>([])
 
-    /// Whether there are any. Costs one atomic load.
+    /// Whether the set is not empty. Costs one atomic load.
     var isAny: Bool { self.count.load(ordering: .relaxed) > 0 }
 
     func contains(_ slot: PeerSlot) -> Bool {

@@ -3,16 +3,55 @@ import NIOCore
 import Support
 import Synchronization
 
-/// The answers of one tick wait for this: that peers have the messages which the tick has sent them.
+/// Delays the acknowledgements of one tick until the peers have the messages that the tick has forwarded to them.
+///
+/// A publisher deletes its message when it gets PUBACK or PUBREC. If a persistent subscriber is on another node and the
+/// message is still in this node's memory, a crash would lose it. The acknowledgement therefore waits until each
+/// *required* peer, one with a persistent session that receives the message at QoS 1 or 2, has confirmed it or the
+/// stored outbox has it. A retained message also waits for the other peers, which are *optional* (`PeerQuorum`).
+///
+/// Waits are per tick rather than per message, and have two halves, because only the link shard knows the links:
+///
+/// - A `PeerPromise` belongs to the publishers' shard. All acknowledgements of a tick share it.
+/// - A `PeerWait` belongs to the link shard. It has an entry in the `PeerOutlet` of each awaited peer, with the
+///   outlet's `appended` position at that time. The peer has the messages once `finished` reaches that position.
+///
+/// ```text
+/// publisher's shard                   link shard                               peer
+/// awaitPeer, awaitPeers
+/// end of the tick:
+///   post the messages        ------>  append them to the outlet       ------>  deliver or store
+///   requestPeerPromise       ------>  whenPeersHave creates the wait
+///                                     PeerOutlet.onFinished           <------  confirm
+/// onPeersHave                <------  PeerWait.review: quorum reached
+/// send PUBACK or PUBREC
+/// ```
+///
+/// The request follows the messages through the same mailbox, so the recorded position always covers them.
+///
+/// A peer's failure must not block publishers indefinitely:
+///
+/// - If a required peer does not confirm within `peerWaitMax`, its messages are stored in the outbox, and the wait ends
+///   with that write. The peer is then *overdue*: later messages go to the outbox without waiting for it, until it has
+///   caught up (`PeerResponsiveness`).
+/// - If a required peer is absent, its messages go to the outbox at once. The exception is the short time in which a
+///   promoted replica is expected to take its place (`PeerOutlet.awaitedUntil`).
+/// - An optional peer that has stalled is no longer awaited once another node has the messages.
+/// - On a node without an outbox, the outcome in the first two cases is `unconfirmed`. The messages are acknowledged
+///   anyway, and exist only on this node.
+/// - If the outbox cannot be written, the outcome is `failed`. The connection treats that like any failed write.
+///
+/// An acknowledgement to a peer never waits for another peer, because two nodes could then wait for each other. A
+/// message that is passed on to a further node is stored in the outbox instead (`Shard.storeForwarded`).
 ///
 /// Owned by the shard's event loop.
 final class PeerPromise {
     enum Outcome: Sendable {
         /// The peers have the messages, or the outbox has stored them.
         case safe
-        /// Some are only in this node's memory, because it has no data directory.
+        /// Some messages are only on this node, for example because it has no data directory and so no outbox.
         case unconfirmed
-        /// The outbox could not store or replicate them.
+        /// The outbox could not store or replicate the messages.
         case failed
     }
 
@@ -20,20 +59,23 @@ final class PeerPromise {
     var isOpen: Bool { self.outcome == nil }
     var hasFailed: Bool { self.outcome == .failed }
     fileprivate var connections: [Connection] = []
-    /// The publications that wait for it.
+    /// How many messages wait for the promise. `ShardStatistics.unconfirmedByPeers` counts them after a timeout.
     var messages: Int = 0
-    /// Called with whether the peers have the messages; false if they were given up.
+    /// Called when the wait ends, with whether the outcome is `safe`.
     var afterwards: [(_ isConfirmed: Bool) -> Void] = []
 }
 
 @available(*, unavailable)
 extension PeerPromise: Sendable {}
 
-/// The peers that this tick's answers wait for, and the promises of earlier ticks that are still open.
+/// The peers that this tick's acknowledgements wait for, and the promises of earlier ticks that are still open.
 struct PeerPromises {
     fileprivate var promise: PeerPromise?
+    /// The required peers of this tick.
     fileprivate var peers: Set<PeerSlot> = []
+    /// Every peer is required, whatever `peers` contains.
     fileprivate var areAllMeant = false
+    /// The tick has forwarded a retained message, so the other peers are optional.
     fileprivate var hasRetained: Bool = false
     /// Used on the link shard only.
     fileprivate var isStallCheckScheduled: Bool = false
@@ -41,10 +83,9 @@ struct PeerPromises {
     fileprivate var lastNumber: UInt64 = 0
 }
 
-/// A publisher is told that its message is safe only when every node that must not lose it has it: nodes with a
-/// persistent session that gets it, and all responsive nodes, but at least one, if it is retained.
+/// Waiting for peers before acknowledging a message. `PeerPromise` explains the mechanism.
 extension Shard {
-    /// The current message's acknowledgement waits until this peer has the message.
+    /// Adds the receiver to the peers that this tick's promise waits for.
     func awaitPeer(_ receiver: Outbox.Receiver) {
         if receiver.kind == .allPeers {
             self.peerPromises.hasRetained = true
@@ -53,7 +94,7 @@ extension Shard {
         }
     }
 
-    /// Has an answer wait until all peers have the messages that were collected for them so far.
+    /// Makes this tick's promise wait until all peers have the messages that were collected for them so far.
     ///
     /// - Returns: whether there are any peers.
     func awaitAllPeers() -> Bool {
@@ -62,7 +103,7 @@ extension Shard {
         return true
     }
 
-    /// The promise that the connection's next answer waits for.
+    /// Returns this tick's promise, which resumes the connection's acknowledgements when it is fulfilled.
     func awaitPeers(for connection: Connection) -> PeerPromise {
         let promise: PeerPromise = self.awaitPeers()
         promise.messages += 1
@@ -77,7 +118,7 @@ extension Shard {
         return promise
     }
 
-    /// Asks the link loop to say when the peers have this tick's messages.
+    /// Called at the end of a tick. Asks the link shard to report when the peers have the tick's messages.
     func requestPeerPromise() {
         defer {
             if !self.peerPromises.peers.isEmpty { self.peerPromises.peers.removeAll(keepingCapacity: true) }
@@ -130,10 +171,10 @@ extension Shard {
     }
 
     /// Calls `done` when these peers have all QoS 1 and 2 messages that were collected for them. Messages for a peer
-    /// that is away or takes too long are stored in its outbox instead, if there is one.
+    /// that is absent or too slow are stored in its outbox instead, if there is one.
     ///
     /// - Parameters:
-    ///   - peers: nil for all.
+    ///   - peers: the required peers; nil for all.
     ///   - hasRetained: the other peers are awaited too, as `PeerQuorum` decides.
     private func whenPeersHave(
         _ peers: Set<PeerSlot>?,
@@ -174,7 +215,8 @@ extension Shard {
             && !self.shared.unlinkedPeers.contains(outlet.slot)
     }
 
-    /// Checks are counted instead of measuring time, so that a stall of this node is not blamed on its peers.
+    /// Schedules the next check for stalled peers. Failed checks are counted instead of measuring time, so that a stall
+    /// of this node is not blamed on its peers.
     fileprivate func scheduleStallCheck() {
         guard !self.peerPromises.isStallCheckScheduled else { return }
         self.peerPromises.isStallCheckScheduled = true
@@ -194,7 +236,7 @@ extension Shard {
         }
     }
 
-    /// Releases answers that have waited too long.
+    /// Ends the waits that have timed out. Called every second.
     func releaseOverdueAnswers() {
         let now = self.eventLoop.now
         for case let outlet? in self.delivery.outlets {
@@ -242,7 +284,7 @@ extension Shard {
     }
 }
 
-/// A wait for some peers.
+/// The link shard's half of a `PeerPromise`: it collects the responses of the peers to one tick's messages.
 final class PeerWait {
     /// One peer's part in a wait.
     struct Entry {
@@ -255,7 +297,7 @@ final class PeerWait {
 
     fileprivate var quorum: PeerQuorum = PeerQuorum()
     fileprivate let since: NIODeadline
-    /// Both are released when the quorum is reached.
+    /// The shard and the callback. Nil once the quorum has been reached.
     private var pending: (shard: Shard, done: (PeerPromise.Outcome) -> Void)?
     private var awaitsOutbox: Bool = false
     private var uncountedMessages: Int
@@ -279,6 +321,7 @@ final class PeerWait {
         return true
     }
 
+    /// Completes the wait if the quorum is reached. If the outbox replaces a peer, the outcome follows its write.
     fileprivate func review() {
         if self.quorum.awaitsSpareCopies { self.pending?.shard.scheduleStallCheck() }
         guard self.quorum.isReached, let (shard, done) = self.pending.take() else { return }
@@ -298,6 +341,7 @@ extension PeerWait: Sendable {}
 extension PeerOutlet {
     private static let stallChecksMax: Int = 4
 
+    /// Whether publishers can wait for the peer, and it has messages still to confirm.
     fileprivate var isBehind: Bool {
         (!self.isAway || self.awaitedUntil != nil) && !self.isDiverted && self.finished < self.appended
     }
@@ -329,7 +373,7 @@ extension PeerOutlet {
         for wait in affected { wait.review() }
     }
 
-    /// The peer has the first `count` of the QoS 1 and 2 messages that were collected for it, or will never get them.
+    /// The peer has confirmed, or will never get, the first `count` QoS 1 and 2 messages that were collected for it.
     package func onFinished(_ count: UInt64) {
         if count > self.finished {
             self.failedStallChecks = 0
@@ -350,7 +394,7 @@ extension PeerOutlet {
         }
     }
 
-    /// Gives up all waits for the peer.
+    /// Ends all waits for the peer without its confirmation.
     func releaseAll() {
         self.responsiveness = PeerResponsiveness()
         self.failedStallChecks = 0
@@ -377,7 +421,9 @@ extension PeerOutlet {
     /// A promoted replica is not a second node, because it may run in this process.
     fileprivate var isPromotedReplica: Bool { self.name.isPromotedReplicaName }
 
-    /// - Returns: how many waits were given up that depended on the peer.
+    /// Ends the waits that began at or before `time` without the peer's confirmation.
+    ///
+    /// - Returns: how many of them depended on the peer.
     fileprivate func releaseWaits(begunBy time: NIODeadline) -> Int {
         var count = 0
         while let entry = self.waits.first, entry.wait.since <= time {

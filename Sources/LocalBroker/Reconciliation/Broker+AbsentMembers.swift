@@ -4,12 +4,13 @@ import Logging
 import NIOCore
 import Synchronization
 
-/// What a broker keeps, for however long it takes, so that an absent member can return.
+/// The state that a broker keeps, without a time limit, so that an absent member can return.
 final class AbsenceState: Sendable {
     /// A member is absent, or has returned only recently.
     let awaitsMembers: Atomic<Bool> = Atomic(false)
     let endedSessions: Mutex<EndedSessionLog> = Mutex(EndedSessionLog())
-    /// Another node has adopted the sessions of this node's last process, which did not run on without it.
+    /// Another node has adopted the sessions of this node's previous process, from a replica that had everything which
+    /// that process had acknowledged.
     let wereSessionsAdopted: Atomic<Bool> = Atomic(false)
     let hasServed: Atomic<Bool> = Atomic(false)
     let isRestored: Atomic<Bool> = Atomic(false)
@@ -64,7 +65,8 @@ extension Broker {
     /// - Parameter isOnlyPartner: no other node can have had a replica.
     package func onAdopted(epoch: UInt64, batch: UInt64, isOnlyPartner: Bool) {
         guard epoch == self.lastBootEpoch, let last = self.storage?.host.lastPosition else { return }
-        // A power loss erases a replica's last batches. If the last one waited for it, the process has not run on alone.
+        // A power loss erases a replica's last batches. If the last batch was still waiting for the replica, the
+        // process did not continue on its own.
         guard batch >= last.answered || isOnlyPartner && last.answered < last.number else { return }
         self.shared.absence.wereSessionsAdopted.store(true, ordering: .relaxed)
     }

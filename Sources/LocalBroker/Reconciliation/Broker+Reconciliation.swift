@@ -1,7 +1,7 @@
 package import NIOCore
 import Synchronization
 
-/// What the cluster tells all shards about possible copies of their sessions.
+/// The cluster's condition, from which all shards learn whether their sessions may have other copies.
 final class ReconciliationState: Sendable {
     /// Some node replicates sessions or has an outbox, so messages need identities.
     let isEnabled: Atomic<Bool> = Atomic(false)
@@ -87,8 +87,8 @@ extension Broker {
         self.reviewProvisionalSessions { $0.onDead(node: bootEpoch) }
     }
 
-    /// All members are present, so every process except these has ended. A restart or a migration may have kept the proof
-    /// of that from the sessions that were recovered from one.
+    /// All members are present, so every process except these has ended. A session that was recovered from such a
+    /// process may have missed the proof of that because of a restart or a migration.
     package func onAllMembersPresent(bootEpochs: Set<UInt64>) {
         for mailbox in self.shared.mailboxes {
             mailbox.post(

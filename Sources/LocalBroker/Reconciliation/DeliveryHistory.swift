@@ -125,7 +125,7 @@ struct DeliveryHistory: Sendable {
 }
 
 extension SessionState {
-    /// Identifies the delivery that a queue entry makes; nil if its record was not kept.
+    /// Identifies the delivery that a queue entry represents; nil if its record was not kept.
     ///
     /// - Returns: `successor` is the identity with which the client's own node may publish a presumed will again. A
     ///   retained will has none, because it must then replace the restored value.
@@ -167,8 +167,8 @@ extension Session {
         }
     }
 
-    /// Whether the client has this message from its queue. A peer's backlog can have the same message at QoS 0, if it was
-    /// collected for other subscribers before the session came here.
+    /// Whether the client has already been sent this message from its queue. A peer's backlog can have the same message
+    /// at QoS 0, if it was collected for other subscribers before the session came here.
     @inline(never)
     func hasBeenSent(_ id: MessageID) -> Bool {
         self.state.ledger != nil

@@ -28,7 +28,8 @@ struct EndedSessionLog: Sendable {
     private static let prefix: String = "ended/"
 
     var contacts: [LastContact] = []
-    /// Sessions with higher numbers were stored after the last member had become absent, so no replica of theirs has them.
+    /// Sessions with higher numbers were stored after the last member had become absent, so they are in no absent
+    /// member's replica.
     var lastReplicatedNumber: UInt64 = .max
     private var rows: Set<Row> = []
 
@@ -39,7 +40,7 @@ struct EndedSessionLog: Sendable {
         self.rows.sorted { $0.number < $1.number }.reduce(into: NumberRuns()) { $0.insert($1.number, in: $1.stream) }
     }
 
-    /// Whether a peer's list has a session that this process of a member had stored itself.
+    /// Whether a peer's list of ended sessions covers the client's session in the database of the process `epoch`.
     static func list(_ list: NumberRuns, contains client: ClientID, storedBy epoch: UInt64) -> Bool {
         let row: Row = Self.row(client, storedBy: epoch)
         return list.contains(row.number, in: row.stream)
@@ -51,7 +52,7 @@ struct EndedSessionLog: Sendable {
         return list.contains(row.number, in: row.stream)
     }
 
-    /// The number alone would not do, because a later process can give it to another client's session.
+    /// The session number alone is not enough, because a later process can give it to another client's session.
     private static func row(_ client: ClientID, storedBy epoch: UInt64, as number: UInt64) -> Row {
         let row: Row = Self.row(client, storedBy: epoch)
         return Row(stream: row.stream, number: row.number &+ number)

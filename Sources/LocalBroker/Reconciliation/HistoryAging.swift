@@ -8,7 +8,7 @@ struct HistoryAging: Sendable {
     static var sweepsMin: Int { 4 }
     /// A session that has not returned by then has settled elsewhere or ended.
     static var sweepsMax: Int { 30 }
-    /// Smaller histories fit in one row, and are not worth a copy.
+    /// Smaller histories fit in one row, and are not worth a snapshot.
     static var runsMin: Int { 64 }
 
     private var snapshots: [ClientID: (deliveries: NumberRuns, sweep: Int)] = [:]

@@ -96,7 +96,7 @@ final class HistoryRecorder {
     func update(_ session: Session) {
         if self.isRecording {
             self.collectRecent(of: session)
-            // A ledger lasts until the queued messages are finished, which another node may have too.
+            // The ledger must last until the queued messages are finished, because another node may have them too.
             let hasMessages: Bool = !session.state.log.isEmpty || session.state.log.tail.count > 0
             if hasMessages || session.state.history != nil {
                 self.startLedger(of: session)
@@ -161,7 +161,7 @@ final class HistoryRecorder {
 
     // MARK: Storage
 
-    /// A healthy cluster writes only the acknowledgements that follow a migration closely.
+    /// In a healthy cluster, histories are not stored, except for the acknowledgements just after a migration.
     private func scheduleStoring(_ session: Session) {
         if self.isRecording || self.retainsHistory && session.state.ledger != nil { self.markDirty(session) }
     }

@@ -34,7 +34,7 @@ struct OriginalSessions: Sendable {
         self.endedHere.recent.trim(toAbout: NumberRuns.runsMax)
     }
 
-    /// - Returns: whether any of them is news.
+    /// - Returns: whether the known set has changed.
     mutating func onEndedElsewhere(_ sessions: NumberRuns) -> Bool {
         let before: NumberRuns = self.endedElsewhere
         self.endedElsewhere.trim(toAbout: 4 * NumberRuns.runsMax)
@@ -42,7 +42,7 @@ struct OriginalSessions: Sendable {
         return self.endedElsewhere != before
     }
 
-    /// - Returns: whether this is news.
+    /// - Returns: false if the process was already known to be dead.
     mutating func onDead(node: UInt64) -> Bool {
         guard !self.deadNodes.contains(node) else { return false }
         self.deadNodes = self.deadNodes.suffix(Self.deadNodesMax - 1) + [node]

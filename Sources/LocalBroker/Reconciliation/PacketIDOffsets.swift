@@ -29,7 +29,7 @@ struct PacketIDOffsets: Sendable {
         return range.advanced(by: steps).base + self.next(below: IdentifierRange.size)
     }
 
-    /// The same for a session that replaces an unreachable one, whose range is unknown.
+    /// The first identifier for a session that replaces an unreachable one, whose range is unknown.
     mutating func startOfNewSession() -> UInt16 {
         IdentifierRange.reserved.base + self.next(below: IdentifierRange.size)
     }

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// Merges the queue of another copy into a session one page at a time, while its client may be connected.
+/// Merges the queue of another copy into a session one page at a time, while its client may be connected. `QueueMerge`
+/// selects the messages.
 ///
 /// The other copy's subscriptions and homes are added only when its state arrives. With the homes, a retry after an
 /// interruption would regard the missing messages as superseded.
@@ -20,7 +21,7 @@ final class PagedMerge {
     private let session: Session
     private let scan: TailScan?
     private var merge: QueueMerge
-    /// The first one is waiting for the scan.
+    /// The pages to merge. The first one is waiting for the scan.
     private var pages: [Page] = []
     /// Messages that must not be sent until all packet identifiers in flight at the other copy have been released.
     private var withheld: OutboundLog = OutboundLog()

@@ -8,7 +8,7 @@ final class ProvisionalSession: Sendable {
     static let settingPrefix: String = ReplicatedSettings.provisionalSession
     /// Lower than the epoch of any session that is not provisional.
     static let epoch: UInt64 = 2
-    /// Lower still, because a remnant lacks the will, the QoS 2 state and the older messages of its session.
+    /// Lower still, because a `Remnant` lacks the will, the QoS 2 state and the older messages of its session.
     static let remnantEpoch: UInt64 = 1
 
     private static let failoverSecondsMin: UInt32 = 60
@@ -37,7 +37,7 @@ final class ProvisionalSession: Sendable {
         self.isRemnant = isRemnant
     }
 
-    /// The epoch of the marked session. Only a remnant postpones its expiry without postponing a will, which
+    /// The epoch of the marked session. Only a `Remnant` postpones its expiry without postponing a will, which
     /// identifies it even after it has been loaded or migrated.
     var sessionEpoch: UInt64 {
         self.willPostponedSeconds == 0 && self.expiryPostponedSeconds > 0 ? Self.remnantEpoch : Self.epoch
@@ -57,7 +57,7 @@ final class ProvisionalSession: Sendable {
         )
     }
 
-    /// Notes the queue that the replica had.
+    /// Returns a copy that records the queue that was inherited from the replica.
     func inheriting(_ log: OutboundLog) -> ProvisionalSession {
         ProvisionalSession(
             original: self.original,
@@ -138,11 +138,11 @@ extension SessionState {
         return own.sessionEpoch < (other.provisional?.sessionEpoch ?? UInt64.max)
     }
 
-    /// Whether the session goes on queueing messages after it has expired, because its original may still be in use. No
-    /// client can resume it during that time.
+    /// Whether the session continues to queue messages after it has expired, because its original may still be in use.
+    /// No client can resume it during that time.
     var awaitsOriginal: Bool { self.expirySeconds > 0 && (self.provisional?.willPostponedSeconds ?? 0) > 0 }
 
-    /// The minimum of that time. `SessionReconciler.extendIfAwaited` extends it.
+    /// The minimum time for which such a session outlives its expiry. `SessionReconciler.extendIfAwaited` extends it.
     fileprivate var retentionSeconds: UInt64 { self.awaitsOriginal ? 86_400 : 0 }
 
     /// How much longer than its expiry interval the session exists.
@@ -150,7 +150,7 @@ extension SessionState {
 }
 
 extension Session {
-    /// Whether it is kept only to be merged with its original.
+    /// Whether the session has expired, and is kept only to be merged with its original.
     func hasExpired(at now: NIODeadline) -> Bool {
         self.state.retentionSeconds > 0 && self.endDue <= now + .seconds(Int64(self.state.retentionSeconds))
     }

@@ -2,11 +2,58 @@ import NIOCore
 import Protocol
 
 /// Selects the messages of an older copy of a session that the newer one has neither queued nor delivered.
+///
+/// After a failure or a network partition, two nodes can each have a session for the same client. The node with the
+/// newer copy (`own`) claims the older one (`other`), and adds its subscriptions, its delivery history and its missing
+/// messages. `SessionState.unite` does so in one step, and `PagedMerge` page by page for a deep queue.
+///
+/// The merge must lose no unacknowledged message, and should duplicate none. It must also respect the client's QoS 2
+/// state. A client *holds* a packet identifier from PUBLISH until PUBREL, and meanwhile drops any message with that
+/// identifier as a duplicate. Each identifier that the client may hold from the older copy is therefore either
+/// *carried*, which means that its message keeps it, or *released* with a PUBREL before it is used again.
+///
+/// ## Recognizing a message
+///
+/// Messages are compared by their *identity*, the `MessageID` that the publisher's node gave them. A message is *known*
+/// if the newer copy has it in its queue or its `DeliveryHistory`, or if this merge has already selected it. A message
+/// without an identity is described by its content and packet identifier, which different messages can share. Such a
+/// match counts only if the older copy is provisional, or both were first queued at the same time.
+///
+/// ## Algorithm
+///
+/// `filter` visits the unfinished QoS 1 and 2 messages of the older copy in order:
+///
+/// 1. Skip a message that a provisional copy inherited from its replica, if the newer copy descends from the same or a
+/// later state of the original (`isObsolete`).
+/// 2. Decide whether the client may hold the message's packet identifier (`mayBeHeld`). If so, the identifier is
+/// released, unless step 4 or 6 carries it.
+/// 3. If the client has already sent PUBREC, add the message to the history and skip it.
+/// 4. If the newer copy has the same message and cannot have sent it, give it the identifier that it had in the older
+/// copy, unless that could collide (`renumberUnsent`).
+/// 5. Skip the message if it is known, if it is in the older copy's own history, or if the client has unsubscribed and
+/// none of the remaining filters matches it.
+/// 6. Otherwise select it as a waiting message. It carries its identifier if the client may hold that and no collision
+/// is possible (`carry`). Otherwise it gets a new one.
+///
+/// The caller appends the selected messages to the newer queue, so they can arrive late or out of order.
+///
+/// ```text
+/// newer copy   history: 1 2     queue: 5 6
+/// older copy   history: 1       queue: 2 3 4 5
+/// result       history: 1 2     queue: 5 6 3 4
+/// ```
+///
+/// ## Failures
+///
+/// The other node keeps its copy until the merged session is stored, so an interrupted merge is repeated. A history
+/// that is missing or truncated can cause duplicates, but no loss. `docs/internals/session-recovery.md` lists those
+/// cases.
 struct QueueMerge {
     /// How the older queue is passed to `filter`.
     enum Extent {
         case whole
-        /// In order. `mayHaveShrunk` is true if it can have lost messages without a client.
+        /// In pages, in order. `mayHaveShrunk` is true if the queue can have lost messages while no client was
+        /// connected.
         case pages(mayHaveShrunk: Bool)
     }
 
@@ -23,14 +70,15 @@ struct QueueMerge {
     private var history: NumberRuns
     /// The newer copy's deliveries in memory when the merge began, with their packet identifiers.
     private let queued: [MessageID: UInt16]
-    /// When those without identities were first queued, as before a single node became a pair. An equal time, content and
-    /// packet identifier mean the same message, even if neither copy is provisional.
+    /// When the newer copy's messages without identities were first queued, as before a single node became a pair. An
+    /// equal time, content and packet identifier mean the same message, even if neither copy is provisional.
     private let queueTimes: [MessageID: UInt64]
     /// The packet identifiers that the other copy has carried over from an earlier merge.
     private let carried: PacketIDSet
     /// The packet identifiers that the newer copy's queue uses; nil if its ranges do not separate it from the other copy.
     private var taken: PacketIDSet?
-    /// Its acknowledged deliveries without identities at that time. Later ones may stem from this merge.
+    /// The newer copy's acknowledged deliveries without identities when the merge began. Later ones may stem from this
+    /// merge.
     private let unidentified: NumberRuns
     /// The selected deliveries that have identities.
     private(set) var added: NumberRuns = NumberRuns()
@@ -67,7 +115,7 @@ struct QueueMerge {
 
     /// Returns the missing messages, and notes in `own` which packet identifiers must be released first.
     ///
-    /// - Parameter tail: further deliveries of `own`.
+    /// - Parameter tail: the deliveries of `own` that are only in storage.
     mutating func filter(_ page: OutboundLog, into own: inout SessionState, tail: NumberRuns) -> OutboundLog {
         let wanted: Set<FilterKey>? = self.wantedFilters(of: own)
         var messages: OutboundLog = OutboundLog()
@@ -90,7 +138,8 @@ struct QueueMerge {
                 if hasIdentity { self.history.insert(id) } else { self.ledger.unidentified.insert(id) }
                 return
             }
-            // The same message waits here with the same identifier, which must be released if the message is dropped.
+            // The newer copy has the same message waiting with the same identifier. Marking it as carried ensures that
+            // it is released if the message is dropped.
             if self.provisional == nil, !isDelivered, self.queued[id] == entry.packetID, self.mayHaveBeenSent(entry),
                 own.log.find(entry.packetID) == nil
             {
@@ -162,7 +211,8 @@ struct QueueMerge {
     private func mayBeHeld(_ entry: OutboundLog.Entry, id: MessageID, isKnown: Bool) -> Bool {
         guard self.mayHaveBeenSent(entry) else { return false }
         guard self.provisional == nil else { return !isKnown }
-        // A release of an identifier that the same message still has here would let the client accept it twice.
+        // If the newer copy has the same message with the same identifier, a PUBREL would let the client accept it
+        // twice.
         return !isKnown || self.queued[id] != entry.packetID
     }
 
@@ -173,7 +223,8 @@ struct QueueMerge {
             || self.carried.contains(entry.packetID)
     }
 
-    /// The filters of the merged session; nil if the client has unsubscribed from no others.
+    /// The filters of the merged session; nil if no unsubscription has removed a filter, so that all messages are
+    /// wanted.
     private func wantedFilters(of own: SessionState) -> Set<FilterKey>? {
         let removed: Set<FilterKey> =
             own.ledger?.unsubscribed.union(self.ledger.unsubscribed) ?? self.ledger.unsubscribed

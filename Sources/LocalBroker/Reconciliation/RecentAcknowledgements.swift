@@ -27,7 +27,7 @@ struct RecentAcknowledgements: Sendable {
     @inline(__always)
     mutating func append(_ id: MessageID, after previous: UInt64) -> UInt64 {
         let size = UInt64(self.slots.count)
-        // Each entry is then at both of the indices that its position can have.
+        // Doubling copies each entry to both of the indices that its position can map to.
         if size < Self.capacity, self.last - self.expiredThrough >= size { self.slots += self.slots }
         self.slots[self.index(after: self.last)] = Slot(id: id, previous: previous)
         self.last &+= 1
@@ -92,7 +92,7 @@ extension Shard {
     }
 }
 
-/// These change nothing, but without `mutating` each call would copy the log.
+/// These methods change nothing, but without `mutating` each call would copy the log.
 extension OutboundLog {
     /// The message in flight that is waiting for this acknowledgement.
     @inline(__always)

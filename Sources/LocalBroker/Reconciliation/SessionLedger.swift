@@ -7,7 +7,7 @@ struct SessionHome: Hashable, Sendable {
     /// The session includes everything that the node had stored for it up to this replication batch.
     var batch: UInt64 = 0
 
-    /// Whether this is the same place at the same or a later time.
+    /// Whether this is the same stored session, at the same or a later replication batch.
     func includes(_ other: SessionHome) -> Bool {
         self.node == other.node && self.number == other.number && self.batch >= other.batch
     }
@@ -22,7 +22,7 @@ struct SessionLedger: Sendable {
 
     /// The acknowledged deliveries of messages without identities. Never stored, because they can match other messages.
     var unidentified: NumberRuns = NumberRuns()
-    /// The places that the session has migrated or been loaded from.
+    /// The nodes from which the session has migrated or been loaded, with its stored number at each.
     private(set) var homes: [SessionHome] = []
     private(set) var unsubscribed: Set<FilterKey> = []
     /// The ledger can be dropped when the queue has no stored message up to this number; nil while it is still needed.
@@ -53,7 +53,7 @@ struct SessionLedger: Sendable {
         self.restoredCount = UInt16(clamping: max(count, Int(log.lastPacketID &- self.firstRestored) + 1))
     }
 
-    /// Whether an earlier process may have sent the queued message that has this identifier. Storage does not say.
+    /// Whether an earlier process may have sent the queued message with this identifier. Sends are not stored.
     func mayHaveSent(_ packetID: UInt16) -> Bool { packetID &- self.firstRestored < self.restoredCount }
 
     func mayHaveLived(at node: UInt64) -> Bool {

@@ -38,7 +38,8 @@ final class SessionReconciler {
 
     // MARK: Ledgers
 
-    /// The session was loaded from storage or a replica. Neither has the identifiers that its client may still hold.
+    /// The session was loaded from storage or a replica. Neither records which packet identifiers its client may still
+    /// hold.
     func onLoaded(_ session: Session, identifiers: StoredIdentifiers?) {
         let turn: Int? = self.shard.shared.configuration.standsIn?.turn
         let isEmpty: Bool = session.state.log.isEmpty && session.state.log.tail.count == 0
@@ -91,7 +92,7 @@ final class SessionReconciler {
         if self.shard.shared.configuration.standsIn == nil { session.state.noteRunning(process: home.node) }
     }
 
-    /// Restores `mayHaveDuplicates`, which does not migrate with a session, for a queue that already relies on it.
+    /// Sets `mayHaveDuplicates`, which does not migrate with a session, if the queue exceeds its limits because of it.
     func allowForDuplicates(in session: Session) {
         let limits: BrokerConfiguration = self.shard.configuration
         guard self.shared.isRecording.load(ordering: .relaxed),
@@ -319,8 +320,8 @@ extension OutboundLog {
 }
 
 extension SessionState {
-    /// This process is running, although the session may have been recovered from its replica. If it fails later, the
-    /// messages in its next replica are not in this session.
+    /// Records that a process is running, although the session may have been recovered from its replica. If the process
+    /// fails later, the messages in its next replica are not in this session.
     mutating func noteRunning(process bootEpoch: UInt64) {
         if self.former?.node == bootEpoch { self.former = nil }
     }

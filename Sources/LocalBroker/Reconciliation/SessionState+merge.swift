@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// Merges two copies of a client's session.
+/// Merges two copies of a client's session. `QueueMerge` explains the algorithm.
 extension SessionState {
     /// Adds the subscriptions, ledger and history of an older copy.
     ///
@@ -28,8 +28,8 @@ extension SessionState {
         self.carriedIdentifiers.formUnion(other.carriedIdentifiers)
     }
 
-    /// Exchanges queues with the original of this provisional session, whose messages may be in flight. Only the original's
-    /// may be stored, and only if it has no shared subscriptions.
+    /// Exchanges queues with the original of this provisional session, whose messages may be in flight. This session's
+    /// queue must not be stored. The original's may be stored only if it has no shared subscriptions.
     mutating func exchangeQueue(with original: inout SessionState) {
         var numbers: [UInt16: UInt16] = [:]
         for (number, filter) in original.shares.all { numbers[number] = self.shares.assign(filter) }
@@ -49,7 +49,7 @@ extension SessionState {
     /// original, it needs only the messages that were queued here after the replica was promoted.
     ///
     /// - Parameter settled: the other copy's `settledFilters`.
-    /// - Returns: the further subscriptions that the merge must not add.
+    /// - Returns: the subscriptions that the other copy no longer has, which the merge must not restore.
     mutating func supersede(by lineage: [SessionHome], settled: Set<FilterKey>) -> [FilterKey] {
         guard let original = self.provisional?.original, lineage.contains(where: { $0.includes(original) }) else {
             return []

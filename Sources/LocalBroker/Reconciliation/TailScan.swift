@@ -27,7 +27,7 @@ final class TailScan {
         self.readPage(last: self.session.state.log.lastMessage, deadline: deadline, done)
     }
 
-    /// Skips the messages above a number, if all others have been read.
+    /// Skips the messages above `number`, provided that all messages up to it have been read.
     func skipAppended(after number: UInt64) {
         if self.cursor >= number { self.cursor = self.session.state.log.lastMessage }
     }

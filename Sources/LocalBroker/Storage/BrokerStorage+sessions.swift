@@ -6,15 +6,15 @@ import Synchronization
 
 /// Loads the sessions of an earlier process.
 extension BrokerStorage {
-    /// How many waiting messages a start reads. The others are read when their clients come.
+    /// How many queued messages are read at startup. The others are read when their clients connect.
     static let loadedCountMax = 20_000
     private static let loadedBytesMax: Int = 4 << 20
     private static let mergeSecondsMax: UInt32 = 60
 
-    /// A session while it is read. It is large, and as a value of a dictionary it would be copied again and again.
+    /// A session that is being loaded. This is a class because a large dictionary value would be copied on each change.
     private final class Loading {
         var session: LoadedSession
-        /// It was stored as provisional, so the stored time of its will is postponed already.
+        /// The session was stored as provisional, so the stored time of its will already includes the postponement.
         var wasProvisional: Bool = false
         let isOutbox: Bool
 
@@ -26,12 +26,13 @@ extension BrokerStorage {
         var isRemnant: Bool { self.session.state.provisional?.isRemnant == true }
     }
 
-    /// Gives every stored session to a shard. When this returns, messages reach them.
+    /// Assigns every stored session to a shard. When this returns, their routes are in effect.
     ///
-    /// - Parameter areGone: another node has them all, so they end here.
-    /// - Parameter hasSuccessor: another node has taken over an older state of them, and may have their clients.
-    /// - Returns: how many have ended so.
-    /// - Throws: `BrokerError` if they cannot be read.
+    /// - Parameter areGone: other nodes have adopted all sessions, so they are deleted here.
+    /// - Parameter hasSuccessor: another node has promoted an older replica of the sessions, and may have their
+    ///   clients.
+    /// - Returns: how many sessions were deleted because of `areGone`.
+    /// - Throws: `BrokerError` if the storage cannot be read.
     @discardableResult
     func loadSessions(
         into shards: [NIOLoopBound<Shard>],
@@ -94,7 +95,7 @@ extension BrokerStorage {
         var willOwners: [UInt64: OfflineAccess.Owner] = [:]
         for (number, ended) in expired.sorted(by: { $0.key < $1.key }) {
             if sessions[number] == nil { self.submit(.delete(.session(number))) }
-            // The will of a session that is not kept stays stored until it is published.
+            // The will of a session that is not persistent stays stored until it is published.
             if ended.expirySeconds != 0 { self.submit(.delete(.will(session: number))) }
             willOwners[number] = OfflineAccess.Owner(
                 clientID: ClientID(text: ended.clientID),
@@ -125,7 +126,7 @@ extension BrokerStorage {
             isPromoted: standsIn != nil
         )
         if areGone {
-            // So has it their wills.
+            // The adopting nodes have taken over the wills too.
             for will in wills { self.submit(.delete(.will(session: will.session))) }
             wills = []
         }
@@ -142,8 +143,8 @@ extension BrokerStorage {
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         shared.directory.reserveCapacity(sessions.count)
         var remnants: [[LoadedSession]] = Array(repeating: [], count: shards.count)
-        // If a client has two sessions, the later one counts: the end of the earlier one was not stored in time.
-        // Remnants come last, and add their messages to the session that counts.
+        // If a client has two sessions, the later one wins: the end of the earlier one was not stored in time. Residual
+        // queues come last, and add their messages to the session that has won.
         let ordered: [(key: UInt64, value: Loading)] = sessions.sorted { $0.key > $1.key }
         for (number, loading) in ordered.filter({ !$0.value.isRemnant }) + ordered.filter({ $0.value.isRemnant }) {
             var session = loading.session
@@ -154,7 +155,7 @@ extension BrokerStorage {
                 marks[ProvisionalSession.settingName(ofSession: number)] = nil
                 continue
             }
-            // Neither the client nor the original session has had a remnant's messages.
+            // Neither the client nor the original session has had a residual queue's messages.
             let known: OutboundLog = loading.isRemnant ? OutboundLog() : session.state.log
             if !loading.wasProvisional || loading.isRemnant {
                 // A replica that was promoted before has also queued messages that its primary never had.
@@ -258,9 +259,10 @@ extension BrokerStorage {
         )
     }
 
-    /// Gives delayed wills to their sessions. If a client was connected until the end, the delay begins now.
+    /// Assigns delayed wills to their sessions. If a client was connected when the last process ended, its delay begins
+    /// now.
     ///
-    /// - Returns: the wills to publish at once, and the highest number of all.
+    /// - Returns: the wills to publish at once, and the highest session number of any will.
     private func readWills(
         into sessions: [UInt64: Loading],
         _ shared: BrokerShared,
@@ -308,7 +310,7 @@ extension BrokerStorage {
         return (due, last)
     }
 
-    /// Puts messages into their sessions' queues, and counts those that stay in the storage only.
+    /// Loads messages into their sessions' queues, and counts those that stay in the tails.
     ///
     /// The writer deletes deliveries without a session in the background. It needs them to find their messages, so
     /// sessions that end during loading must not be removed with `deleteSession`.
@@ -320,7 +322,7 @@ extension BrokerStorage {
         var orphans: Set<UInt64> = []
         var loadedCount = 0
         var loadedBytes: Int = 0
-        // Deliveries come session by session.
+        // Deliveries are ordered by session.
         var current: (number: UInt64, loading: Loading?)?
         func owner(of delivery: Stored.Delivery) -> Loading? {
             if current?.number != delivery.session { current = (delivery.session, sessions[delivery.session]) }
@@ -330,7 +332,7 @@ extension BrokerStorage {
             counts.add(delivery.message)
             last = max(last, delivery.message)
             if owner(of: delivery)?.isOutbox == true { return false }
-            // A remnant's messages may have to move to another session.
+            // A residual queue's messages may have to move to another session.
             if owner(of: delivery)?.isRemnant == true { return true }
             let hasRoom: Bool = loadedCount < Self.loadedCountMax && loadedBytes < Self.loadedBytesMax
             let memory = hasRoom ? self.queueMemoryBytes : 0
@@ -371,8 +373,9 @@ extension BrokerStorage {
         return (last, orphans.max() ?? 0)
     }
 
-    /// Sessions by their numbers. The caller deletes the expired ones. If a client was connected until the end, its disconnect is
-    /// stored now, so that its session ends in time even if the broker starts again and again.
+    /// Reads the sessions, keyed by number. The caller deletes the expired ones. If a client was connected when the
+    /// last process ended, its disconnect is stored now, so that its session expires on time even if the broker keeps
+    /// restarting.
     ///
     /// - Parameter wallLead: how far the wall clock is ahead of the broker's. Sessions of one client are ordered by the
     ///   wall clock.

@@ -7,9 +7,9 @@ import Synchronization
 
 /// Where a broker stores what must outlive its process.
 public enum StorageChoice: Sendable {
-    /// Nowhere.
+    /// Nothing is stored.
     case none
-    /// In a data directory, which is created if need be.
+    /// In a data directory, which is created if necessary.
     case directory(String)
     /// In the application's own storage, which the broker closes when it stops.
     case custom(any Storage)
@@ -17,9 +17,10 @@ public enum StorageChoice: Sendable {
 
 /// Identifies a broker, and each start of it.
 package struct BrokerIdentity: Sendable, Equatable {
-    /// The name by which other nodes know it.
+    /// The name by which other nodes know the broker.
     package var name: String
-    /// Rises with each start, if it can be stored, and is never below the wall clock's milliseconds at the start.
+    /// Increases with each start, provided that it can be stored, and is never below the wall clock at the start, in
+    /// milliseconds.
     package var bootEpoch: UInt64
 
     /// For a broker that starts for the first time.
@@ -28,10 +29,10 @@ package struct BrokerIdentity: Sendable, Equatable {
         self.bootEpoch = nowMilliseconds
     }
 
-    /// The boot epoch of this start, by the last one that is stored.
+    /// Derives the boot epoch of this start from the last stored one.
     ///
-    /// - Parameter isStored: whether this one can be stored. If not, the next start may find the same last one, with a
-    ///   wall clock that is behind. So the machine's uptime is added, to make the two differ.
+    /// - Parameter isStored: whether the new epoch can be stored. If not, the next start may find the same last epoch
+    ///   and a wall clock that is behind. The machine's uptime is then added, so that the two epochs differ.
     static func bootEpoch(after last: UInt64, at now: ClockReading, isStored: Bool = true) -> UInt64 {
         let distance = isStored ? 1 : 1 + now.uptime.uptimeNanoseconds / 1_000_000
         let (next, isOver) = last.addingReportingOverflow(distance)
@@ -44,23 +45,23 @@ struct BrokerStorage: Sendable {
     private static let bootEpochName = "incarnation"
     private static let nameName = "name"
     private static let sessionsName = "sessions"
-    /// How many positions of peers are kept after a restart, the latest ones: nodes come and go.
+    /// How many peer positions are kept after a restart. Nodes come and go, so only the latest are kept.
     private static let peerPositionsMax = 256
     /// How many values are read at a time.
     private static let pageCount = 1000
-    /// For how many deliveries the messages are read at a time. Messages to many sessions are read together, as those
-    /// that came together are stored together.
+    /// How many deliveries have their messages read at a time. Reading across sessions is faster, because messages that
+    /// arrived together are stored together.
     private static let lookupCount = 20_000
 
     private let storage: any Storage
     let writer: StorageWriter
     let identity: BrokerIdentity
-    /// Continues the clock of the process before.
+    /// Continues the clock of the previous process.
     let clock: SteadyClock
     let downtime: Downtime
-    /// How far the process before had followed its peers.
+    /// The position that the previous process had reached in each peer's stream.
     let peerPositions: [PeerPosition]
-    /// The cluster members that the process before had met.
+    /// The cluster members that the previous process knew.
     let knownMembers: [KnownMember]
     let membership: StoredMembership
     let directoryID: DataDirectoryID?
@@ -68,19 +69,20 @@ struct BrokerStorage: Sendable {
     let retiredFolders: [String]
     /// The temporary bans that were stored at the start.
     let keptOut: [StoredKeepOut]
-    /// The number of the last batch that an earlier process has stored for copies; 0 for none.
+    /// The number of the last replication batch that an earlier process has stored; 0 for none.
     let lastBatch: UInt64
     let hasHadCopies: Bool
     /// Whether any users, roles or bans were stored at the start.
     let hasDirectory: Bool
-    /// The boot epoch of the last process that had the sessions, and its last batch; nil if no copy has what it stored.
+    /// The boot epoch of the last process that loaded the sessions, and its last batch. The position is nil if no
+    /// replica can have everything that the process stored.
     let lastBootEpoch: UInt64
     let lastPosition: BatchPosition?
-    /// How much memory the messages that wait for one client may take.
+    /// How much memory one session's queued messages may take.
     let queueMemoryBytes: Int
     /// The database has been repaired, and no replica has been in sync since. Another node may have what it lacks.
     let isIncomplete: Bool
-    /// The last corruption that was found in this database or in a replica beside it.
+    /// The last corruption that was found in this database, or in a replica in the same data directory.
     let damage: NIOLockedValueBox<SQLiteStorage.Damage?>
 
     var status: StorageStatus {
@@ -93,7 +95,7 @@ struct BrokerStorage: Sendable {
         )
     }
 
-    /// Its figures for `$SYS`.
+    /// The storage statistics for `$SYS`.
     var systemFigures: [(name: String, value: Int)] {
         let status = self.status
         return [
@@ -107,8 +109,7 @@ struct BrokerStorage: Sendable {
 
     /// Opens the configured storage and stores the new boot epoch. Nil if nothing is to be stored.
     ///
-    /// - Throws: `BrokerError` if the storage cannot be read, or cannot be written for another reason than a lack of
-    ///   room.
+    /// - Throws: `BrokerError` if the storage cannot be read, or cannot be written for a reason other than a full disk.
     static func open(_ configuration: BrokerConfiguration, at now: ClockReading) async throws -> BrokerStorage? {
         do {
             switch configuration.storage {
@@ -139,8 +140,8 @@ struct BrokerStorage: Sendable {
         }
     }
 
-    /// Checks whether `open` would succeed as soon as no other process uses the directory. If one does, the log says
-    /// so. Changes nothing.
+    /// Checks whether `open` would succeed once no other process uses the directory, and logs if one does. Changes
+    /// nothing.
     static func check(_ configuration: BrokerConfiguration) throws(BrokerError) {
         guard case .directory(let path) = configuration.storage else { return }
         do {
@@ -275,7 +276,7 @@ struct BrokerStorage: Sendable {
         }
     }
 
-    /// This process has the sessions from now on.
+    /// Records that this process has loaded the sessions.
     func noteUse() {
         let use = SessionsUse(last: self.identity.bootEpoch, latest: self.identity.bootEpoch)
         self.submit(.put(.setting(Stored.Setting(name: Self.sessionsName, value: use.value))))
@@ -307,10 +308,11 @@ struct BrokerStorage: Sendable {
         }
     }
 
-    /// Reads all deliveries in order, some at a time. `wants` decides which messages to read.
+    /// Reads all deliveries in order, page by page. `wants` decides which of their messages are read too.
     ///
     /// - Parameters:
-    ///   - isInTail: whether the session's further deliveries stay in the storage. They may go to `onTail` then, in pages.
+    ///   - isInTail: whether the session's remaining deliveries stay in storage. If so, they may be passed to `onTail`
+    ///     as summaries instead of to `body`.
     /// - Throws: `BrokerError` if they cannot be read.
     func forEachDelivery(
         wants: (Stored.Delivery) -> Bool,
@@ -420,7 +422,7 @@ struct BrokerStorage: Sendable {
         }
         switch outcome {
         case .stored?: break
-        // It is long outdated, or cannot be read.
+        // The value is long outdated, or malformed.
         case .superseded?, nil:
             self.submit(.deleteRetained(topic: value.topic, stamp: value.stamp))
         case .countLimit?, .bytesLimit?:
@@ -433,12 +435,12 @@ struct BrokerStorage: Sendable {
         }
     }
 
-    /// Changes something while the broker is loading the storage.
+    /// Submits a change while the broker is loading the storage.
     func submit(_ entry: JournalEntry) {
         self.writer.submit(StorageSubmission(entries: [entry]), from: 0)
     }
 
-    /// Writes until `close`, and tells the shards what is stored.
+    /// Runs the writer until `close`, and reports to the shards what has been stored.
     ///
     /// - Parameter loop: provides the writer's clock and timer, unless the writer gets a thread of its own.
     func run(_ mailboxes: [ShardMailbox], on loop: any EventLoop) async {
@@ -477,10 +479,11 @@ struct BrokerStorage: Sendable {
     }
 }
 
-/// Which process had the stored sessions last. One that ends early in its start never has them.
+/// Records which process last loaded the stored sessions. A process that exits early in its start never loads them.
 private struct SessionsUse {
     var last: UInt64
-    /// The latest process that has noted this. If there was a later one, it was of an earlier release, and had them.
+    /// The latest process that has written this record. Any later process was of an earlier release, and did load the
+    /// sessions.
     var latest: UInt64
 
     init(last: UInt64, latest: UInt64) {

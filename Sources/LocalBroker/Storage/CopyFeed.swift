@@ -1,20 +1,20 @@
 import NIOCore
 import Synchronization
 
-/// Gives copies what the writer has written, and keeps the answers that wait for them.
+/// Passes the writer's batches to the replicas, and holds their tickets until the replicas have confirmed them.
 final class CopyFeed: Sendable {
     private struct State {
         var lastBatch: UInt64
-        /// No copy has the last batch that was answered.
+        /// The last batch that was reported has reached no replica.
         var isBehind = false
         var hasPosition = false
         /// `BatchPosition.answered` as it was last written.
         var storedAnswered: UInt64 = 0
-        /// Batches that the copies do not have yet, and who waits for them.
+        /// The batches that the replicas have yet to confirm, with their tickets.
         var waiting = CircularBuffer<(batch: UInt64, tickets: [StorageWriter.Ticket])>()
-        /// Answers that are being given.
+        /// How many calls are reporting tickets at the moment.
         var answering = 0
-        /// Waits for all of this.
+        /// The caller of `finish`, which waits until `isIdle`.
         var end: CheckedContinuation<Void, Never>?
 
         var isIdle: Bool { self.waiting.isEmpty && self.answering == 0 }
@@ -33,19 +33,21 @@ final class CopyFeed: Sendable {
 
     var lastBatch: UInt64 { self.state.withLock { $0.lastBatch } }
 
-    /// Whether this process has stored the number of a batch. Without one, the next process cannot tell that a copy was
-    /// complete, and would revive sessions that have moved.
+    /// Whether this process has stored an up-to-date batch position. Without one, the next process cannot tell that a
+    /// replica was complete, and would revive sessions that have migrated.
     ///
-    /// The position is also outdated when batches are acknowledged without their replica. The next process would take that
-    /// replica for complete, and discard them.
+    /// The position is also outdated once batches are acknowledged without their replica. The next process would take
+    /// that replica for complete, and discard those batches.
     var hasPosition: Bool {
         let isAlone: Bool = self.copies.answered == nil
         return self.state.withLock { $0.hasPosition && !(isAlone && $0.storedAnswered < $0.lastBatch) }
     }
 
-    /// Makes a batch of changes that are to be written, and adds its number to them; nil if there is nothing to copy.
+    /// Creates the replication batch for a write, and adds the batch's position to `changes`. Returns nil if there is
+    /// nothing to replicate.
     ///
-    /// - Parameter isAwaited: whether someone waits for the copies. If they lack earlier changes, there is a batch without any.
+    /// - Parameter isAwaited: whether a ticket waits for the replicas. If they lack earlier changes, even a write
+    ///   without replicated changes then gets an empty batch.
     func makeBatch(_ changes: inout [StorageChange], isAwaited: Bool) -> StoredBatch? {
         let copied = changes.filter(\.isCopied)
         let isBatch = !copied.isEmpty || isAwaited && self.state.withLock({ $0.isBehind })
@@ -58,11 +60,12 @@ final class CopyFeed: Sendable {
         return isBatch ? StoredBatch(number: number, changes: copied) : nil
     }
 
-    /// Hands over what is written.
+    /// Passes a batch that has been written locally to the replicas.
     ///
     /// - Parameters:
-    ///   - batch: nil if nothing of it is copied. Its tickets wait all the same, for the batches before.
-    ///   - answer: called when the copies have all that the tickets wait for, or with false if none will have it soon.
+    ///   - batch: nil if none of the changes are replicated. The tickets still wait for earlier batches.
+    ///   - answer: called when the replicas have everything that the tickets wait for, or with false if no replica will
+    ///     have it soon.
     func onWritten(
         _ batch: StoredBatch?,
         _ tickets: [StorageWriter.Ticket],
@@ -108,7 +111,7 @@ final class CopyFeed: Sendable {
         end?.resume()
     }
 
-    /// Waits until the copies have all that was handed over, or are not waited for any more.
+    /// Waits until the replicas have confirmed all batches, or are no longer awaited.
     func finish() async {
         await withCheckedContinuation { continuation in
             let isIdle = self.state.withLock { state in
@@ -120,15 +123,15 @@ final class CopyFeed: Sendable {
     }
 }
 
-/// The number of the last batch, as it is stored.
+/// The stored position of the last replication batch.
 struct BatchPosition {
     static let settingName = "batch"
 
-    /// The process that has given the number.
+    /// The process that assigned the number.
     var bootEpoch: UInt64
     var number: UInt64
-    /// The last batch whose answers may have gone out when this one was written. A copy that has it has all that was
-    /// acknowledged, but for what came within moments of the end.
+    /// The last batch that may have been acknowledged when this one was written. A replica with that batch has
+    /// everything that was acknowledged, except in the last moments of the process.
     var answered: UInt64
 
     init(bootEpoch: UInt64, number: UInt64, answered: UInt64) {
@@ -140,7 +143,7 @@ struct BatchPosition {
     /// Nil if the setting is malformed.
     init?(_ setting: Stored.Setting) {
         let numbers = setting.value.split(separator: " ").compactMap { UInt64($0) }
-        // There is always a next one.
+        // The limit ensures that later numbers cannot overflow.
         guard numbers.count == 3, numbers[1] < 1 << 63 else { return nil }
         self.init(bootEpoch: numbers[0], number: numbers[1], answered: numbers[2])
     }
@@ -149,8 +152,8 @@ struct BatchPosition {
         Stored.Setting(name: Self.settingName, value: "\(self.bootEpoch) \(self.number) \(self.answered)")
     }
 
-    /// The number that a new process goes on from. If the last process has given none, it may have changed something
-    /// without copies, as earlier releases do. Then no copy may count as complete.
+    /// The number from which a new process continues. If the last process assigned none, it may have made changes
+    /// without replication, as earlier releases do. A number is then skipped, so that no replica counts as complete.
     func last(after bootEpoch: UInt64) -> UInt64 {
         bootEpoch == self.bootEpoch ? self.number : self.number + 1
     }

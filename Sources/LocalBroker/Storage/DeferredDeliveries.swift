@@ -2,46 +2,48 @@ import NIOCore
 
 /// QoS 1 messages that were just sent to connected clients and are not stored yet. A value without IO or clock.
 ///
-/// A client nearby acknowledges a message sooner than a disk or a backup would have it. Then there is nothing to store, and
-/// the publisher may be answered. So storing is put off for a moment, and publishers wait for whichever comes first.
+/// A nearby client acknowledges a message sooner than a disk or a replica could store it. There is then nothing to
+/// store, and the publisher can be acknowledged. Storing is therefore deferred briefly, and the publisher waits for the
+/// subscriber's acknowledgement or the write, whichever comes first.
 struct DeferredDeliveries<Waiter> {
     private struct Item {
         let delivery: Stored.Delivery
-        /// Where its record is, counted from the first one ever.
+        /// The position of its record, as an offset into all bytes that were ever appended to `records`.
         let record: Range<Int>
         var isOver = false
     }
 
     private struct Tick {
-        /// How many deliveries had come by its end.
+        /// How many deliveries had been added in total when the tick ended.
         let end: Int
         let due: NIODeadline
         let timerDue: NIODeadline
         let waiter: Waiter?
     }
 
-    /// Among many, a message waits longer, by about the time that it takes to store and copy them.
+    /// Each deferred delivery extends the wait by about the time that it takes to store and replicate it.
     static var delayOfEach: TimeAmount { .microseconds(10) }
     static var delayMax: TimeAmount { .milliseconds(20) }
-    /// After this many acknowledgements in time, the timer is set for `delayMax`, and other ticks notice late deliveries.
-    /// It would otherwise wake the loop for nothing every few messages.
+    /// After this many timely acknowledgements, the timer is set for `delayMax`, and other ticks notice late
+    /// deliveries. The timer would otherwise wake the loop needlessly every few messages.
     static var steadyCount: Int { 16 }
     static var bytesMax: Int { 4 << 20 }
-    /// The receivers of one message are searched one by one.
+    /// The most deliveries of one message that are deferred, because they are searched linearly.
     static var receiversMax: Int { 16 }
 
     /// In the order of their messages' numbers.
     private var items: [Item] = []
-    /// The first one that is not over, and how many were removed from the array.
+    /// The index of the first unfinished item, and how many items have been removed from the array.
     private var head = 0
     private var removed = 0
-    /// Their records, and how many bytes were removed before these. One buffer saves an allocation for each message.
+    /// The items' records, and how many bytes were removed before them. One buffer saves an allocation for each
+    /// message.
     private var records = ByteBuffer()
     private var removedBytes = 0
     /// Acknowledgements mostly come in the order of their messages.
     private var likelyNext = 0
     private var ticks = CircularBuffer<Tick>(initialCapacity: 1)
-    /// How many were acknowledged in time since some were late.
+    /// How many deliveries were acknowledged in time since the last late one.
     private var inTime = 0
 
     var isEmpty: Bool { self.items.isEmpty && self.ticks.isEmpty }
@@ -56,7 +58,7 @@ struct DeferredDeliveries<Waiter> {
     }
 
     /// - Parameter write: appends the message's record.
-    /// - Returns: false if it must be stored at once.
+    /// - Returns: false if the delivery must be stored at once.
     @inline(__always)
     mutating func add(_ delivery: Stored.Delivery, _ write: (inout ByteBuffer) -> Void) -> Bool {
         let count = self.items.count
@@ -70,9 +72,9 @@ struct DeferredDeliveries<Waiter> {
         return true
     }
 
-    /// A delivery is over.
+    /// Marks a delivery as acknowledged or dropped.
     ///
-    /// - Returns: false if it is not among these, so that the storage has to delete it.
+    /// - Returns: false if it is not deferred, so that it must be deleted from storage.
     mutating func finish(session: UInt64, message: UInt64) -> Bool {
         var index = self.likelyNext
         if index >= self.items.count || self.items[index].delivery.message != message
@@ -105,7 +107,7 @@ struct DeferredDeliveries<Waiter> {
         self.ticks.append(Tick(end: end, due: now + delay, timerDue: now + timerDelay, waiter: waiter))
     }
 
-    /// The next one whose deliveries are all over.
+    /// Removes and returns the next waiter whose deliveries are all finished.
     mutating func takeSatisfied() -> Waiter? {
         while self.head < self.items.count, self.items[self.head].isOver { self.head += 1 }
         self.compact()
@@ -116,7 +118,7 @@ struct DeferredDeliveries<Waiter> {
         return nil
     }
 
-    /// Hands out what has waited long enough, to be stored.
+    /// Removes the deliveries whose deferral has expired, and appends them to `entries` for storing.
     mutating func takeLate(now: NIODeadline, _ entries: inout [JournalEntry], _ waiters: inout [Waiter]) {
         let before = entries.count
         while let tick = self.ticks.first, tick.due <= now {
@@ -127,7 +129,7 @@ struct DeferredDeliveries<Waiter> {
         if entries.count > before { self.inTime = 0 }
     }
 
-    /// Hands out everything, to be stored.
+    /// Removes all deliveries, and appends the unfinished ones to `entries` for storing.
     mutating func takeAll(_ entries: inout [JournalEntry], _ waiters: inout [Waiter]) {
         self.take(upTo: self.items.count, &entries)
         while let tick = self.ticks.popFirst() {

@@ -1,12 +1,13 @@
 import NIOCore
 
-/// When clients' packet identifiers of QoS 2 became free, as a copy of their node's storage has seen it.
+/// Records the replication batch in which each QoS 2 packet identifier of a client last became free, as seen by a
+/// replica.
 ///
-/// If the node dies, a client may send a message again. What other nodes got with its identifier before that was free was
-/// another message.
+/// If the primary fails, a client may retransmit a message. Anything that other nodes received with the same identifier
+/// before it became free was a different message.
 package struct FreedIdentifiers: Sendable {
     static let countMax = 65_536
-    /// How many a session takes along.
+    /// How many freed identifiers a session keeps after a failover.
     fileprivate static let countOfSession = 1_000
 
     private struct Event {
@@ -16,7 +17,7 @@ package struct FreedIdentifiers: Sendable {
     }
 
     fileprivate struct Receipt: Sendable {
-        /// The batch that stored it.
+        /// The batch that stored the receipt.
         var batch: UInt64
         /// Its identifier has meant no other message since this batch.
         var since: UInt64
@@ -30,15 +31,16 @@ package struct FreedIdentifiers: Sendable {
     /// Oldest first. Obsolete events remain until the count reaches `compactionCount`.
     private var order = CircularBuffer<Event>()
     private var compactionCount: Int = 0
-    /// What became free up to this batch is not known.
+    /// Identifiers that became free in this batch or earlier are not known.
     private var unknownThrough: UInt64
 
-    /// - Parameter batch: what became free up to this one is not known; `.max` if nothing is.
+    /// - Parameter batch: identifiers that became free in this batch or earlier are not known; `.max` if none are
+    ///   known.
     package init(after batch: UInt64) {
         self.unknownThrough = batch
     }
 
-    /// - Parameter batch: the one that the change is in.
+    /// - Parameter batch: the batch that contains the change.
     package mutating func note(_ change: StorageChange, in batch: UInt64) {
         switch change {
         case .put(.receipt(let receipt)):
@@ -54,9 +56,9 @@ package struct FreedIdentifiers: Sendable {
             if self.receipts[session]?.isEmpty == true { self.receipts[session] = nil }
             self.note(Event(session: session, packetID: packetID, batch: batch))
         case .put(.session(let session)):
-            // It may have been at another node meanwhile, with the same identifiers.
+            // The session may have been at another node in the meantime, and used the same identifiers there.
             self.note(Event(session: session.number, packetID: Shard.confirmationID, batch: batch))
-            // Receipts of the same batch may have come with it.
+            // Receipts in the same batch may have migrated here with the session.
             if let receipts = self.receipts[session.number] {
                 let earlier: [UInt16: Receipt] = receipts.filter { $0.value.batch < batch }
                 self.receipts[session.number] = earlier
@@ -82,9 +84,9 @@ package struct FreedIdentifiers: Sendable {
 
     private func isCurrent(_ event: Event) -> Bool { self.batches[event.session]?[event.packetID] == event.batch }
 
-    /// For each session what its client's messages are known by, if they come again.
+    /// Returns, for each session, the data by which its client's retransmissions are recognized.
     ///
-    /// - Parameter node: the boot epoch of the node that died.
+    /// - Parameter node: the boot epoch of the failed primary.
     package func formerNodes(_ node: UInt64) -> FormerNodes {
         var former = FormerNodes(node: node, batch: self.unknownThrough)
         former.receipts = self.receipts
@@ -99,7 +101,7 @@ package struct FreedIdentifiers: Sendable {
     }
 }
 
-/// What the sessions of a dead node take along.
+/// The source of a `FormerNode` for each session of a failed primary.
 package struct FormerNodes: Sendable {
     fileprivate var sessions: [UInt64: FormerNode] = [:]
     fileprivate var receipts: [UInt64: [UInt16: FreedIdentifiers.Receipt]] = [:]
@@ -112,7 +114,7 @@ package struct FormerNodes: Sendable {
         self.other = FormerNode(node: node, batch: batch, messages: [])
     }
 
-    /// - Parameter copied: the packet identifiers of messages that the copy has.
+    /// - Parameter copied: the packet identifiers of the messages that the replica has.
     func former(of session: UInt64, copied: [UInt16]) -> FormerNode {
         var former = self.sessions[session] ?? self.other
         let known = Dictionary(former.messages.map { ($0.packetID, $0.batch) }) { max($0, $1) }

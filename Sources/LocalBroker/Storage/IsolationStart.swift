@@ -1,7 +1,7 @@
 import DunlinStorage
 import Synchronization
 
-/// Since when a node has had no link to another member. What it has accepted since then exists nowhere else.
+/// The time since which a node has had no link to another member. Data accepted since then exists nowhere else.
 package struct IsolationStart: Sendable, Equatable {
     static let settingName: String = "isolated-since"
 
@@ -32,7 +32,7 @@ extension Broker {
     /// Whether this process has had a client, a connected bridge or a message from its application.
     package var hasServed: Bool { self.shared.absence.hasServed.load(ordering: .relaxed) }
 
-    /// As an earlier process has stored it.
+    /// The value that an earlier process has stored.
     package var storedIsolation: IsolationStart? { self.storage?.host.membership.isolation }
 
     package func isolationStart(secondsAgo: UInt64) -> IsolationStart {

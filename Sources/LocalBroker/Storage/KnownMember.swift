@@ -1,6 +1,6 @@
 import NIOCore
 
-/// A cluster member that this broker has met, and its address.
+/// A cluster member that this broker has been in contact with, and its address.
 package struct KnownMember: Sendable, Hashable {
     static let settingName = "members"
     /// Precedes the name on an additional line for a member that has left. Earlier releases skip it as malformed.
@@ -37,7 +37,7 @@ package struct KnownMember: Sendable, Hashable {
         }
     }
 
-    /// Stores all members in one value, with a line for each: host, port and name. Our nodes' names have no line ends.
+    /// Encodes all members in one value, with a line for each: host, port and name. Names with line breaks are skipped.
     static func setting(_ members: [KnownMember]) -> Stored.Setting {
         let lines = members.filter { !$0.name.isEmpty && !$0.name.contains(where: \.isNewline) }
             .flatMap { (member: KnownMember) -> [String] in

@@ -2,17 +2,18 @@ import Synchronization
 
 /// Keeps everything in memory. An application may stop a broker and start another one with the same storage.
 ///
-/// A page costs what is on it, the end of a session what that has, and a change one search.
+/// Reading a page or deleting a session takes time proportional to its size, and a change takes one search.
 public final class MemoryStorage: Storage {
     private let tables = Mutex(MemoryTables())
     private let keepsRetained: Bool
 
-    /// Makes an empty one.
+    /// Creates an empty storage.
     public init() {
         self.keepsRetained = true
     }
 
-    /// Makes an empty one for what is copied to other nodes. They have the retained messages, so it leaves these out.
+    /// Creates an empty storage for a node that only needs one for replication. It omits retained messages, which the
+    /// other nodes already have.
     package static func forCopies() -> MemoryStorage { MemoryStorage(keepsRetained: false) }
 
     private init(keepsRetained: Bool) {
@@ -39,7 +40,7 @@ public final class MemoryStorage: Storage {
     public func close() async throws {}
 }
 
-/// Each table in the order of its keys.
+/// The tables, each sorted by key.
 private struct MemoryTables: Sendable {
     private var settings = SortedList<Stored.Setting>()
     private var sessions = SortedList<Stored.Session>()
@@ -118,7 +119,7 @@ private struct MemoryTables: Sendable {
         case (.retained, nil): self.retained.values(limit).map { .retained($0) }
         case (.retained, .retained(let topic)?):
             self.retained.values(after: BytesPlace(topic), limit).map { .retained($0) }
-        // A key of another table has nothing behind it.
+        // No values follow a key that belongs to another table.
         default: []
         }
     }

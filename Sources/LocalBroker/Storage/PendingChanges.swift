@@ -3,8 +3,8 @@
 /// A later change replaces an earlier one with the same key. So a message that is delivered before it was written is
 /// never written. Its record is written for the first session that gets it, and deleted with the last.
 ///
-/// Most new messages are not changed before they are written. They are only appended to a journal, which is sorted into the
-/// dictionary when a change may concern one of them.
+/// Most new messages do not change before they are written. They are therefore only appended to the array `journal`,
+/// which is moved into the dictionary when a change may concern one of them.
 struct PendingChanges: Sendable {
     private struct Change: Sendable {
         /// Nil to delete the value.
@@ -27,7 +27,7 @@ struct PendingChanges: Sendable {
     private var journal: [StorageChange] = []
     private var lowestJournaled = UInt64.max
     private var deletedSessions: Set<UInt64> = []
-    /// Sessions that have ended while the storage has deliveries of them, with higher numbers than these.
+    /// Ended sessions that still have deliveries in storage, each with the message number after which those begin.
     private(set) var tails: [UInt64: UInt64] = [:]
     /// Retained values to delete: by topic, up to this stamp.
     private var deletedRetained: [[UInt8]: UInt64] = [:]
@@ -43,7 +43,7 @@ struct PendingChanges: Sendable {
     }
 
     /// - Parameters:
-    ///   - deliveries: all that the storage has.
+    ///   - deliveries: the counts of all stored deliveries.
     ///   - orphans: the numbers of sessions that have deliveries but do not exist.
     mutating func onLoaded(_ deliveries: MessageCounts, orphans: Set<UInt64>) {
         self.deliveries = deliveries
@@ -65,7 +65,8 @@ struct PendingChanges: Sendable {
             if case .delivery(_, let message) = key, self.deliveries.remove(message) { self.delete(.message(message)) }
         case .deleteSession(let number): self.deletedSessions.insert(number)
         case .endSession(let number, let message):
-            // Delete this first: if the process ends before the rest is found, nobody owns that.
+            // The session's row is deleted first. If the process exits before the tail has been deleted, the remaining
+            // deliveries are orphans, which the next start removes.
             self.delete(.session(number))
             self.tails[number] = message
         case .deleteRetained(let topic, let stamp):
@@ -77,7 +78,7 @@ struct PendingChanges: Sendable {
         }
     }
 
-    /// Deletes the next deliveries of a session that has ended. None means that there are no more.
+    /// Deletes the next deliveries of a session that has ended. An empty list means that there are no more.
     mutating func deleteTail(of session: UInt64, _ messages: [UInt64]) {
         for message in messages { self.add(.delete(.delivery(session: session, message: message))) }
         self.tails[session] = messages.last
@@ -112,8 +113,7 @@ struct PendingChanges: Sendable {
         self.changes[key] = Change(value: value, isNew: isNew)
     }
 
-    /// Shards submit their changes at the end of a tick, so a topic's values may come in another order than their
-    /// stamps.
+    /// Shards submit their changes at the end of a tick, so a topic's values may arrive out of timestamp order.
     private mutating func putRetained(_ new: Stored.Retained) {
         if case .retained(let old)? = self.changes[.retained(topic: new.topic)]?.value, old.stamp > new.stamp { return }
         if let stamp = self.deletedRetained[new.topic] {
@@ -163,13 +163,13 @@ struct PendingChanges: Sendable {
         self.underWay = nil
     }
 
-    /// Nothing was written: joins the changes with later ones.
+    /// The write has failed. Combines its changes with those that were added since, for the next attempt.
     mutating func onFailed() {
         guard let failed = self.underWay.take() else { preconditionFailure("nothing was being written") }
         self.sortJournal()
         let newer = (changes: self.changes, sessions: self.deletedSessions, retained: self.deletedRetained)
         self.changes = failed.changes
-        // Until the next attempt nothing goes to the journal.
+        // Until the next attempt, nothing is appended to `journal`.
         self.highestChanged = .max
         self.journal = failed.journal
         self.sortJournal()
@@ -179,7 +179,7 @@ struct PendingChanges: Sendable {
         for (key, change) in newer.changes {
             switch change.value {
             case .retained(let value)?: self.putRetained(value)
-            // Deleted values are still there, and new ones still missing.
+            // The storage still has the values that were to be deleted, and still lacks the new ones.
             case let value?: self.put(value, isNew: change.isNew)
             case nil: self.delete(key)
             }

@@ -33,9 +33,9 @@ struct RecentArrivals: Sendable {
         }
     }
 
-    /// The entries are dropped after such a period without use.
+    /// The entries are dropped after this long without use.
     static var idleTime: TimeAmount { .seconds(5) }
-    /// So many take 8 MiB. Further messages are not shared.
+    /// This many entries take 8 MiB. Further messages are not shared.
     static var numbersMax: Int { 196_608 }
     private static var recordsMax: Int { 1024 }
     private static var bytesMax: Int { 8 << 20 }
@@ -46,9 +46,9 @@ struct RecentArrivals: Sendable {
     /// The latest records, so that the changes of many sessions share their memory until they are written.
     private var records: [UInt64: [UInt8]] = [:]
     private var bytes: Int = 0
-    /// The next free low bits, by the rest of a number.
+    /// The next free value of the low six bits, keyed by the remaining bits of a number.
     private var nextFree: [UInt64: UInt64] = [:]
-    /// The numbers that it has given out, without their low bits. Free values below them may have been used before.
+    /// The range of the assigned numbers, without their low bits. Free values below it may have been used before.
     private var sequences: ClosedRange<UInt64>?
     private var floor: UInt64 = 0
     private var wasUsed: Bool = false
@@ -57,7 +57,7 @@ struct RecentArrivals: Sendable {
 
     func record(numbered number: UInt64) -> [UInt8]? { self.records[number] }
 
-    /// - Parameter last: the number before it in the queue.
+    /// - Parameter last: the number of the preceding message in the queue.
     /// - Parameter next: returns a new number above the given one.
     mutating func number(
         _ record: UnsafeRawBufferPointer,

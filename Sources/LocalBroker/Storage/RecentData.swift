@@ -1,7 +1,7 @@
 import DunlinClusterTypes
 import DunlinStorage
 
-/// Copies the part of a retired database that the cluster lacks: what the node has accepted while it served alone.
+/// Copies the part of a retired database that the cluster lacks: the data that the node accepted while it was isolated.
 ///
 /// The node starts with the copy, and the usual merges take it to the other members.
 struct RecentData {
@@ -46,7 +46,8 @@ struct RecentData {
         var sessions = try await self.copyQueues(since: start)
         try await self.copy(.sessions) { value in
             guard case .session(let session) = value else { return false }
-            // Loading gives the time of the start to a session whose client was connected when its node failed.
+            // If a client was connected when its node failed, loading has set its disconnect time to that of the
+            // restart.
             let wasUsed = session.disconnectedAt == 0 || session.disconnectedAt > start.clock
             if wasUsed, !unresumed.contains(ProvisionalSession.settingName(ofSession: session.number)) {
                 sessions.insert(session.number)

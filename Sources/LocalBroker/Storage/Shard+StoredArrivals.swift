@@ -1,8 +1,9 @@
 import Protocol
 
-/// Stores what a session brings from another shard or node.
+/// Stores the state of a session that has arrived from another shard or node.
 extension Shard {
-    /// Stores messages that came for a session while it was on its way here. They are sent when that is done.
+    /// Stores the messages that were queued for a session while it was arriving. QoS 2 messages are sent only after
+    /// that.
     func storeEarly(_ session: Session) {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.histories.update(session)
@@ -20,7 +21,7 @@ extension Shard {
         if last > session.state.log.storedThrough { self.sendWhenStored(session, last) }
     }
 
-    /// Stores what a session from another node brought with it, except waiting messages.
+    /// Stores the state of a session that has migrated here, except for its waiting messages.
     private func storeMoved(_ session: Session, isNew: Bool) {
         session.isUnstored = false
         var owed: [FilterKey: RetainedCursor] = [:]
@@ -36,7 +37,8 @@ extension Shard {
         for packetID in session.state.received.all where !session.state.unconfirmed.contains(packetID) {
             self.storeReceipt(packetID, of: session)
         }
-        // Its old owner has waited for the peers. Without this, its messages would be published again if this node died.
+        // The source has already waited for the peers. Without the confirmation, the session's messages would be
+        // published again if this node failed.
         self.storeConfirmation(of: session)
         var log = session.state.log
         session.state.log = OutboundLog()

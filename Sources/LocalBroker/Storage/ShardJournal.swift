@@ -1,7 +1,56 @@
 import NIOCore
 import Protocol
 
-/// What a shard submits to the storage writer at the end of its tick, and who waits for it.
+/// Collects one shard's changes during a tick, submits them to the `StorageWriter`, and tracks who waits for them.
+///
+/// An acknowledged message must survive a crash, but a shard must never block on the disk, and one sync per message
+/// would be far too slow. Shards therefore only describe their changes, and a single writer commits those of all shards
+/// together.
+///
+/// - An *entry* (`JournalEntry`) is one change. A *submission* has the entries and reads of one tick.
+/// - A *promise* (`StoragePromise`) is shared by everything in a tick that waits for storage, such as a PUBACK.
+/// - A *ticket* identifies a submission with promises. The writer returns it with the result.
+/// - A *group* (`StorageGroup`) ties submissions of several shards into one transaction.
+///
+/// The invariant is that a promise is fulfilled as `stored` only when each delivery of its tick has been stored, and
+/// replicated if there are replicas, or has been acknowledged by its subscriber.
+///
+/// ```text
+/// shard                                      storage writer                        replicas
+/// store, awaitStorage
+/// end of the tick: handInJournal  ------->   SubmissionQueue: complete the groups
+///                                            WriteSchedule: wait until due
+///                                            PendingChanges: combine by key
+///                                            write one transaction       ------->  store the batch
+/// onStored: fulfill the promise   <-------   report the tickets          <-------  confirm
+/// send PUBACK
+/// ```
+///
+/// ## Deferred deliveries
+///
+/// A QoS 1 delivery to a subscriber with a short round trip is *deferred*: it stays in `DeferredDeliveries` for up to
+/// 20 ms. If the subscriber acknowledges it in time, nothing is written, and `Shard.answerDelivered` fulfills the
+/// promise. An *ordered* change, one that is added with `Shard.store`, must not overtake these deliveries, so it ends
+/// all deferrals. So does a read.
+///
+/// ## Atomicity
+///
+/// A QoS 2 message must be stored in the same transaction as its receipt or link position, or a crash could lose or
+/// duplicate it. The shard therefore submits nothing while a fan-out is unfinished, or while an arriving session has
+/// messages that it cannot store yet (`arriving`). Deliveries on other shards join the transaction through a
+/// `StorageTie`.
+///
+/// ## Failures
+///
+/// - If a write fails, its promises are fulfilled as `failed`, and their messages are not acknowledged as accepted. The
+///   writer keeps the changes and retries them. `Shard.whenStored` waits for a successful attempt, while
+///   `Shard.afterStorage` continues after the first.
+/// - If the disk is full, new messages wait in the `StorageBacklog` while deletions commit. Promises are *partial*
+///   until the backlog before them has been written.
+/// - A crash loses the changes that were not written. Their messages were not acknowledged, so the publishers send them
+///   again. A lost deletion repeats a QoS 1 delivery.
+///
+/// `docs/internals/write-path.md` has the timings.
 struct ShardJournal {
     fileprivate var entries: [JournalEntry] = []
     /// The promise that everything collected so far will be stored.
@@ -14,21 +63,22 @@ struct ShardJournal {
     fileprivate var urgency: WriteUrgency = .lazy
     /// How many of the entries allow the urgency `background`.
     fileprivate var backgroundCount: Int = 0
-    /// The same for `transient`.
+    /// How many of the entries allow the urgency `transient`.
     fileprivate var transientCount: Int = 0
     /// This tick has deliveries that overtake the deferred ones.
     fileprivate var hasUndeferred: Bool = false
     /// The last ticket that every deferred promise must wait for.
     fileprivate var barrier: UInt64 = 0
-    /// Link positions, one for each peer, up to which every delivery is finished or submitted. They can wait for another
-    /// write: a peer does not resend what was acknowledged, and a restarted node lets it resume further on.
+    /// Link positions, one for each peer, up to which every delivery is finished or submitted. They can wait for
+    /// another write, because a peer does not resend acknowledged messages, and a restarted node lets it resume at a
+    /// later position.
     fileprivate var positions: [PeerPosition] = []
     fileprivate var isPositionTimerArmed: Bool = false
     /// Promises of earlier ticks whose deliveries are not deferred any more.
     fileprivate var earlierPromises: [StoragePromise] = []
-    /// This tick has a change that must be stored at once, and in order with all others.
+    /// This tick has an ordered change: one that must be stored at once, and in order with all others.
     fileprivate var isUrgent = false
-    /// Such a change was submitted since the last ticket, or that has failed.
+    /// An ordered change was submitted since the last ticket, or that ticket's write has failed.
     fileprivate var isUnconfirmed = false
     fileprivate var isTimerArmed = false
     /// The promises of earlier submissions, by number.
@@ -43,15 +93,16 @@ struct ShardJournal {
     fileprivate(set) var messageCount: UInt64 = 0
     /// Shards that must store this tick's messages for their sessions; one bit for each.
     var awaitedShards: UInt64 = 0
-    /// The same for clients' QoS 1 messages, which need no storage if their subscribers acknowledge them first.
+    /// Like `awaitedShards`, for clients' QoS 1 messages. These need no storage if their subscribers acknowledge them
+    /// first.
     var confirmingShards: UInt64 = 0
     fileprivate var skipsWriteDelay: Bool = false
-    /// The same for the next messages from a peer.
+    /// A peer has asked that its next messages skip the write delay.
     var hasPeerWriteRequest: Bool = false
     /// The last of the publishers' write requests that the outbox has followed.
     var outboxWriteRequest: UInt64 = 0
     var writeObservers: [@Sendable () -> Void] = []
-    /// Arriving sessions that have got messages.
+    /// The slots of arriving sessions that have queued messages. Nothing is submitted until they can be stored.
     var arriving: Set<UInt32> = []
     /// Sessions whose histories have changed since the last submission.
     var dirtyHistories: [Session] = []
@@ -61,7 +112,7 @@ struct ShardJournal {
             && self.earlierPromises.isEmpty && (!self.skipsWriteDelay || self.open.isEmpty)
     }
 
-    /// Whether nothing waits for this tick but acknowledgements to clients and peers.
+    /// Whether only acknowledgements to clients and peers wait for this tick.
     private var hasOnlyAcknowledgements: Bool {
         self.reads.isEmpty && self.promise?.afterwards.count == self.promise?.peerWaits
     }
@@ -103,7 +154,8 @@ struct ShardJournal {
         return promise
     }
 
-    /// The promise is not deferred any more. Must be called in the order of the ticks.
+    /// Makes the link positions of a promise that is no longer deferred ready for storing. Must be called in tick
+    /// order.
     fileprivate mutating func releasePositions(of promise: StoragePromise) {
         for position in promise.positions {
             if let index = self.positions.firstIndex(where: { $0.name == position.name }) {
@@ -152,7 +204,7 @@ struct ShardJournal {
 }
 
 extension Shard {
-    /// Adds a change to store. Only with a storage.
+    /// Adds an ordered change, which ends all deferrals. Requires a storage.
     func store(_ entry: JournalEntry) {
         if !self.journal.isUrgent { self.journal.stopDeferring() }
         self.journal.urgency = .immediate
@@ -173,7 +225,8 @@ extension Shard {
         self.beginTick()
     }
 
-    /// Ends the write delay for the changes of this tick and earlier ones, because somebody cannot continue without them.
+    /// Ends the write delay for the changes of this tick and earlier ones, because a client or a transfer is blocked on
+    /// them.
     ///
     /// - Parameter atPeersToo: also for the next messages that go to each peer or to the outbox.
     func skipWriteDelay(atPeersToo: Bool = false) {
@@ -183,13 +236,13 @@ extension Shard {
         self.beginTick()
     }
 
-    /// Reads something after everything that was submitted before is written.
+    /// Requests a read, which sees everything that was submitted before it.
     func read(_ read: TailRead) {
         self.journal.reads.append(read)
         self.beginTick()
     }
 
-    /// The promise that the connection's next answer waits for: everything of this tick and before is stored.
+    /// Returns this tick's promise, which resumes the connection's acknowledgements when it is fulfilled.
     func awaitStorage(for connection: Connection) -> StoragePromise {
         let promise = self.awaitStorage()
         if promise.connections.last !== connection { promise.connections.append(connection) }
@@ -203,16 +256,16 @@ extension Shard {
         return promise
     }
 
-    /// Calls `body` after an attempt to store everything so far. The attempt may fail, as nobody can be kept waiting
-    /// for a broken disk.
+    /// Calls `body` after one attempt to store everything so far, even a failed one, so that a broken disk cannot block
+    /// the caller.
     func afterStorage(ifNeeded isNeeded: Bool, _ body: @escaping () -> Void) {
         guard isNeeded else { return body() }
         self.skipWriteDelay()
         self.awaitStorage().afterwards.append(body)
     }
 
-    /// Submits what was collected, once all messages have reached their receivers. A message's deliveries and its
-    /// receipt must be stored together or not at all.
+    /// Submits the collected changes, but only once all messages have reached their receivers. A message's deliveries
+    /// and its receipt must be stored atomically.
     func handInJournal() {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
         while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
@@ -240,7 +293,8 @@ extension Shard {
         storage.submit(self.journal.takeSubmission(shard: self.index), from: self.index)
     }
 
-    /// Bounds what a peer repeats after a crash here if its link acknowledgements were lost.
+    /// Stores the link positions soon. This bounds how much a peer resends after a crash here, if its link
+    /// acknowledgements were lost.
     private func armPositionTimer() {
         self.journal.isPositionTimerArmed = true
         self.eventLoop.assumeIsolated().scheduleTask(in: WriteSchedule.lazyTime * 2) { [weak self] in
@@ -252,11 +306,11 @@ extension Shard {
         }
     }
 
-    /// Sends the answers whose messages have all been acknowledged before they were stored.
+    /// Fulfills the promises whose deferred deliveries have all been acknowledged by their subscribers.
     func answerDelivered() {
         guard !self.journal.deferred.isEmpty else { return }
         while let promise = self.journal.deferred.takeSatisfied() {
-            // It also promises the ordered changes that were submitted before.
+            // The promise also covers the ordered changes that were submitted before it.
             if self.journal.isUnconfirmed || !self.journal.earlierPromises.isEmpty {
                 self.journal.earlierPromises.append(promise)
                 continue
@@ -282,7 +336,8 @@ extension Shard {
         }
     }
 
-    /// How acknowledgements wait for the other shards that get the current messages, and which shards these are.
+    /// Returns how this tick's acknowledgements wait for the other shards that receive its messages, and a bit for each
+    /// such shard.
     func takeTie() -> (tie: StorageTie, shards: UInt64)? {
         let awaited: UInt64 = exchange(&self.journal.awaitedShards, with: 0)
         let shards: UInt64 = awaited | exchange(&self.journal.confirmingShards, with: 0)
@@ -296,13 +351,13 @@ extension Shard {
         return (.confirmation(bound, skipsWriteDelay: self.journal.skipsWriteDelay), shards)
     }
 
-    /// Makes this submission part of another shard's atomic write. So its changes to a session are also stored before
-    /// later ones here.
+    /// Makes this tick's submission part of another shard's atomic write. That shard's changes to a session are then
+    /// also stored before later ones made here.
     func join(_ group: StorageGroup) {
         self.journal.groups.append(group)
     }
 
-    /// A session moves to another shard. Its changes there must be stored after those made here.
+    /// Ensures that a session's changes on the shard that it moves to are stored after those made here.
     func leaveStored(_ session: Session, to target: Int) {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.histories.onHandOver(of: session)
@@ -313,7 +368,7 @@ extension Shard {
         self.beginTick()
     }
 
-    /// As `leaveStored`, for a session that is not stored yet: its messages are stored together with their receipts.
+    /// Like `leaveStored`, for a session that is not stored yet: its messages are stored together with their receipts.
     /// The target must `join` the group before it changes the session.
     func leaveArrived(_ session: Session, to target: Int) -> StorageGroup? {
         guard self.journal.arriving.remove(session.slot) != nil else { return nil }
@@ -322,7 +377,7 @@ extension Shard {
         return target == self.index ? nil : self.addGroup(parts: 2, source: self.index)
     }
 
-    /// An arriving session has got messages already.
+    /// Holds submissions back if an arriving session has already queued messages.
     func noteEarly(_ session: Session) {
         guard self.shared.storage != nil, !session.state.log.isEmpty else { return }
         self.journal.arriving.insert(session.slot)
@@ -335,12 +390,12 @@ extension Shard {
         return group
     }
 
-    /// The messages that came for a session on its way here are stored from now on.
+    /// Stops holding submissions back for an arriving session, whose messages are now in the journal.
     func onArrivalStored(_ session: Session) {
         if self.journal.arriving.remove(session.slot) != nil { self.beginTick() }
     }
 
-    /// The writer has written what these tickets wait for, or failed.
+    /// Fulfills the promises of these tickets with the result of their write.
     func onStored(_ tickets: [StorageWriter.Ticket], _ isStored: Bool) {
         if !isStored { self.journal.isUnconfirmed = true }
         for ticket in tickets {
@@ -433,9 +488,10 @@ extension Shard {
         self.journal.policy.note(roundTrip: session.roundTrip.value)
     }
 
-    /// Calls `body` when a peer may forget the messages that it has sent so far: each is stored or acknowledged.
+    /// Calls `body` when a peer may delete the messages that it has sent so far, because each is stored or
+    /// acknowledged.
     ///
-    /// - Parameter isExact: some are QoS 2, so the position must be stored in one step with them.
+    /// - Parameter isExact: some messages have QoS 2, so the position must be stored atomically with them.
     func whenPeerMayForget(through position: PeerPosition?, isExact: Bool, _ body: @escaping () -> Void) {
         let promise: StoragePromise = self.awaitStorage()
         if let position { promise.positions.append(position) }
@@ -444,7 +500,7 @@ extension Shard {
         self.whenComplete(promise, body)
     }
 
-    /// A QoS 2 message is sent only when it is stored.
+    /// Allows the session's QoS 2 messages up to `number` to be sent once they are stored.
     func sendWhenStored(_ session: Session, _ number: UInt64) {
         self.whenStored {
             session.state.log.storedThrough = max(session.state.log.storedThrough, number)
@@ -462,18 +518,18 @@ extension Shard {
         promise.afterwards.append {
             guard !promise.isPartial else { return self.whenComplete(promise, body) }
             if promise.outcome == .stored { return body() }
-            // A stopping node gets no replica any more, and each new attempt would keep its writer running.
+            // A stopping node gets no new replica, and each further attempt would keep its writer running.
             if !self.isStopping { self.whenStored(body) }
         }
     }
 
-    /// Calls `done` when everything of a session is stored.
+    /// Calls `done` when all of a session's changes are stored, or at once if it is not a stored session.
     func whenStored(_ session: Session, _ done: @escaping () -> Void) {
         guard session.state.storedNumber != 0 else { return done() }
         self.whenStored(done)
     }
 
-    /// Stores how far a session's messages were delivered.
+    /// Stores the progress of a session's deliveries.
     @inline(__always)
     func storeChanges(of session: Session) {
         guard session.state.log.hasChanges else { return }
@@ -488,15 +544,15 @@ extension Shard {
             }
         }
         session.state.log.forgetChanges()
-        // These may be QoS 0 or 2, or dropped messages, which should not come back.
+        // These may be QoS 0 or 2 deliveries or dropped messages, which a crash should not bring back.
         self.journal.urgency = max(self.journal.urgency, .batched)
     }
 
-    /// A stored message is delivered or dropped.
+    /// Deletes a stored delivery that has been acknowledged or dropped.
     @inline(__always)
     func storeFinished(_ message: UInt64, of session: Session) {
         let number = session.state.storedNumber
-        // This may overtake deferred deliveries, as it is none of them.
+        // This deletion may overtake the deferred deliveries, because it concerns none of them.
         if !self.journal.deferred.finish(session: number, message: message) {
             self.journal.entries.append(.delete(.delivery(session: number, message: message)))
             if session.isBridge, message >= session.bridge?.firstUnacknowledged ?? .max {

@@ -1,4 +1,4 @@
-/// A value that has its place in a `SortedList` by its key.
+/// A value that a `SortedList` orders by its key, `place`.
 protocol SortedValue {
     associatedtype Place: Comparable
 
@@ -6,7 +6,7 @@ protocol SortedValue {
 }
 
 extension SortedList where Element: SortedValue {
-    /// Where the value with this key is, or would be.
+    /// The position that the value with this key has, or would have.
     private func position(of place: Element.Place) -> (Position, isThere: Bool) {
         let position = self.lowerBound { $0.place < place }
         return (position, self[position]?.place == place)
@@ -17,7 +17,7 @@ extension SortedList where Element: SortedValue {
         return isThere ? self[position] : nil
     }
 
-    /// Puts a value in place of the one with the same key.
+    /// Inserts a value, or replaces the one with the same key.
     mutating func put(_ value: Element) {
         let (position, isThere) = self.position(of: value.place)
         if isThere {
@@ -43,7 +43,7 @@ extension SortedList where Element: SortedValue {
         return values
     }
 
-    /// Removes all that belongs to a session.
+    /// Removes all values of a session.
     mutating func removeAll<Part>(of session: UInt64) where Element.Place == SessionPlace<Part> {
         while true {
             let first = self.lowerBound { $0.place.session < session }
@@ -53,7 +53,7 @@ extension SortedList where Element: SortedValue {
     }
 }
 
-/// The place of a value that a session has several of.
+/// The key of a value in a table that has several values for each session.
 struct SessionPlace<Part: Comparable>: Comparable {
     var session: UInt64
     var part: Part

@@ -1,38 +1,39 @@
 package import NIOCore
 import Synchronization
 
-/// Keeps copies of what a broker stores, at other nodes. Answers that wait for the storage wait for the copies too.
+/// Replicates a broker's storage to other nodes. Acknowledgements that wait for storage also wait for the replicas.
 ///
-/// The writer's task calls it, one call at a time, in the order of what it writes and reads. While a call is suspended
-/// nothing is written or read: so copies hold the writer back.
+/// The writer's task makes one call at a time, in the order of its writes and reads. Nothing is written or read while a
+/// call is suspended, which lets replicas apply backpressure to the writer.
 package protocol StorageCopies: Sendable {
     /// The storage has written a batch.
     ///
-    /// - Parameter copied: to be called once for each batch, in order, on any thread: with true if the copies have it, or
-    ///   nobody waits for them any more; with false if no copy has it and it must not be acknowledged. The broker's end
-    ///   waits for the last call.
+    /// - Parameter copied: must be called once for each batch, in order, on any thread. Pass true if the replicas have
+    ///   the batch or are no longer awaited, and false if no replica has it and it must not be acknowledged. The
+    ///   broker's shutdown waits for the last call.
     func onWritten(_ batch: StoredBatch, copied: @escaping @Sendable (Bool) -> Void) async
 
-    /// The last batch whose answers may have gone out; nil while answers wait for no copy.
+    /// The last batch that may have been acknowledged; nil while acknowledgements wait for no replica.
     var answered: UInt64? { get }
 
-    /// What to read next to fill a copy or to compare it; nil for nothing now. The writer asks after each write and after
-    /// `Broker.wakeStorage`, maybe several times before the page comes.
+    /// The next page to read in order to fill or verify a replica; nil if none is needed now. The writer calls this
+    /// after each write and after `Broker.wakeStorage`, possibly several times before it delivers the page.
     func wantedPage() -> StorageRead?
 
-    /// The page that was wanted. It has all earlier batches in it and nothing of later ones, so it cannot bring back what
-    /// was deleted.
+    /// Delivers the requested page. It reflects all earlier batches and no later one, so it cannot restore a deleted
+    /// value.
     ///
-    /// - Parameter isLast: whether the table had no more. What has come behind it since is in later batches.
+    /// - Parameter isLast: whether the page reached the end of the table. Values added since then are in later batches.
     func onPage(_ values: [StoredValue], isLast: Bool) async
 }
 
-/// The changes of one write, but for those of values that are not copied.
+/// The replicated changes of one write.
 package struct StoredBatch: Sendable, Equatable {
-    /// One higher than the last. Also stored, by the same write. A start that changes something before there are copies
-    /// leaves one out, as copies lack these changes.
+    /// One higher than that of the previous batch, and stored by the same write. A process that writes before
+    /// replication has started skips a number, because the replicas lack those changes.
     package var number: UInt64
-    /// In any order. Each key occurs once. There may be none if someone waits for what no copy had.
+    /// In any order, with each key at most once. Empty if the batch only serves to wait for earlier changes that no
+    /// replica had.
     package var changes: [StorageChange]
 
     package init(number: UInt64, changes: [StorageChange]) {
@@ -69,8 +70,8 @@ extension StorageChange {
 }
 
 extension Broker {
-    /// The number of the last batch that was stored while there were copies, by this process or an earlier one; 0 for
-    /// none. One higher if a process has used the storage since that had no copies.
+    /// The number of the last replication batch that this process or an earlier one has stored; 0 for none. It is one
+    /// higher if a process without replication has used the storage since.
     package var lastStoredBatch: UInt64 {
         guard let storage = self.storage?.host else { return 0 }
         return storage.writer.lastBatch ?? storage.lastBatch
@@ -82,13 +83,14 @@ extension Broker {
         self.storage?.host.membership.isRestored == true ? max(1, self.lastStoredBatch) - 1 : self.lastStoredBatch
     }
 
-    /// Whether an earlier process has had copies, so that another node may have taken over the stored sessions.
+    /// Whether an earlier process had replicas, so that another node may have adopted the stored sessions.
     package var hasHadCopies: Bool { self.storage?.host.hasHadCopies ?? false }
 
-    /// Gives copies all that is stored from now on. Must be called only once. A broker without a storage has nothing to copy.
+    /// Replicates everything that is stored from now on. Must be called only once. Does nothing if the broker has no
+    /// storage.
     ///
     /// - Parameter epoch: the boot epoch by which peers know this node.
-    /// - Returns: the number of the batch before their first one.
+    /// - Returns: the number that precedes the first replicated batch.
     @discardableResult
     package func setStorageCopies(_ copies: any StorageCopies, epoch: UInt64) -> UInt64 {
         guard let storage = self.storage?.host else { return 0 }
@@ -99,8 +101,8 @@ extension Broker {
         return last
     }
 
-    /// Succeeds when all that the shards have so far is stored, and copied if there are copies; or when an attempt to
-    /// store it has failed or the time is over.
+    /// Succeeds when all changes of the shards so far are stored, and replicated if there are replicas. It also
+    /// succeeds when an attempt to store them has failed, or after `limit`.
     package func whenStored(within limit: TimeAmount) -> EventLoopFuture<Void> {
         let done = self.linkLoop.makePromise(of: Void.self)
         guard self.storage != nil else {
@@ -108,7 +110,7 @@ extension Broker {
             return done.futureResult
         }
         self.linkLoop.scheduleTask(in: limit) { done.succeed() }
-        // By the second round the shards have what the others posted.
+        // By the second round, each shard has received the messages that the others had posted.
         self.askShards { self.askShards { done.succeed() } }
         return done.futureResult
     }
@@ -123,7 +125,7 @@ extension Broker {
         self.linkShard.awaitStorage().afterwards.append {}
     }
 
-    /// Calls `done` when an attempt has been made to store what each shard has.
+    /// Calls `done` when each shard has made one attempt to store its changes.
     private func askShards(_ done: @escaping @Sendable () -> Void) {
         let rest = Countdown(self.shards.count)
         for shard in self.shards {
@@ -133,7 +135,7 @@ extension Broker {
         }
     }
 
-    /// Lets the storage ask the copies for the page that they want. Safe on any thread.
+    /// Makes the writer call `StorageCopies.wantedPage`. Safe on any thread.
     package func wakeStorage() {
         self.storage?.host.writer.wake()
     }

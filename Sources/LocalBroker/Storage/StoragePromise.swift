@@ -1,4 +1,4 @@
-/// The answers of one tick wait for this: that the storage has everything which the tick submits.
+/// Delays the acknowledgements of one tick until everything that the tick submits is stored. See `ShardJournal`.
 ///
 /// Owned by the shard's event loop.
 final class StoragePromise {
@@ -11,18 +11,18 @@ final class StoragePromise {
     var outcome = Outcome.open
     /// Messages of this tick or an earlier one are waiting for disk space. The outcome covers this tick only.
     var isPartial: Bool = false
-    /// If it is deferred: its tick asked to skip the write delay.
+    /// For a deferred promise: its tick asked to skip the write delay.
     var skipsWriteDelay: Bool = false
-    /// Connections with answers that wait for it.
+    /// The connections whose acknowledgements wait for the promise.
     var connections: [Connection] = []
-    /// Called after each attempt to store.
+    /// Called once when the promise is fulfilled, whether or not the write has succeeded.
     var afterwards: [() -> Void] = []
     /// How many of `afterwards` only acknowledge messages to peers or other shards, and so allow deferral.
     var peerWaits: Int = 0
     /// Link positions that must not be stored while this promise is deferred.
     var positions: [PeerPosition] = []
-    /// If it is deferred: the ticket that it needs besides `ShardJournal.barrier`, and the outcome for those of its
-    /// tick's deliveries that were submitted at once.
+    /// For a deferred promise: the ticket that it needs in addition to `ShardJournal.barrier`, and the promise for
+    /// those of its tick's deliveries that were submitted at once.
     var barrier: UInt64 = 0
     var submittedPart: StoragePromise?
     /// The other shards that have yet to confirm this tick's QoS 1 messages. Only connections wait for them.

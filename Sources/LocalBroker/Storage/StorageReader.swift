@@ -48,8 +48,8 @@ struct StorageReader {
 
     /// Carries out some of the waiting reads. A read that fails stays first in the queue.
     ///
-    /// - Parameter isStored: whether everything submitted before is written. If not, what is found is still right, but
-    ///   more may belong after it.
+    /// - Parameter isStored: whether everything submitted before has been written. If not, the messages that are found
+    ///   are still correct, but further ones may be missing after them.
     mutating func readWaiting(isStored: Bool) async throws {
         // Reads must not keep writes waiting for long.
         for _ in 0..<(isStored ? Self.countAtOnce : self.waiting.count) {
@@ -66,11 +66,11 @@ struct StorageReader {
         }
     }
 
-    /// Reads a page if copies want one.
+    /// Reads a page if a replica needs one.
     func readPage(for copies: any StorageCopies) async throws {
         guard let wanted = copies.wantedPage() else { return }
         let values = try await self.storage.read(wanted.table, after: wanted.after, limit: wanted.limit)
-        // Asked before the next write: while clients publish, that puts more behind the last value each time.
+        // This is checked before the next write. While clients publish, each write would add values after the last one.
         let isLast =
             if let last = values.last, values.count < wanted.limit {
                 try await self.storage.read(wanted.table, after: last.key, limit: 1).isEmpty

@@ -3,7 +3,7 @@ package struct StorageStatus: Sendable, Equatable {
     /// The storage is full, or its health is not `working`.
     package var isFailing: Bool
     package var statistics: StorageStatistics
-    /// Nil unless the database was corrupt at the start, or a replica has been since.
+    /// Nil unless the database was found corrupt at startup, or a hosted replica has been since.
     package var damage: SQLiteStorage.Damage?
     package var health: StorageHealth
 }
@@ -14,7 +14,7 @@ package struct StorageStatistics: Sendable, Equatable {
     package var batches: UInt64 = 0
     package var changes: UInt64 = 0
     package var failures: UInt64 = 0
-    /// How long the writes took together.
+    /// The total time that the writes took.
     package var duration = Duration.zero
 
     mutating func onBatch(changes: Int, duration: Duration) {

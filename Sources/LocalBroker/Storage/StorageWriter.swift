@@ -4,13 +4,28 @@ import NIOPosix
 import Support
 import Synchronization
 
-/// Writes the shards' changes. All that come during one write are written together in the next.
-/// `WriteSchedule` decides when that write starts.
+/// Commits the changes of all shards to the storage, from a single task. `ShardJournal` describes the shards' side.
 ///
-/// Shards submit changes and are told the result by their mailboxes; one task writes. If the storage fails nothing is
-/// forgotten: the changes are tried again together with new ones, and whoever waits is told of each failure.
+/// Submissions that arrive during one write are combined into the next, so the cost of a sync and a replication round
+/// trip is shared by more messages as the load increases. A submission passes through these stages:
+///
+/// 1. `SubmissionQueue` holds it until all parts of its groups have arrived, and keeps each shard's order.
+/// 2. `WriteSchedule` holds it until the most urgent waiting submission is due, and then releases them all.
+/// 3. `SpaceGuard` postpones new messages that do not fit on the disk.
+/// 4. `PendingChanges` combines the changes by key, so that a deletion cancels an insertion that is not written yet.
+/// The `WriteDelay`, if one is configured, keeps them there for longer.
+/// 5. The task writes them as one *batch*, in one transaction. `StorageSync` decides whether the write is durable.
+/// 6. `CopyFeed` passes the batch to the replicas, if there are any. The task can begin the next write before they have
+/// confirmed it.
+/// 7. The batch's tickets are reported to their shards.
+///
+/// Between two writes, the `StorageReader` serves reads. A read therefore sees the changes submitted before it.
+///
+/// A failed write loses nothing. Its tickets are reported as not stored, and its changes are combined with newer ones
+/// and retried after `retryTime`, so a later success also covers them. They are given up only if the broker stops while
+/// writes still fail.
 final class StorageWriter: Sendable {
-    /// Identifies who must be told when a submission is stored, or is not.
+    /// Identifies a submission whose result must be reported to its shard.
     struct Ticket: Sendable {
         var shard: Int
         var number: UInt64
@@ -27,12 +42,12 @@ final class StorageWriter: Sendable {
         case ownMessages
     }
 
-    /// The changes of one write, who waits for them, and what to read afterwards.
+    /// The changes of one write, the tickets that wait for them, and the reads to serve afterwards.
     private struct Batch {
         var changes: [StorageChange]
         var tickets: [Ticket]
         var reads: [TailRead]
-        /// Nil without copies.
+        /// Nil without replication.
         var feed: CopyFeed?
         var copied: StoredBatch?
         var needsSync: Bool
@@ -42,9 +57,9 @@ final class StorageWriter: Sendable {
         /// Submissions that may be written, in order.
         var schedule: WriteSchedule
         var submissions: SubmissionQueue
-        /// Nil without copies.
+        /// Nil without replication.
         var feed: CopyFeed?
-        /// Something may have been written without copies.
+        /// Changes may already have been written, so a feed that starts now lacks them.
         var hasBegun = false
         /// Nothing is written before `release`.
         var isHeld = false
@@ -67,12 +82,13 @@ final class StorageWriter: Sendable {
     /// The time between two attempts.
     private let retryTime: Duration
     private let state: Mutex<State>
-    /// The last batch for copies that was made; 0 without copies. What is submitted now comes in a later one.
+    /// The number of the last replication batch that was created; 0 without replication. Anything that is submitted now
+    /// goes into a later batch.
     let cutBatch = Atomic<UInt64>(0)
-    /// Used by the writing task, and before that by the start. Shards only append to a list, and need not wait while
-    /// changes are sorted.
+    /// Used by the writer's task, and before that during startup. Shards only append to a list in `state`, so they need
+    /// not wait while changes are combined.
     private let pending = Mutex(PendingChanges())
-    /// Used by the writing task: who waits for changes that are not written yet.
+    /// Used by the writer's task: the write delay, and the tickets of the changes that it is holding back.
     private let delayed: Mutex<(delay: WriteDelay, tickets: [Ticket])>
     private let alarm: WriterAlarm = WriterAlarm()
     let separateWrites: SeparateWrites = SeparateWrites()
@@ -104,14 +120,14 @@ final class StorageWriter: Sendable {
 
     private var now: NIODeadline { self.state.withLock { $0.now } }
     var statistics: StorageStatistics { self.state.withLock { $0.statistics } }
-    /// Something could not be stored, and nothing has been stored since; or the disk has no space for new messages.
+    /// The last write has failed, or the disk has no space for new messages.
     var isFailing: Bool { self.hasFailedWrite || self.space?.isFull == true }
 
     var hasFailedWrite: Bool { self.state.withLock { $0.isFailing } }
 
-    /// Writes what a start must store first.
+    /// Writes the changes that must be stored first at startup.
     ///
-    /// - Returns: false if there is no room. Then it is written later, together with other changes.
+    /// - Returns: false if the disk is full. The changes are then written later, together with others.
     /// - Throws: any other failure of the storage.
     func begin(_ entries: [JournalEntry]) async throws -> Bool {
         await self.space?.measureIfDue(hasPendingChanges: false, hasObsoleteQueues: false)
@@ -135,7 +151,7 @@ final class StorageWriter: Sendable {
         if self.space != nil { self.includedSetting.withLock { $0 = setting } }
     }
 
-    /// Has all changes wait until `release`: stored messages must be counted before anything is deleted.
+    /// Delays all writes until `release`, because stored messages must be counted before anything is deleted.
     func hold() {
         self.state.withLock { $0.isHeld = true }
     }
@@ -159,7 +175,7 @@ final class StorageWriter: Sendable {
         self.wake()
     }
 
-    /// Takes changes, in order. Their tickets wait for these and all earlier changes.
+    /// Queues a submission. Its tickets wait for its changes and for all earlier ones.
     func submit(_ submission: StorageSubmission, from shard: Int) {
         var submission = submission
         if let space = self.space {
@@ -173,23 +189,23 @@ final class StorageWriter: Sendable {
         if let due { self.alarm.wake(by: due) }
     }
 
-    /// Ignores later submissions, and ends `run` as soon as the earlier ones are written or cannot be.
+    /// Ignores later submissions, and ends `run` as soon as the earlier ones have been written or have failed.
     func finish() {
         self.state.withLock { $0.isClosing = true }
         self.wake()
     }
 
-    /// Looks for something to do.
+    /// Makes the writer's task check for work.
     func wake() {
         self.alarm.wake()
     }
 
-    /// Writes until `finish` is called, and then waits for the copies if there are any.
+    /// Writes until `finish` is called, and then waits for the replicas, if there are any.
     ///
     /// - Parameters:
     ///   - loop: provides the clock and the timer. It must outlive this call.
-    ///   - onDone: called after each attempt, with the tickets and whether their changes are stored. Copies must have
-    ///     these too.
+    ///   - onDone: called after each attempt, with the tickets and whether their changes are stored. With replication,
+    ///     that includes the replicas.
     func run(
         on loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next(),
         _ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void
@@ -235,7 +251,7 @@ final class StorageWriter: Sendable {
                     continue
                 }
             }
-            // What came just before the end has rung the bell.
+            // A submission that arrived just before `finish` has signaled the alarm, so the loop runs once more.
             if self.state.withLock({ $0.isClosing && $0.schedule.isEmpty }), self.pending.withLock({ $0.isEmpty }) {
                 break
             }
@@ -298,7 +314,7 @@ final class StorageWriter: Sendable {
         let takesAll: Bool = self.pending.withLock { !$0.isEmpty } || self.space?.isFull == true
         let now: NIODeadline = self.now
         let (submitted, feed, needsSync, mustWrite) = self.state.withLock { state in
-            // A process that ends before it has loaded the sessions has nothing to do with their copies.
+            // A process that exits before it has loaded the sessions must not affect their replicas.
             let feed = state.isHeld ? nil : state.feed
             let isFirst = feed?.hasPosition == false
             let isRequested: Bool = exchange(&state.needsSync, with: false)
@@ -336,7 +352,7 @@ final class StorageWriter: Sendable {
         }
     }
 
-    /// Who waits for the next write; nil if that is put off.
+    /// The tickets of the next write; nil if the write delay postpones it.
     private func dueTickets(_ arrived: [StorageSubmission], mayWait: Bool, now: NIODeadline) -> [Ticket]? {
         self.delayed.withLock { delayed in
             for submission in arrived { delayed.tickets += submission.tickets }
@@ -346,7 +362,7 @@ final class StorageWriter: Sendable {
         }
     }
 
-    /// Tells who waits for a batch, as soon as copies have it too if there are any.
+    /// Reports a batch's tickets. With replication, a successful write is reported once the replicas have it too.
     private func answer(
         _ batch: Batch,
         isStored: Bool,
@@ -408,7 +424,7 @@ final class StorageWriter: Sendable {
             self.logger.error("stopping with changes that could not be stored; they are lost")
             return false
         }
-        // A full or broken disk needs time, not attempts. This fails only if the loop has ended.
+        // Immediate retries would not help a full or broken disk. This fails only if the loop has ended.
         try? await loop.scheduleTask(in: TimeAmount(self.retryTime)) {}.futureResult.get()
         return true
     }
@@ -428,25 +444,26 @@ final class StorageWriter: Sendable {
         return due == .distantFuture ? nil : due
     }
 
-    // MARK: Copies
+    // MARK: Replication
 
     private var feed: CopyFeed? { self.state.withLock { $0.feed } }
 
-    /// Other nodes have copies of what is written.
+    /// Whether writes are replicated to other nodes.
     var hasCopies: Bool { self.feed != nil }
 
-    /// The number of the last batch; nil without copies.
+    /// The number of the last batch; nil without replication.
     var lastBatch: UInt64? { self.feed?.lastBatch }
 
-    /// Gives copies all that is written from now on.
+    /// Replicates everything that is written from now on.
     ///
     /// - Parameter last: the number of the last batch that an earlier process has written.
-    /// - Returns: the number of the batch before their first one.
+    /// - Returns: the number that precedes the first replicated batch.
     @discardableResult
     func setCopies(_ copies: any StorageCopies, after last: UInt64, bootEpoch: UInt64) -> UInt64 {
         defer { self.wake() }
         return self.state.withLock { state in
-            // What is written already is in no batch. The number that is left out tells earlier copies.
+            // Changes that are already written are in no batch. Skipping a number shows existing replicas that they
+            // lack them.
             let last = state.hasBegun ? last + 1 : last
             state.feed = CopyFeed(copies, after: last, bootEpoch: bootEpoch)
             self.cutBatch.store(max(1, last), ordering: .relaxed)

@@ -7,7 +7,7 @@ extension Stored.Delivery {
             message: entry.message,
             qos: entry.qos.rawValue,
             packetID: entry.packetID,
-            // Whether it was sent need not be stored, as the client may get it again.
+            // Whether the message was sent need not be stored, because the client may receive it again.
             isReceived: entry.state == .awaitingComplete,
             retain: entry.retain,
             share: entry.share,

@@ -3,7 +3,7 @@ struct StorageGroup: Sendable, Hashable {
     var number: UInt64
     /// How many submissions belong to it.
     var parts: Int
-    /// If a session changes shards, the one that it leaves. That shard's submission must be applied first.
+    /// For a session that changes shards, the shard that it leaves. That shard's submission must be applied first.
     var source: Int?
 }
 
@@ -20,7 +20,7 @@ enum WriteUrgency: Sendable, Comparable {
     case immediate
 }
 
-/// What a shard submits at the end of a tick.
+/// The changes and reads that a shard submits at the end of a tick.
 struct StorageSubmission: Sendable {
     var entries: [JournalEntry]
     var tickets: [StorageWriter.Ticket] = []
@@ -35,11 +35,12 @@ struct StorageSubmission: Sendable {
     var bytes: Int = 0
 }
 
-/// Holds submissions back until all parts of their groups are there, and keeps each shard's order. A value without IO.
+/// Holds submissions back until all parts of their groups have arrived, and keeps each shard's order. A value without
+/// IO.
 ///
-/// A QoS 2 message and its receipt must be stored together, or a crash could lose or duplicate the message; but its
-/// receivers may be on other shards than its publisher. Groups can overlap. So what is released is the longest
-/// beginning of each shard's queue that splits no group.
+/// A QoS 2 message and its receipt must be stored together, or a crash could lose or duplicate the message. Its
+/// receivers, however, may be on other shards than its publisher. Groups can overlap, so the queue releases the longest
+/// prefix of each shard's submissions that splits no group.
 struct SubmissionQueue: Sendable {
     private var queues: [[StorageSubmission]]
 

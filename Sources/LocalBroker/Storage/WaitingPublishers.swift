@@ -9,7 +9,7 @@ final class WaitingPublishers: Sendable {
 
     /// In nanoseconds of the event loops' clock.
     private let leaseEnd = Atomic<UInt64>(0)
-    /// The same for this node's own clients. Only these are reported to peers.
+    /// Like `leaseEnd`, but only for this node's own clients. Only these are reported to peers.
     private let localLeaseEnd = Atomic<UInt64>(0)
     /// Counts the requests for a single early write at the peers, which need no lease.
     private let writeRequests: Atomic<UInt64> = Atomic(0)

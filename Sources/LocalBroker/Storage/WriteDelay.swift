@@ -2,9 +2,9 @@ import NIOCore
 
 /// Decides how long changes wait for others, so that flash memory is written to less often. A value without IO or clock.
 struct WriteDelay: Sendable {
-    /// Publishers' nodes wait 5 s for an answer, and a silent backup may take 2 of them.
+    /// A publisher's node waits 5 s for a confirmation, and an unresponsive replica node may use up 2 s of that.
     static let millisecondsMax = 2000
-    /// So many changes, or bytes, fill their pages, and waiting for more would save nothing.
+    /// This many changes, or bytes, fill their pages, so waiting for more would save nothing.
     static let countMax = 2000
     static let bytesMax = 1 << 20
 
@@ -38,7 +38,7 @@ struct WriteDelay: Sendable {
         return now < due && self.count < Self.countMax && self.bytes < Self.bytesMax
     }
 
-    /// Nothing waits any more.
+    /// Ends the delay, because the waiting changes are being written.
     mutating func reset() {
         self.due = nil
         self.count = 0

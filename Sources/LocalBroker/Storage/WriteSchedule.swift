@@ -4,9 +4,9 @@ import NIOCore
 struct WriteSchedule: Sendable {
     /// How long lazy changes wait for another write.
     static let lazyTime: TimeAmount = .milliseconds(200)
-    /// The same for background changes. It leaves time to complete the write within a second.
+    /// How long background changes wait. This leaves time to complete the write within a second.
     static let backgroundTime: TimeAmount = .milliseconds(900)
-    /// Likewise within two seconds.
+    /// How long transient changes wait. This leaves time to complete the write within two seconds.
     static let transientTime: TimeAmount = .milliseconds(1_700)
 
     private let postponesWrites: Bool

@@ -99,8 +99,8 @@ struct ConnectionLog: Sendable {
 
     /// Forgets the connections that became known before this time, except those of clients that are connected here.
     ///
-    /// A peer can teach them again, but each node then keeps them long enough to end the exchange, so `evictedEpoch`
-    /// is not raised. That would make this node ignore a peer whose clock is behind.
+    /// A peer can announce them again, but each node then keeps them long enough to end the exchange, so `evictedEpoch`
+    /// is not raised. Raising it would make this node ignore a peer whose clock is behind.
     mutating func forget(notedBeforeSeconds limit: Int) {
         let old: [UInt64] = self.entries.filter { !$0.value.isLocal && Int($0.value.notedAtSeconds) < limit }.map(\.key)
         guard !old.isEmpty else { return }

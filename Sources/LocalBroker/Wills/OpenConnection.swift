@@ -1,6 +1,6 @@
 import DunlinClusterTypes
 
-/// A connection to this node that has a will. It proves that the will is false if another node publishes it.
+/// An open connection to this node that has a will. If another node publishes that will, this proves the will false.
 struct OpenConnection: Sendable {
     /// The epochs that the connection has had.
     var epochs: ClosedRange<UInt64>
@@ -12,6 +12,7 @@ struct OpenConnection: Sendable {
 }
 
 extension AcceptedConnection {
-    /// The entry of the `ConnectionLog` that announces that a subscriber has received this presumed will, and vice versa.
+    /// The `ConnectionLog` entry that announces that a subscriber has received this connection's presumed will. Applied
+    /// to such an entry, it returns the connection.
     var deliveryNotice: AcceptedConnection { AcceptedConnection(client: ~self.client, epoch: self.epoch) }
 }

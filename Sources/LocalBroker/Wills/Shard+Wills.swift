@@ -1,9 +1,10 @@
 import NIOCore
 import Synchronization
 
-/// Wills: when they are published, and how they outlive the process. [MQTT-3.1.2-8]
+/// Publishes wills, and stores them so that they outlive the process. `WillRegistry` explains their order.
+/// [MQTT-3.1.2-8]
 extension Shard {
-    /// The client has disconnected, and has left a will or none.
+    /// Publishes the will of a client that has disconnected, or starts its Will Delay Interval.
     func publishOrDelay(_ will: StoredWill?, of session: Session) {
         if let will {
             if will.delaySeconds == 0 || session.state.expirySeconds == 0 || self.isStopping {
@@ -26,7 +27,7 @@ extension Shard {
         self.forgetWill(of: session)
     }
 
-    /// The session ends, and with it its will's delay.
+    /// Publishes a delayed will at once, because its session is ending.
     func publishWill(ofEnding session: Session) {
         if let will = session.delayedWill.take() { self.publish(will, of: session) }
         self.forgetWill(of: session)
@@ -79,7 +80,8 @@ extension Shard {
         return number
     }
 
-    /// Copies begin while clients are connected.
+    /// Replication can start while clients are connected. Stores the client ID of each clean session that has a will,
+    /// so that a replica node recognizes the client.
     func storeClientsOfWills() {
         self.beginTick()
         for session in self.sessions.values {
@@ -87,7 +89,7 @@ extension Shard {
         }
     }
 
-    /// Removes the stored will: it has been published, or never will be.
+    /// Deletes the stored will, which has been published or withdrawn.
     func forgetWill(of session: Session) {
         guard let (number, hasSessionRow) = self.willStore.remove(from: session) else { return }
         self.store(.delete(.will(session: number)))
@@ -96,7 +98,7 @@ extension Shard {
         self.reconciler.onEnded(session, storedAs: number)
     }
 
-    /// The broker stops, and without storage its sessions end with it. Their wills are due then, whatever their delay.
+    /// Publishes all delayed wills when a broker without storage stops, because its sessions end with it.
     /// [MQTT-3.1.2-8]
     func publishDelayedWills() {
         for session in self.sessions.values {
@@ -106,7 +108,7 @@ extension Shard {
         }
     }
 
-    /// Publishes wills from an earlier process, of clients whose sessions have ended.
+    /// Publishes the stored wills of an earlier process's clients whose sessions have ended.
     func publishLeftWills() {
         self.beginTick()
         self.shared.wills.awaitsRoutes.store(false, ordering: .relaxed)

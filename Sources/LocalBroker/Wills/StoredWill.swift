@@ -11,11 +11,13 @@ struct StoredWill: Sendable {
     var retain: Bool
     var delaySeconds: UInt32
     var expirySeconds: UInt32?
-    /// Names its connection; absent if the broker is no cluster node, or an earlier release stored the will.
+    /// Identifies the will by its connection. Absent if the broker is not a cluster node, or if an earlier release
+    /// stored the will.
     var id: MessageID = .absent
-    /// The lowest timestamp that it may have as a retained message.
+    /// The lowest timestamp that the will may have as a retained message.
     var stampFloor: UInt64 = 0
-    /// Of its connection; 0 for none or unknown. A stored will has it in its record's otherwise unused expiry field.
+    /// The keep alive of its connection; 0 for none or unknown. A stored will has it in its record's otherwise unused
+    /// expiry field.
     var keepAliveSeconds: UInt16 = 0
 
     init(_ will: Will) throws(ProtocolError) {
@@ -55,7 +57,7 @@ struct StoredWill: Sendable {
         }
     }
 
-    /// Hands out the will as a message.
+    /// Calls `body` with the will as a message, which is valid only during the call.
     func withMessage<Result>(expiry: UInt64, _ body: (MessageView) -> Result) -> Result {
         self.topic.withUnsafeBytes { topic in
             self.properties.withUnsafeReadableBytes { properties in

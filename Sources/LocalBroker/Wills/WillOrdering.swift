@@ -3,7 +3,8 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Applies the decisions of the `WillRegistry` to one shard's connections, wills and queues.
+/// Applies the decisions of the `WillRegistry`, which explains the mechanism, to one shard's connections, wills and
+/// queues.
 ///
 /// A value that the shard creates on demand. Confined to the shard's event loop.
 struct WillOrdering {
@@ -103,7 +104,8 @@ struct WillOrdering {
         }
     }
 
-    /// Subscribers on this side have not seen the will, and the client may have failed without this node's noticing.
+    /// Publishes the will unless the client reconnects in time. Subscribers on this side of the partition have not seen
+    /// it, and the client may have failed without this node's noticing.
     private func publishWillUnlessReconnected(_ connection: Connection, of session: Session) {
         // A client with an assigned ID cannot be recognized when it returns.
         guard connection.connect.assignedClientID == nil else { return }
@@ -165,12 +167,13 @@ struct WillOrdering {
     /// Prepares a will for publication on this node. Returns nil if it is superseded.
     func admit(own will: MessageView) -> MessageView? {
         var will: MessageView = will
-        // The timestamp comes first. If the store has a later connection's value, the registry knows that connection.
+        // The timestamp is chosen before the check. If the store has a later connection's value by then, the registry
+        // knows that connection.
         will.stamp = will.retain && will.id.isWill ? self.stamp(for: will) : 0
         return !will.id.isWill || self.admit(will.id, isOwn: true) ? will : nil
     }
 
-    /// Whether a will may be routed. Counts it otherwise.
+    /// Whether a will may be routed. If not, it is counted as superseded.
     func admit(_ will: MessageID, isOwn: Bool) -> Bool {
         let now: Int = self.shard.now.seconds
         guard self.registry.admit(will, isOwn: isOwn, nowSeconds: now) else {
@@ -181,10 +184,10 @@ struct WillOrdering {
         return true
     }
 
-    /// Whether a will from a peer may be routed. Counts it otherwise.
+    /// Whether a will from a peer may be routed. If not, it is counted as superseded.
     func admit(_ will: MessageID, from peer: PeerSlot) -> Bool {
-        // If the sender alone was unreachable, the client's node has not failed, and publishes the will when it is due.
-        // This node cannot know that of a connection from before its own start.
+        // If only the sender was unreachable, the client's node has not failed, and publishes the will when it is due.
+        // This node cannot know that for a connection that began before its own start.
         guard will.isPresumed, will.sequence >= self.registry.startStamp,
             let name: String = self.shard.delivery.outlets[Int(peer)]?.name,
             self.registry.soleLostPeer.withLock({ $0 == name })
@@ -193,7 +196,8 @@ struct WillOrdering {
         return false
     }
 
-    /// A subscriber receives a presumed will. If its client is still connected, it must announce itself again.
+    /// Records that a subscriber has received a presumed will. If the will's client is still connected, it is
+    /// disconnected, so that it announces itself again.
     @inline(never)
     func onDelivered(presumed will: MessageID) {
         self.registry.note([will.connection.deliveryNotice], nowSeconds: self.shard.now.seconds)

@@ -1,10 +1,47 @@
 import NIOCore
 import Synchronization
 
-/// Decides which wills are stale. Shared by all shards.
+/// Decides which wills are stale, so that no will arrives after the messages of its client's next connection.
 ///
-/// A will must arrive before anything that a later connection of its client publishes, or not at all. Links announce a
-/// connection ahead of its messages, so a node can safely route a will as long as it knows of no later connection.
+/// A device typically publishes "online" when it connects, and has "offline" as its will. In a cluster, the old
+/// connection can end on one node while the new one begins on another, and a failover or a network partition can delay
+/// the will for a long time. If the will arrived last, subscribers would take a connected device for offline.
+///
+/// The invariant is that a will arrives before anything that a later connection of its client publishes, or not at all.
+///
+/// - Each connection has an *epoch*, which is higher than those of the client's earlier connections. A will's identity
+///   consists of the client and that epoch, so it is the same on every node that publishes it.
+/// - The `ConnectionLog` has the latest known epoch of each client. Links announce a connection ahead of its messages.
+/// - A will is *superseded* if a later connection of its client is known. Each node drops such a will (`admit`). If it
+///   knows of none, it cannot have received that connection's messages either, and can route the will.
+/// - A will is *presumed* if it is published without proof that its connection has ended, because its node is
+///   unreachable. It is *false* if the connection is still open.
+///
+/// If a client leaves node A and reconnects to node B, a subscriber's node sees one of two orders:
+///
+/// ```text
+/// will (epoch 5) from A      connection (epoch 8) from B   "online" from B         delivers the will, then "online"
+/// connection (8) from B      "online" from B               will (epoch 5) from A   delivers only "online"
+/// ```
+///
+/// Further rules cover the places where a message could overtake a will:
+///
+/// - Between shards: a client whose will was just routed is accepted only after a `ShardDrain`.
+/// - In a session's queue: QoS 0 messages bypass the queue, so a `WillGate` holds them while a will waits there.
+/// - In a migration or merge: superseded wills are removed from the messages that are appended to another queue
+///   (`WillOrdering.withoutSuperseded`).
+/// - In the retained store, which orders by timestamp: a will normally gets the lowest timestamp that replaces the
+///   current value, and a later connection's value is raised above it (`Shard.raiseLaterValue`).
+///
+/// Failures have these effects:
+///
+/// - If a node fails, its wills are published from its replica, or from its own storage after a restart. `LateWills`
+///   handles devices that have meanwhile returned with another client ID.
+/// - After a network partition, a connection whose will was presumed takes a higher epoch, which supersedes the false
+///   will. If a subscriber has already received it, the client is disconnected, so that it announces itself again.
+/// - If the log has forgotten a connection, a stale will can get through. A valid will is never dropped for that.
+///
+/// Shared by all shards. `WillOrdering` applies the decisions on each of them.
 final class WillRegistry: Sendable {
     private struct State {
         var log: ConnectionLog = ConnectionLog()
@@ -16,7 +53,7 @@ final class WillRegistry: Sendable {
         var contested: Set<UInt64> = []
         var open: [UInt64: OpenConnection] = [:]
 
-        /// Whether the will is presumed, although its connection is open here and still the client's latest.
+        /// Whether the will is false: it is presumed, but its connection is open here and still the client's latest.
         func refutes(_ will: MessageID) -> Bool {
             guard will.isPresumed, let open: OpenConnection = self.open[will.connection.client] else { return false }
             let latest: UInt64 = self.log[will.connection.client]?.epoch ?? 0
@@ -28,7 +65,7 @@ final class WillRegistry: Sendable {
             return self.open[connection.client]?.ownsPresumedWill(epoch: notice.epoch) == true
         }
 
-        /// The connection with the epoch that it has taken to supersede a false will, if any.
+        /// The connection with its current epoch, which is higher if it has superseded a false will.
         func current(_ connection: AcceptedConnection) -> AcceptedConnection {
             guard let epochs = self.open[connection.client]?.epochs, epochs.contains(connection.epoch) else {
                 return connection
@@ -153,7 +190,7 @@ final class WillRegistry: Sendable {
 
     /// Records connections that a peer has announced.
     ///
-    /// - Returns: the open connections whose presumed wills are among them. They have taken the following epochs.
+    /// - Returns: the open connections whose presumed wills are among them. Each has taken the next epoch.
     @discardableResult
     func note(
         _ connections: [AcceptedConnection],

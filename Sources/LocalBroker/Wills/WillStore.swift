@@ -8,7 +8,7 @@ struct WillStore {
     struct Record {
         /// 0 if no will is stored.
         fileprivate var number: UInt64 = 0
-        /// The session is not persistent, but a session row under `number` names its client.
+        /// The session is not persistent, but a session row under `number` has its client ID.
         fileprivate var namesClient: Bool = false
 
         init(number: UInt64 = 0) {
@@ -57,8 +57,8 @@ struct WillStore {
         return .put(.will(stored))
     }
 
-    /// Names the client of a will whose session is not persistent. A replica node then recognizes the client when it
-    /// reconnects, and publishes the will first.
+    /// Stores the client ID for a will whose session is not persistent. A replica node then recognizes the client when
+    /// it reconnects, and publishes the will first.
     func putClient(of session: Session) -> JournalEntry? {
         let number: UInt64 = session.storedWill.number
         guard number != 0, number != session.state.storedNumber, session.state.expirySeconds == 0,
