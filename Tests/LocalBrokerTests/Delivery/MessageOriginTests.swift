@@ -26,7 +26,7 @@ struct MessageOriginTests {
 
     // MARK: Values
 
-    @Test("a record carries its origin to peers, and omits it in queues and on request")
+    @Test("a record's origin survives a round trip, and is omitted unless keepsOrigin is set")
     func record() throws {
         var records = ByteBuffer()
         var plain = ByteBuffer()

@@ -11,7 +11,7 @@ import Testing
 /// Each kind of file, saved in each way.
 @Suite("Files as people save them")
 struct SavedFileTests {
-    @Test("passwords", arguments: FileForm.allCases)
+    @Test("a password file is read however it was saved", arguments: FileForm.allCases)
     func passwords(form: FileForm) async throws {
         try await TestFiles.run { files in
             let (anna, bert) = (TestFiles.hash("a"), TestFiles.hash("b"))
@@ -22,7 +22,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("rules", arguments: FileForm.allCases)
+    @Test("an ACL file is read however it was saved", arguments: FileForm.allCases)
     func rules(form: FileForm) async throws {
         try await TestFiles.run { files in
             let text = "topic write first\nuser büro 2\ntopic write straße/#\n"
@@ -36,7 +36,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("the secret of tokens", arguments: FileForm.allCases)
+    @Test("a JWT secret is read however it was saved", arguments: FileForm.allCases)
     func secret(form: FileForm) async throws {
         try await TestFiles.run { files in
             let secret = "a secret of more than 32 bytes, with ä"
@@ -50,7 +50,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("keys of tokens, in PEM and as a set", arguments: FileForm.allCases)
+    @Test("JWT keys in PEM or a key set are read however they were saved", arguments: FileForm.allCases)
     func tokenKeys(form: FileForm) async throws {
         try await TestFiles.run { files in
             let (first, second, third) = (ES256PrivateKey(), ES256PrivateKey(), ES256PrivateKey())
@@ -67,7 +67,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("certificates, authorities and private keys", arguments: FileForm.allCases)
+    @Test("certificates, CA files and private keys are read however they were saved", arguments: FileForm.allCases)
     func certificates(form: FileForm) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
@@ -88,7 +88,7 @@ struct SavedFileTests {
 
     // MARK: Secrets
 
-    @Test("a secret of any bytes is taken as it is, also one that looks like a byte order mark")
+    @Test("a binary secret is used unchanged, even if it seems to begin with a byte order mark")
     func binarySecret() async throws {
         try await TestFiles.run { files in
             let random: [UInt8] = [0xFF, 0xFE] + (0..<30).map { UInt8(truncatingIfNeeded: $0 &* 37 &+ 200) }
@@ -106,7 +106,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a secret that is long enough only by the way it was saved is told")
+    @Test("a secret that is long enough only because of its encoding is reported")
     func shortSecret() async throws {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()
@@ -120,7 +120,7 @@ struct SavedFileTests {
     }
 
     @Test(
-        "a key set may be a list of keys, or one key alone, and have comments and a last comma",
+        "a key set may be a list or a single key, and may have comments and trailing commas",
         arguments: ["KEY", "[KEY]", "{\"keys\": [KEY]}", "// ours\n{\"keys\": [KEY,],}", "/* ours */ [KEY]"]
     )
     func keySet(form: String) async throws {
@@ -133,7 +133,7 @@ struct SavedFileTests {
     }
 
     @Test(
-        "what is no key set is told with its cause",
+        "an invalid key set is reported with the cause",
         arguments: [
             ("{\"error\": \"not found\"}", "'keys' is missing"),
             ("{\"keys\": [{\"kty\": \"EC\"", "the JSON is invalid"),
@@ -148,7 +148,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a private key or a certificate in place of a public key is told, with the command that prints it")
+    @Test("a private key or certificate given as a public key is reported, with the command to extract the key")
     func wrongTokenKey() async throws {
         try await TestCertificates.run { certificates in
             for (path, command) in [

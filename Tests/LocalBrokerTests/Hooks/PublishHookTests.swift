@@ -6,7 +6,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("The application's judge of messages")
+@Suite("The publish hook")
 struct PublishHookTests {
     private static let both = [ProtocolVersion.v311, .v5]
 
@@ -43,7 +43,7 @@ struct PublishHookTests {
         try await TestBroker.run(.hooked { $0.hooks.publish = Self.forms[form] }, body)
     }
 
-    @Test("it accepts, drops and refuses, at each QoS and in order", arguments: [0, 1], Self.both)
+    @Test("the hook accepts, drops and refuses messages at each QoS, in order", arguments: [0, 1], Self.both)
     func verdicts(form: Int, version: ProtocolVersion) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
@@ -84,7 +84,8 @@ struct PublishHookTests {
         }
     }
 
-    @Test("it may change all of a message, and the publisher is answered as it sent it", arguments: [0, 1])
+    @Test(
+        "the hook can change a whole message, and the publisher is acknowledged at its original QoS", arguments: [0, 1])
     func changes(form: Int) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
@@ -103,7 +104,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("a topic that it makes invalid, or one of the broker's own, is refused", arguments: [0, 1])
+    @Test("a message is refused if the hook gives it an invalid topic or one under $SYS", arguments: [0, 1])
     func wrongTopic(form: Int) async throws {
         try await self.run(form) { broker in
             let client = try await broker.connect("c")
@@ -117,7 +118,8 @@ struct PublishHookTests {
         }
     }
 
-    @Test("an error is no verdict: MQTT 5 is told so, and QoS 0 is dropped", arguments: [0, 1])
+    @Test(
+        "if the hook throws, an MQTT 5 publisher gets an error code and a QoS 0 message is dropped", arguments: [0, 1])
     func error(form: Int) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
@@ -137,7 +139,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("after an error a client of MQTT 3 is disconnected, and its message is judged when it comes again")
+    @Test("if the hook throws, an MQTT 3 client is disconnected and its retransmission is checked again")
     func errorInMQTT3() async throws {
         let hasFailed = Atomic(false)
         let hook = PublishHook { _, _ in
@@ -163,7 +165,9 @@ struct PublishHookTests {
         }
     }
 
-    @Test("it may disconnect a client, and nothing is published that came later", arguments: [0, 1], Self.both)
+    @Test(
+        "the hook can disconnect a client, and the client's later messages are not published",
+        arguments: [0, 1], Self.both)
     func disconnects(form: Int, version: ProtocolVersion) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
@@ -188,7 +192,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("a QoS 2 message that a client repeats is judged once")
+    @Test("a repeated QoS 2 message is passed to the hook only once")
     func repeated() async throws {
         let (record, gate) = (HookRecord(), HookGate())
         let hook = PublishHook { message, _ in
@@ -216,7 +220,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("it sees the topics that aliases stand for, and the receive maximum still holds")
+    @Test("the hook sees topic names instead of aliases, and the receive maximum still applies")
     func aliases() async throws {
         let record = HookRecord()
         let hook = PublishHook { message, _ in
@@ -247,7 +251,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("the examples of the manual do what they say")
+    @Test("the manual's example hooks work as described")
     func examples() async throws {
         struct Stock {
             func isSoldOut(_ topic: String) async throws -> Bool { topic == "orders/pears" }
@@ -276,7 +280,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("what another node sends was judged there, and what goes to another node is as the hook left it")
+    @Test("messages from peers bypass the hook, and peers receive messages as the hook changed them")
     func peers() async throws {
         let record = HookRecord()
         let hook = PublishHook { message, _ in
@@ -297,7 +301,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("it knows the client")
+    @Test("the hook receives the publisher's client information")
     func clientInfo() async throws {
         let seen = Mutex<[ClientInfo]>([])
         let hook = PublishHook { _, client in
@@ -314,7 +318,7 @@ struct PublishHookTests {
         }
     }
 
-    @Test("a message may go out while the hook is asked about another one of the same client")
+    @Test("the hook can publish a message itself, which bypasses the hook and is delivered first")
     func publishesItself() async throws {
         let current = Mutex<Broker?>(nil)
         let record = HookRecord()

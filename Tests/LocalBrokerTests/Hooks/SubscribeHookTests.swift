@@ -6,7 +6,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("The application's judge of subscriptions")
+@Suite("The subscribe and unsubscribe hooks")
 struct SubscribeHookTests {
     @Sendable
     private static func decide(_ wanted: inout Subscription, _ client: ClientInfo) throws -> SubscribeVerdict {
@@ -41,7 +41,9 @@ struct SubscribeHookTests {
         try await TestBroker.run(configuration, body)
     }
 
-    @Test("there is an answer for each filter, in order", arguments: [ProtocolVersion.v311, .v5])
+    @Test(
+        "the hook decides each filter in order, and SUBACK reports each decision",
+        arguments: [ProtocolVersion.v311, .v5])
     func verdicts(version: ProtocolVersion) async throws {
         let record = HookRecord()
         try await self.run(record) { broker in
@@ -73,7 +75,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("a client is disconnected for what it asks for")
+    @Test("the subscribe hook can disconnect a client")
     func disconnects() async throws {
         try await self.run { broker in
             let client = try await broker.connect("c")
@@ -83,7 +85,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("a client unsubscribes by the name that it knows, also on a later connection")
+    @Test("a client unsubscribes from a rewritten filter by its original text, even after reconnecting")
     func changedName() async throws {
         try await self.run { broker in
             let publisher = try await broker.connect("p")
@@ -104,7 +106,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("the subscriptions that a session brings with it are not judged again")
+    @Test("the subscriptions of a resumed session are not passed to the hook again")
     func broughtAlong() async throws {
         let record = HookRecord()
         try await self.run(record) { broker in
@@ -118,7 +120,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("the limits hold for what it makes of a filter")
+    @Test("topic limits apply to a filter that the hook has rewritten")
     func limits() async throws {
         try await self.run(levels: 1) { broker in
             let client = try await broker.connect("c")
@@ -127,7 +129,7 @@ struct SubscribeHookTests {
         }
     }
 
-    @Test("the end of a subscription is judged, too")
+    @Test("the unsubscribe hook can accept, drop, refuse and disconnect")
     func unsubscribe() async throws {
         let configuration = BrokerConfiguration.hooked {
             $0.hooks.unsubscribe = { filter, _ in

@@ -6,13 +6,15 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Hooks that take their time")
+@Suite("Slow hooks")
 struct WaitingHookTests {
-    @Test("a client's messages stay in order, however long each is judged", arguments: [ProtocolVersion.v311, .v5])
+    @Test(
+        "a client's messages stay in order however long the hook takes for each",
+        arguments: [ProtocolVersion.v311, .v5])
     func order(version: ProtocolVersion) async throws {
         let hook = PublishHook(topics: ["slow/#"]) { message, _ in
             if let number = Int(message.text), number % 7 == 0 {
-                // The hook's own time, which the test does not wait for.
+                // This simulates a slow hook. The test does not depend on the duration.
                 try await Task.sleep(for: .microseconds(number % 5 * 300))
             }
             return .accept
@@ -42,7 +44,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("many clients are judged side by side")
+    @Test("the hook runs concurrently for different clients")
     func sideBySide() async throws {
         let gate = HookGate()
         let hook = PublishHook { _, _ in
@@ -62,7 +64,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("who finds no place waits for a turn, and is not refused")
+    @Test("hook calls beyond the concurrency limit wait instead of being refused")
     func turns() async throws {
         let gate = HookGate()
         let hook = PublishHook { _, _ in
@@ -87,7 +89,9 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("what a client published before it closed is judged and delivered, then its will", arguments: [false, true])
+    @Test(
+        "messages sent before a client closes pass the hook and are delivered before its will",
+        arguments: [false, true])
     func clientGone(saysGoodbye: Bool) async throws {
         let gate = HookGate()
         let hook = PublishHook(topics: ["a"]) { _, _ in
@@ -121,7 +125,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("so it is if the client closes at once")
+    @Test("messages pass the hook and are delivered even if the client closes immediately")
     func closedAtOnce() async throws {
         let hook = PublishHook { _, _ in
             await Task.yield()
@@ -141,7 +145,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("messages for many receivers take turns, and none is lost")
+    @Test("a large burst that passes the hook reaches all of many subscribers in order")
     func manyReceivers() async throws {
         let hook = PublishHook { _, _ in .accept }
         try await TestBroker.run(.hooked { $0.hooks.publish = hook }) { broker in
@@ -180,7 +184,7 @@ struct WaitingHookTests {
         #expect(record.all == ["1"])
     }
 
-    @Test("a client that connects again meanwhile loses no QoS 0 message either")
+    @Test("a takeover while the hook is running loses no message, not even at QoS 0")
     func takenOver() async throws {
         let gate = HookGate()
         let hook = PublishHook { message, _ in
@@ -205,7 +209,7 @@ struct WaitingHookTests {
     }
 
     @Test(
-        "a hook that never answers costs one message, and other clients go on",
+        "a hook that never returns fails only that message and does not block other clients",
         arguments: [ProtocolVersion.v311, .v5]
     )
     func hangs(version: ProtocolVersion) async throws {
@@ -229,7 +233,7 @@ struct WaitingHookTests {
                 .message("h/2", "x", .atLeastOnce, id: 3)
             )
             try await eventually("the hook hangs") { gate.count == 1 }
-            // What was judged before does not wait for it.
+            // The earlier message does not wait for the one that hangs.
             try await client.expectAck(.pubAck, 1)
             try await subscriber.expectMessage("h/1", "x")
             try await broker.connect("other").publish("h/3", "x")
@@ -252,7 +256,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("when no call ends, those that wait for a turn are not kept for ever")
+    @Test("when all running hook calls hang, the waiting ones time out too")
     func allHang() async throws {
         let clock = DecisionClock()
         let gate = HookGate()
@@ -283,7 +287,7 @@ struct WaitingHookTests {
         }
     }
 
-    @Test("while a hook hangs, little is read of what its client goes on sending")
+    @Test("while a hook hangs, the broker reads only a bounded amount from its client")
     func bounded() async throws {
         let gate = HookGate()
         let hook = PublishHook { _, _ in
@@ -304,7 +308,7 @@ struct WaitingHookTests {
                     sent.add(1, ordering: .relaxed)
                 }
             }()
-            // Another client is served all the while.
+            // Another client is still served.
             let other = try await broker.connect("other")
             for _ in 0..<200 { try await other.expectNothing() }
             #expect(await broker.statistics.bytesReceived - before < 2_000_000)

@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Wills before the application's judge")
+@Suite("Wills and the publish hook")
 struct WillHookTests {
     @Sendable
     private static func decide(_ message: inout Message) throws -> PublishVerdict {
@@ -31,7 +31,7 @@ struct WillHookTests {
         .immediate(topics: ["w/#"]) { message, _ in try WillHookTests.decide(&message) },
     ]
 
-    @Test("a will is judged when its client connects, and published as the hook left it", arguments: [0, 1])
+    @Test("a will passes the hook when its client connects, and is published as the hook changed it", arguments: [0, 1])
     func wills(form: Int) async throws {
         try await TestBroker.run(.hooked { $0.hooks.publish = Self.forms[form] }) { broker in
             let subscriber = try await broker.connect("s")
@@ -49,7 +49,7 @@ struct WillHookTests {
         }
     }
 
-    @Test("a client whose will is refused, or cannot be judged, does not connect", arguments: [0, 1])
+    @Test("a client is refused if the hook refuses its will or fails", arguments: [0, 1])
     func refused(form: Int) async throws {
         try await TestBroker.run(.hooked { $0.hooks.publish = Self.forms[form] }) { broker in
             let cases: [(String, ReasonCode)] = [

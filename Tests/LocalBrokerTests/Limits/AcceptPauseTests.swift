@@ -13,20 +13,20 @@ import Glibc
 import Darwin
 #endif
 
-@Suite("A listener where no more files may be open")
+@Suite("A listener that runs out of file descriptors")
 struct AcceptPauseTests {
-    @Test("what there is too little of is told by the error, and who is to raise the limit where")
+    @Test("an accept error identifies the exhausted resource and the limit to raise")
     func shortages() {
         #expect(AcceptShortage(EMFILE) == .filesOfProcess)
         #expect(AcceptShortage(ENFILE) == .filesOfSystem)
         #expect(AcceptShortage(ENOMEM) == .memory)
-        // The client has gone: the next one may come.
+        // An aborted connection is not a shortage, so accepting can continue.
         #expect(AcceptShortage(ECONNABORTED) == nil)
         #expect(AcceptShortage.filesOfProcess.text.contains("ulimit -n"))
         #expect(AcceptShortage.filesOfSystem.text.contains("fs.file-max"))
     }
 
-    @Test("a shortage is said when it begins, however long it lasts")
+    @Test("a shortage is reported as new only after more than a minute without one")
     func once() {
         let begin = NIODeadline.uptimeNanoseconds(0) + .seconds(100)
         #expect(AcceptShortage.isNew(after: nil, now: begin))
@@ -34,7 +34,7 @@ struct AcceptPauseTests {
         #expect(AcceptShortage.isNew(after: begin, now: begin + .seconds(61)))
     }
 
-    @Test("the listener rests, and then takes who has waited")
+    @Test("the listener pauses after an accept error, and then accepts the waiting client")
     func rest() async throws {
         let accepted = Mutex(0)
         let group = MultiThreadedEventLoopGroup.singleton
@@ -51,7 +51,7 @@ struct AcceptPauseTests {
         let address = try #require(listener.localAddress)
         let isReading = try await listener.eventLoop.submit {
             listener.pipeline.fireErrorCaught(IOError(errnoCode: EMFILE, reason: "accept"))
-            // Twice, as there may be several errors before it rests.
+            // Several errors can occur before the pause takes effect.
             listener.pipeline.fireErrorCaught(IOError(errnoCode: EMFILE, reason: "accept"))
             return try listener.syncOptions?.getOption(.autoRead)
         }.get()

@@ -2,9 +2,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("How many files may be open")
+@Suite("The limit on open files")
 struct FileDescriptorTests {
-    @Test("the limit can be raised, and connections are limited by it, with some left for others")
+    @Test("the file limit can be raised, and the connection limit stays below it")
     func raise() {
         let before = FileDescriptors.limit ?? .max
         FileDescriptors.raiseLimit()

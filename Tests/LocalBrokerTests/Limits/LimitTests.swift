@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Limits of connections")
 struct ConnectionLimitTests {
-    /// Connects and returns the answer's reason; the connection is left open.
+    /// Connects and returns the reason code of the CONNACK. The connection is left open.
     private func answer(
         _ broker: TestBroker,
         _ id: String,
@@ -22,7 +22,7 @@ struct ConnectionLimitTests {
         return (client, answer.reason)
     }
 
-    @Test("one connection too many is told 0x89, in MQTT 3 code 3, and a place that is free again is given")
+    @Test("beyond the connection limit, clients get 0x89 (code 3 in MQTT 3) until a connection closes")
     func inAll() async throws {
         try await TestBroker.run(.test { $0.maximumConnections = 2 }) { broker in
             let first = try await broker.connect("a")
@@ -38,7 +38,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("a listener's own limit is its own")
+    @Test("a listener's connection limit does not affect other listeners")
     func ofListener() async throws {
         try await TestBroker.run(
             .test {
@@ -55,7 +55,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("connections far beyond the limit are closed unheard, and all places come back")
+    @Test("connections far beyond the limit are closed on accept, and the count recovers")
     func unheard() async throws {
         try await TestBroker.run(.test { $0.maximumConnections = 1 }) { broker in
             _ = try await broker.connect("a")
@@ -70,7 +70,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("one address may have so many and no more; a client that goes makes room")
+    @Test("connections per address are limited, and a disconnect makes room")
     func ofAddress() async throws {
         try await TestBroker.run(.test { $0.maximumConnectionsPerAddress = 2 }) { broker in
             let first = try await broker.connect("a")
@@ -83,7 +83,7 @@ struct ConnectionLimitTests {
     }
 
     @Test(
-        "an IPv4 address is one client's, mapped into IPv6 or not, and so is an IPv6 network of 64 bits",
+        "the per-address limit groups an IPv4 address with its mapped form, and IPv6 addresses by /64",
         arguments: [
             ("10.0.0.1", "10.0.0.1", true), ("10.0.0.1", "10.0.0.2", false), ("10.0.0.1", "::ffff:10.0.0.1", true),
             ("2001:db8::1", "2001:db8::2", true), ("2001:db8::1", "2001:db8:0:1::1", false),
@@ -94,7 +94,7 @@ struct ConnectionLimitTests {
         #expect((origins[0] == origins[1]) == isSame)
     }
 
-    @Test("clients that come faster than a listener takes them wait, and are all served")
+    @Test("clients that exceed the listener's connect rate wait, and are all served")
     func rate() async throws {
         try await TestBroker.run(
             .test { $0.listeners[0].connectRate = .init(perSecond: 100, burst: 1) }
@@ -109,7 +109,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("a listener takes a burst at once, and then one client after the other at its rate")
+    @Test("a listener accepts a burst at once, and then clients at its configured rate")
     func pace() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let backlog = Backlog()
@@ -128,7 +128,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    /// Clients that wait to be accepted, without end.
+    /// Simulates an endless backlog of connections to accept.
     private final class Backlog: ChannelDuplexHandler {
         typealias InboundIn = Never
         typealias OutboundIn = Never
@@ -142,7 +142,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("a client that connects too often is told 0x9F; others are not concerned")
+    @Test("a client that connects too often is refused with 0x9F, and others are unaffected")
     func flapping() async throws {
         try await TestBroker.run(
             .test { $0.flapLimit = .init(connects: 2, withinSeconds: 1000, holdOffSeconds: 1000) }
@@ -157,7 +157,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("when as many sessions exist as may, a new client's ends with its connection, and MQTT 5 says so")
+    @Test("at the session limit, a new client's session is not persistent, and MQTT 5 reports that")
     func sessions() async throws {
         try await TestBroker.run(.test { $0.maximumSessions = 1 }) { broker in
             try await broker.connect("a", keeps: true).disconnect()
@@ -165,7 +165,7 @@ struct ConnectionLimitTests {
             #expect(answer.properties.sessionExpiryInterval == 0)
             try await client.disconnect()
             #expect(try await eventually { broker.sessionCount == 1 })
-            // Who has a session keeps it.
+            // An existing session stays persistent.
             let (_, back) = try await broker.connected(.test("a", keeps: true))
             #expect(back.sessionPresent && back.properties.sessionExpiryInterval == nil)
             #expect(await broker.statistics.sessionsNotKept == 1)
@@ -186,7 +186,7 @@ struct ConnectionLimitTests {
         }
     }
 
-    @Test("a mark below what the process has is noticed by itself")
+    @Test("memory use above the high-water mark is detected automatically")
     func mark() async throws {
         try await TestBroker.run(.test { $0.memoryMark = .bytes(1) }) { broker in
             let isNoticed = try await eventually {
@@ -208,7 +208,7 @@ struct MessageLimitTests {
     static let deep = Array(repeating: "a", count: 5).joined(separator: "/")
     static let long = String(repeating: "x", count: 17)
 
-    @Test("a topic of too many levels or bytes is refused: 0x90 to a publisher", arguments: [deep, long])
+    @Test("a topic with too many levels or bytes is refused, with 0x90 for a publisher", arguments: [deep, long])
     func topics(topic: String) async throws {
         try await TestBroker.run(
             .test {
@@ -248,7 +248,8 @@ struct MessageLimitTests {
         let subscriber = try broker.connect("s", .subscribe(wanted))
         let publisher = try broker.connect("p")
         let other = try broker.connect("o")
-        // One message as soon as it is read, for a read is let through whole: the first two, and one every half second.
+        // Send one message whenever the broker reads, because a read is always processed completely. The first two pass
+        // at once, and then one every half second.
         for milliseconds in 0..<3000 {
             while !publisher.connection.isStalled { try publisher.send([.message("t", "x")]) }
             broker.pass(.zero)
@@ -261,7 +262,7 @@ struct MessageLimitTests {
         #expect(!other.connection.isStalled)
     }
 
-    @Test("under drop-oldest the latest messages are those that are left", arguments: [true, false])
+    @Test("under drop-oldest, a full queue keeps the newest messages", arguments: [true, false])
     func dropOldest(isAway: Bool) async throws {
         try await TestBroker.run(
             .test {
@@ -286,7 +287,7 @@ struct MessageLimitTests {
         }
     }
 
-    @Test("under disconnect the client is told 0x97, and its session goes on")
+    @Test("under the disconnect policy, a full queue disconnects with 0x97 and keeps the session")
     func disconnect() async throws {
         try await TestBroker.run(
             .test {
@@ -310,7 +311,7 @@ struct MessageLimitTests {
         }
     }
 
-    @Test("drop-oldest holds for QoS 0 that waits in a connection")
+    @Test("drop-oldest also applies to QoS 0 messages buffered in a connection")
     func dropOldestQoS0() async throws {
         try await TestBroker.run(
             .test {
@@ -343,7 +344,7 @@ struct MessageLimitTests {
         }
     }
 
-    @Test("while memory is short, only those that do not keep up lose messages")
+    @Test("while memory is short, only slow subscribers lose messages")
     func memory() async throws {
         try await TestBroker.run { broker in
             let slow = try await broker.connect("slow", receiveBuffer: 4096)
@@ -373,7 +374,7 @@ struct MessageLimitTests {
 }
 
 extension TestBroker {
-    /// Makes all shards believe that memory is short, or not.
+    /// Sets the simulated memory pressure on all shards.
     func setMemory(level: Int, refusesClients: Bool) async throws {
         for shard in self.broker.shards {
             try await shard.eventLoop.submit { shard.value.onMemory(level: level, refusesClients: refusesClients) }

@@ -4,13 +4,13 @@ import Testing
 
 @Suite("Memory budget")
 struct MemoryBudgetTests {
-    @Test("offline queues share an eighth of the mark")
+    @Test("offline queues share an eighth of the memory high-water mark")
     func queues() {
         #expect(MemoryBudget(markBytes: 128 << 20).queueBytes(sessions: 2_048) == 8_192)
         #expect(MemoryBudget(markBytes: 0).queueBytes(sessions: 2_048) == .max)
     }
 
-    @Test("the default limits of retained messages follow the mark, and other values stay")
+    @Test("default retained limits scale with the high-water mark, and explicit ones do not")
     func retained() {
         let standard = BrokerConfiguration()
         let (count, bytes) = (standard.maximumRetainedMessages, standard.maximumRetainedBytes)

@@ -14,7 +14,7 @@ struct MemoryGovernorTests {
         }
     }
 
-    @Test("each sample above seven eighths raises the level fast, unless memory falls already, up to the highest")
+    @Test("above 7/8 of the mark, each sample raises the level quickly to its maximum, unless usage is falling")
     func rise() {
         var governor = MemoryGovernor(markBytes: 1000)
         #expect(self.directives(&governor, [875, 876, 5000, 4999, 4999]).map(\.level) == [0, 8, 16, 16, 24])
@@ -22,7 +22,7 @@ struct MemoryGovernorTests {
         #expect(governor.level == MemoryGovernor.levelMax)
     }
 
-    @Test("it falls slowly and only below three quarters, faster where half is free")
+    @Test("the level falls slowly below 3/4 of the mark, and faster below half")
     func fall() {
         var governor = MemoryGovernor(markBytes: 1000)
         let levels = self.directives(&governor, [1001, 875, 750, 749, 500, 800, 499, 499, 0, 0]).map(\.level)
@@ -35,14 +35,14 @@ struct MemoryGovernorTests {
         }
     }
 
-    @Test("clients are refused shortly before the mark, until an eighth is free")
+    @Test("clients are refused from just below the mark until usage falls below 7/8")
     func refusal() {
         var governor = MemoryGovernor(markBytes: 1000)
         let refuses = self.directives(&governor, [900, 938, 939, 900, 875, 874, 938, 1001]).map(\.refuses)
         #expect(refuses == [false, false, true, true, true, false, false, true])
     }
 
-    @Test("entry and exit are told once each")
+    @Test("entering and leaving memory pressure are reported once each")
     func changes() {
         var governor = MemoryGovernor(markBytes: 1000)
         let changes = self.directives(&governor, [500, 876, 1001, 870, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1001]).map(\.change)
@@ -51,7 +51,7 @@ struct MemoryGovernorTests {
         #expect(changes.last == .entered)
     }
 
-    @Test("the next look is taken before memory can have grown too much, and at least every second")
+    @Test("sampling becomes more frequent near the mark, and happens at least every second")
     func interval() {
         var governor = MemoryGovernor(markBytes: 2000 << 20)
         let next = [10, 1250, 1745, 2001, 10].map {
@@ -61,14 +61,14 @@ struct MemoryGovernorTests {
         #expect(next == [.seconds(1), .milliseconds(500), watchful, watchful, .seconds(1)])
     }
 
-    @Test("the allocator is asked for what it keeps when nothing else has helped, now and then")
+    @Test("under lasting pressure, the allocator is occasionally asked to release free memory")
     func trims() {
         var governor = MemoryGovernor(markBytes: 1000)
         let asked = self.directives(&governor, Array(repeating: 876, count: 15) + [875]).map(\.trims)
         #expect(asked == (0..<16).map { $0 == 4 || $0 == 14 })
     }
 
-    @Test("every four levels halve what may wait for a client, down to the floor")
+    @Test("every four memory levels halve a client's queue limit, down to the floor")
     func limits() {
         var limits = ShardLimits(.test())
         let floor = ShardLimits.floorBytes
@@ -84,9 +84,9 @@ struct MemoryGovernorTests {
     }
 }
 
-@Suite("What the process has and may have")
+@Suite("The process's memory usage and limit")
 struct ProcessMemoryTests {
-    @Test("the limits of all control groups around the process count, of both generations")
+    @Test("the memory limits of all enclosing cgroups are considered, in v1 and v2")
     func files() {
         let text = "9:name=systemd:/\n5:cpu,memory:/a\n0::/b/c\nnonsense\n"
         #expect(
@@ -101,14 +101,14 @@ struct ProcessMemoryTests {
     }
 
     @Test(
-        "a limit that is none is known as such",
+        "cgroup values that mean no limit are recognized",
         arguments: [("max\n", nil), ("1048576\n", 1_048_576), ("9223372036854771712\n", nil), ("0\n", nil), ("", nil)]
     )
     func limit(text: String, bytes: Int?) {
         #expect(ProcessMemory.limit(in: text) == bytes)
     }
 
-    @Test("a mark is a number of bytes, a share of the limit, or none")
+    @Test("the high-water mark is a number of bytes, a share of the limit, or off")
     func mark() {
         #expect(BrokerConfiguration.MemoryMark.off.bytes(ofLimit: 1000) == nil)
         #expect(BrokerConfiguration.MemoryMark.bytes(77).bytes(ofLimit: nil) == 77)
@@ -117,7 +117,7 @@ struct ProcessMemoryTests {
     }
 
     #if os(Linux)
-    @Test("Linux tells both")
+    @Test("on Linux, the resident size and the limit can be read")
     func real() throws {
         let resident = try #require(ProcessMemory.residentBytes())
         let limit = try #require(ProcessMemory.limitBytes())

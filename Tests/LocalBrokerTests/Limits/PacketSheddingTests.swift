@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Making room among packets that wait")
+@Suite("Shedding buffered packets")
 struct PacketSheddingTests {
     private func buffer(_ packets: [Packet], _ version: ProtocolVersion = .v5) throws -> ByteBuffer {
         var buffer = ByteBuffer()
@@ -30,7 +30,7 @@ struct PacketSheddingTests {
         .message("t", "4"), .pingResp,
     ]
 
-    @Test("the oldest messages of QoS 0 go, and no more than must", arguments: [ProtocolVersion.v311, .v5])
+    @Test("the oldest QoS 0 messages are dropped, and no more than necessary", arguments: [ProtocolVersion.v311, .v5])
     func oldest(version: ProtocolVersion) throws {
         let all = try self.buffer(self.packets, version)
         let size = try self.buffer([self.packets[0]], version).readableBytes
@@ -44,7 +44,7 @@ struct PacketSheddingTests {
         #expect(none.count == 0 && none.kept == all)
     }
 
-    @Test("everything else stays, however little may be kept")
+    @Test("packets other than QoS 0 messages are never dropped")
     func others() throws {
         let (kept, count) = self.shed(try self.buffer(self.packets), keepBytes: 0)
         #expect(count == 3)
@@ -52,7 +52,7 @@ struct PacketSheddingTests {
         #expect(kept == expected)
     }
 
-    @Test("the end of a packet that was sent in part stays", arguments: 1..<5)
+    @Test("the remainder of a partly sent packet is never dropped", arguments: 1..<5)
     func head(sent: Int) throws {
         var buffer = try self.buffer(self.packets)
         let first = try self.buffer([self.packets[0]]).readableBytes
@@ -68,7 +68,7 @@ struct PacketSheddingTests {
         #expect(rest == expected)
     }
 
-    @Test("a message that gives a topic alias its meaning stays, those that use it go")
+    @Test("a message that defines a topic alias is kept, and those that use it are dropped")
     func alias() throws {
         var properties = Properties()
         properties.topicAlias = 3
@@ -81,7 +81,7 @@ struct PacketSheddingTests {
         #expect(kept == expected)
     }
 
-    @Test("what is left is the same when the memory in front of it has been given back, moved or not")
+    @Test("releasing the memory of dropped packets leaves the remaining ones intact")
     func givenBack() throws {
         let size = 8192
         let payloads = (0..<1024).map { index in String(repeating: "\(index % 10)", count: size) }

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The cores that the process may use")
 struct ProcessorCoresTests {
-    @Test("the smallest quota counts, and none is worth more than the cores that the process may run on")
+    @Test("the core count is the smallest quota, capped by the CPU affinity")
     func count() {
         #expect(ProcessorCores.count(allowed: 8, quotas: []) == 8)
         #expect(ProcessorCores.count(allowed: 8, quotas: [6, 2, 4]) == 2)
@@ -12,10 +12,10 @@ struct ProcessorCoresTests {
     }
 
     @Test(
-        "a quota is worth whole cores, and less than one is one",
+        "a quota is rounded down to whole cores, but to at least one",
         arguments: [
             ("400000 100000\n", 4), ("250000 100000\n", 2), ("50000 100000\n", 1), ("20000 1000\n", 20),
-            // The first generation has the two numbers in files of their own.
+            // cgroup v1 has the two numbers in separate files.
             ("300000\n 100000\n", 3),
             ("max 100000\n", nil), ("-1\n 100000\n", nil), ("100000\n", nil), ("100000 0\n", nil), ("", nil),
             ("99999999999999999999 1", nil),
@@ -34,7 +34,7 @@ struct ProcessorCoresTests {
         #expect(ProcessorCores.allowed(status: status) == cores)
     }
 
-    @Test("the quotas of all groups around the process are looked for, in both generations")
+    @Test("the CPU quotas of all enclosing cgroups are considered, in v1 and v2")
     func files() {
         let text = "3:cpu,cpuacct:/a\n0::/system.slice/dunlin.service\n"
         let files = ControlGroups.files(

@@ -20,7 +20,7 @@ struct RateTests {
         #expect(bucket.delay(now: self.start + .milliseconds(100)) == .zero)
     }
 
-    @Test("what came beyond the rate is paid back before the next")
+    @Test("spending beyond the burst delays the next operation until the excess is repaid")
     func debt() {
         var bucket = TokenBucket(.init(perSecond: 10, burst: 10), now: self.start)
         bucket.spend(30, now: self.start)
@@ -28,7 +28,7 @@ struct RateTests {
         #expect(bucket.delay(now: self.start + .milliseconds(2100)) == .zero)
     }
 
-    @Test("a pause saves up no more than the burst, and a clock that stands still nothing")
+    @Test("idle time accumulates at most one burst, and a clock that goes back adds nothing")
     func pause() {
         var bucket = TokenBucket(.init(perSecond: 1000, burst: 2), now: self.start)
         let later = self.start + .hours(1)
@@ -37,7 +37,7 @@ struct RateTests {
         #expect(bucket.delay(now: self.start) == .milliseconds(2))
     }
 
-    @Test("a client's messages and bytes are held to their rates, the slower one counting")
+    @Test("a client is delayed by the stricter of its message and byte rates")
     func client() throws {
         let configuration = BrokerConfiguration.test {
             $0.clientMessageRate = .init(perSecond: 10, burst: 1)
@@ -50,7 +50,7 @@ struct RateTests {
     }
 }
 
-@Suite("Clients that connect again and again")
+@Suite("Clients that reconnect too often")
 struct FlapDetectorTests {
     private func detector() -> FlapDetector {
         FlapDetector(.init(connects: 3, withinSeconds: 10, holdOffSeconds: 60))
@@ -68,7 +68,7 @@ struct FlapDetectorTests {
         }
     }
 
-    @Test("a user is not held off for what another one does with the same identifier")
+    @Test("flapping by one user does not affect another with the same client ID")
     func users() {
         var detector = self.detector()
         #expect(self.connects(&detector, user: "bob", at: 0, 0, 0, 0) == [true, true, true, false])
@@ -76,7 +76,7 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 0) == [true])
     }
 
-    @Test("one connect too many within the time, and the client is held off for a while")
+    @Test("a client that connects too often within the window is refused for the hold-off time")
     func heldOff() {
         var detector = self.detector()
         #expect(self.connects(&detector, at: 0, 1, 2, 3.9, 4, 63.8) == [true, true, true, false, false, false])
@@ -84,13 +84,13 @@ struct FlapDetectorTests {
         #expect(self.connects(&detector, at: 63.9, 64, 65, 66) == [true, true, true, false])
     }
 
-    @Test("connects that are far apart are nobody's concern")
+    @Test("connects that are spread out do not count as flapping")
     func slow() {
         var detector = self.detector()
         #expect(self.connects(&detector, at: 0, 5, 9, 10, 15, 19, 20) == Array(repeating: true, count: 7))
     }
 
-    @Test("the table is bounded, makes room for new clients when others are forgotten, and keeps those held off")
+    @Test("the table is bounded, and evicts expired entries but not clients that are held off")
     func bounded() {
         var detector = self.detector()
         #expect(self.connects(&detector, "held", at: 0, 0, 0, 0) == [true, true, true, false])
@@ -105,9 +105,9 @@ struct FlapDetectorTests {
     }
 }
 
-@Suite("Lines about limits")
+@Suite("Log lines about limits")
 struct LimitLineTests {
-    @Test("one in ten seconds for each limit, which says how often it was reached")
+    @Test("each limit is logged at most every ten seconds, with the number of times it was reached")
     func lines() {
         var limits = ShardLimits(BrokerConfiguration.test())
         let start = NIODeadline.uptimeNanoseconds(1)

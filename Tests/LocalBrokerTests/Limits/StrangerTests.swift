@@ -6,18 +6,18 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What a client may make the broker hold and say")
+@Suite("Bounds on the memory and log output that a client can cause")
 struct StrangerTests {
     // MARK: Memory
 
-    @Test("a CONNECT larger than one may be is refused before it is there")
+    @Test("an oversized CONNECT is refused from its header alone")
     func connectSize() async throws {
         try await TestBroker.run(.test { $0.maximumConnectSize = 300 }) { broker in
             let wire = try await TestWire(to: broker.address)
-            // 301 bytes, of which only the first three come.
+            // The header announces 301 bytes, but only the first three are sent.
             try await wire.send([0x10, 0xAA, 0x02])
             try await wire.expectClosed()
-            // It is no limit of other packets.
+            // The limit does not apply to other packets.
             let client = try await broker.connect("a")
             try await client.subscribe("t")
             try await broker.connect("p").publish("t", String(repeating: "x", count: 1000))
@@ -25,7 +25,7 @@ struct StrangerTests {
         }
     }
 
-    @Test("while memory is short who has not connected holds little")
+    @Test("while memory is short, a connection that buffers a large CONNECT is closed")
     func shortMemory() async throws {
         try await TestBroker.run { broker in
             let wire = try await TestWire(to: broker.address)
@@ -45,7 +45,7 @@ struct StrangerTests {
         }
     }
 
-    @Test("no new subscriptions while memory is short; those that are there may be changed")
+    @Test("while memory is short, new subscriptions are refused but existing ones can be changed")
     func subscriptionsInShortMemory() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -58,7 +58,7 @@ struct StrangerTests {
         }
     }
 
-    @Test("the bytes of a client's filters are limited; those it gives up count no more")
+    @Test("the total size of a client's filters is limited, and unsubscribing frees room")
     func filterBytes() async throws {
         try await TestBroker.run(.test { $0.maximumSubscriptionBytes = 100 }) { broker in
             let client = try await broker.connect("a")
@@ -75,7 +75,7 @@ struct StrangerTests {
 
     // MARK: The log
 
-    @Test("a client's identifier and filters do not write lines of their own")
+    @Test("a client's identifier and filters cannot inject log lines")
     func forged() async throws {
         let log = LogLines()
         let configuration = BrokerConfiguration.test {
@@ -91,7 +91,7 @@ struct StrangerTests {
         }
     }
 
-    @Test("a packet of many denied filters and clients refused one after another do not flood the log")
+    @Test("many denied filters and refused clients do not flood the log")
     func flood() async throws {
         let log = LogLines()
         let configuration = BrokerConfiguration.test {
@@ -100,7 +100,7 @@ struct StrangerTests {
             $0.access.authorizer = DenyAll()
         }
         try await TestBroker.run(configuration) { broker in
-            // All of this is to be within the time that the number is for, however slow the machine is.
+            // Lengthen the rate limit's window, so that the whole test fits in it on a slow machine.
             let shard = try #require(broker.broker.shards.first)
             try await shard.eventLoop.submit {
                 shard.value.limits.clientLines = Allowance(most: ShardLimits.clientLinesMax, in: .hours(1))
@@ -116,7 +116,7 @@ struct StrangerTests {
         }
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
     @Test("response information that would be too long for CONNACK is left out")
     func responseInformation() async throws {
@@ -129,7 +129,7 @@ struct StrangerTests {
         }
     }
 
-    @Test("the will of a client that could not be told it was accepted is not published")
+    @Test("the will is not published if a successful CONNACK could not be sent")
     func will() async throws {
         try await TestBroker.run { broker in
             let watcher = try await broker.connect("w")

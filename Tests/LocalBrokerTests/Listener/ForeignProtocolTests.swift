@@ -6,10 +6,10 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What speaks to a listener that is for something else")
+@Suite("Other protocols on an MQTT listener")
 struct ForeignProtocolTests {
     @Test(
-        "it is known by its first bytes",
+        "other protocols are recognized by their first bytes",
         arguments: [
             ([0x16, 0x03, 0x01, 0x00, 0xA5], .tls), (Array("GET / HTTP/1.1\r\n".utf8), .http),
             (Array("OPTIONS * HTTP/1.1\r\n".utf8), .http), (Array("CONNECT h:443 HTTP/1.1\r\n".utf8), .http),
@@ -25,7 +25,7 @@ struct ForeignProtocolTests {
     }
 
     @Test(
-        "what may be a CONNECT is none, whatever its flags and however little of it is there",
+        "bytes that could begin a CONNECT are never classified as another protocol",
         arguments: [[], [0x10], [0x10, 0x03], [0x1F, 0x0E], [0x16], [0x16, 0x0E]] as [[UInt8]]
     )
     func connects(bytes: [UInt8]) {
@@ -33,7 +33,7 @@ struct ForeignProtocolTests {
     }
 
     @Test(
-        "who does not speak MQTT is closed at its first bytes, and the log says what to do",
+        "a client of another protocol is closed after its first bytes, and the log gives advice",
         arguments: [
             ("GET / HTTP/1.1\r\n", "HTTP", "--ws-port"), ("\u{16}\u{3}\u{1}", "TLS", "--mqtts-port"),
             ("SSH-2.0-x\r\n", "SSH", "on the MQTT listener"),
@@ -43,7 +43,7 @@ struct ForeignProtocolTests {
     )
     func closed(text: String, name: String, advice: String) async throws {
         let log = LogLines()
-        // The time for CONNECT is a thousand seconds.
+        // The connect timeout is 1,000 seconds, so it cannot be what closes the connection.
         try await TestBroker.run(.test { $0.logger = log.logger }) { broker in
             let wire = try await TestWire(to: broker.address)
             try await wire.send(text)
@@ -56,7 +56,7 @@ struct ForeignProtocolTests {
     }
 
     @Test(
-        "plain MQTT and HTTP on a port for TLS are told apart from TLS that is wrong",
+        "plain MQTT and HTTP on a TLS port are distinguished from other handshake failures",
         arguments: [("GET / HTTP/1.1\r\n\r\n", "--wss-port"), ("\u{10}\u{C}\u{0}\u{4}MQTT\u{4}\u{2}", "--mqtt-port")]
     )
     func plainOnTLS(text: String, advice: String) async throws {
@@ -77,7 +77,7 @@ struct ForeignProtocolTests {
         #expect(ForeignProtocol(handshakeFailure: "TLS handshake failed: no shared cipher") == nil)
     }
 
-    @Test("those who speak something else do not flood the log")
+    @Test("clients of other protocols do not flood the log")
     func flood() async throws {
         let log = LogLines()
         let configuration = BrokerConfiguration.test {

@@ -13,7 +13,7 @@ import Darwin
 
 @Suite("Listeners")
 struct ListenerTests {
-    @Test("clients of all transports meet in one broker, and each listener is found by its name")
+    @Test("clients on all transports share one broker, and each listener is found by its name")
     func all() async throws {
         try await TestCertificates.run { certificates in
             let tls = certificates.options()
@@ -61,7 +61,7 @@ struct ListenerTests {
         }
     }
 
-    @Test("a host that does not exist is told in plain words, without the call that failed")
+    @Test("an unresolvable host is reported in plain words, without the failed system call")
     func noSuchHost() async throws {
         let configuration = BrokerConfiguration.test { $0.listeners[0].host = "no-such-host.invalid" }
         await #expect {
@@ -72,7 +72,7 @@ struct ListenerTests {
         #expect(ListenFailure.reason(IOError(errnoCode: ENOBUFS, reason: "bind")) == String(cString: strerror(ENOBUFS)))
     }
 
-    @Test("the largest number of bytes that a program can ask for is no overflow")
+    @Test("a queue limit of Int.max bytes does not overflow")
     func hugeQueue() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = .max }) { broker in
             let client = try await broker.connect("a")
@@ -81,7 +81,7 @@ struct ListenerTests {
         }
     }
 
-    @Test("a client's socket sends at once, and takes a bounded number of bytes beyond what is on its way")
+    @Test("a client's socket has TCP_NODELAY and a limit on unsent bytes")
     func socketOptions() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.connect("a")
@@ -102,7 +102,7 @@ struct ListenerTests {
         }
     }
 
-    @Test("a check says what a start would, and listens nowhere")
+    @Test("a configuration check reports startup errors without binding a listener")
     func check() async throws {
         try await TestFiles.run { files in
             let wrong = try files.write("wrong", "user\n")
@@ -115,7 +115,7 @@ struct ListenerTests {
             await #expect {
                 try await Broker.check(.access(passwords: absent))
             } throws: { error in
-                // Once, and not once more for the reason.
+                // The path appears once, and is not repeated in the reason.
                 "\(error)".ranges(of: absent).count == 1
             }
             let secure = BrokerConfiguration.test {

@@ -65,7 +65,7 @@ struct ProxyHeaderTests {
         ),
     ]
 
-    @Test("a header is read, whatever follows it, and not before all of it is there", arguments: goldens)
+    @Test("a header is parsed only once it is complete, regardless of the bytes that follow", arguments: goldens)
     func reads(golden: Golden) throws {
         let source = try golden.source.map { try SocketAddress(ipAddress: $0.0, port: $0.1) }
         let expected = ProxyHeader(source: source, length: golden.bytes.count)
@@ -115,12 +115,12 @@ struct ProxyHeaderTests {
         Garbage(Self.signature + [0x21, 0x11, 0xFF, 0xFF]),
     ]
 
-    @Test("what is no header is refused as soon as it can be told", arguments: garbage)
+    @Test("an invalid header is refused as early as possible", arguments: garbage)
     func refuses(garbage: Garbage) {
         #expect(throws: ProxyHeaderError.self) { try ProxyHeader.parse(garbage.bytes.span.bytes) }
     }
 
-    @Test("a header with any bytes changed in it is read or refused, and never read beyond its end", arguments: 1...50)
+    @Test("a corrupt header is parsed or refused without reading past its end", arguments: 1...50)
     func fuzz(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         for golden in Self.goldens {
@@ -148,7 +148,7 @@ struct ProxyHeaderTests {
 
     static func line(_ source: String) -> [UInt8] { Array("PROXY TCP4 \(source) 10.0.0.1 56324 1883\r\n".utf8) }
 
-    @Test("the client's address is what the proxy says, the socket's where it says none", arguments: goldens)
+    @Test("the client's address comes from the header, or from the socket if the header has none", arguments: goldens)
     func address(golden: Golden) async throws {
         var configuration = Self.configuration()
         configuration.allowsPublicAddresses = true
@@ -162,7 +162,7 @@ struct ProxyHeaderTests {
         }
     }
 
-    @Test("a client from a public address behind a proxy is refused where public addresses are")
+    @Test("a client with a public address behind a proxy is refused if public addresses are not allowed")
     func publicAddress() async throws {
         try await TestBroker.run(Self.configuration()) { broker in
             let client = try await broker.client()
@@ -174,7 +174,7 @@ struct ProxyHeaderTests {
     }
 
     @Test(
-        "a private address is worth nothing from a proxy whose own is public",
+        "a private client address is not trusted if the proxy's own address is public",
         arguments: [("10.0.0.1", false), ("127.0.0.1", false), ("203.0.113.9", true)]
     )
     func publicProxy(proxy: String, isRefused: Bool) throws {
@@ -215,7 +215,7 @@ struct ProxyHeaderTests {
         }
     }
 
-    @Test("a header and what follows it may be split at every byte, and large reads follow it")
+    @Test("a header and CONNECT can arrive byte by byte, and large packets work afterwards")
     func split() async throws {
         try await TestBroker.run(Self.configuration()) { broker in
             let client = try await broker.client()

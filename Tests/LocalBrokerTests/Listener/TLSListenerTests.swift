@@ -36,7 +36,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("TLS 1.2 is refused where 1.3 is the lowest, and older versions always")
+    @Test("TLS 1.2 is refused if the minimum is 1.3, and older versions are always refused")
     func minimumVersion() async throws {
         try await TestCertificates.runBroker(minimumVersion: .v13) { _, broker in
             let wire = try await TestWire(
@@ -59,7 +59,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "ALPN agrees on what is spoken, and is not insisted on",
+        "ALPN selects the listener's protocol but is not required",
         arguments: [
             (["mqtt"], false, "mqtt"), (["h2", "http/1.1"], true, "http/1.1"), (["x"], false, nil), ([], false, nil),
         ]
@@ -85,7 +85,7 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "a client's certificate is verified as the listener says",
+        "a client's certificate is verified according to the listener's mode",
         arguments: [
             (.none, .nothing, true, nil), (.none, .valid, true, nil),
             (.optional, .nothing, true, nil), (.optional, .valid, true, "meter 7"),
@@ -119,7 +119,7 @@ struct TLSListenerTests {
                 guard case .connAck = try await client.next() else { throw TestClient.Failure.closed }
                 #expect(try await broker.connection(of: "a") { $0.remote.certificateName } == .some(name))
             } else {
-                // The write fails where the broker has closed before.
+                // The write fails if the broker has already closed the connection.
                 try? await client.send(.connect(.test("a")))
                 try await client.expectClosed()
                 #expect(broker.sessionCount == 0)
@@ -128,7 +128,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("the last of several common names counts, and none is none")
+    @Test("the last of several common names is used, and a subject without one has no name")
     func commonName() throws {
         let certificates = TestCertificates(directory: "", authority: try TestCertificates.makeAuthority("authority"))
         func name(_ subject: DistinguishedName) throws -> String? {
@@ -154,7 +154,7 @@ struct TLSListenerTests {
 
     struct WrongFile: Sendable, CustomTestStringConvertible {
         var testDescription: String
-        /// Spoils what was right.
+        /// Breaks a valid setup.
         var spoil: @Sendable (TestCertificates, inout BrokerConfiguration.Listener.TLSOptions) throws -> Void
         /// The end of the name that the error must contain, and a part of the reason.
         var name: String
@@ -228,7 +228,7 @@ struct TLSListenerTests {
         ),
     ]
 
-    @Test("a file that cannot be used stops the start, and the error names it and says why", arguments: wrongFiles)
+    @Test("an unusable file prevents startup, and the error gives its name and the reason", arguments: wrongFiles)
     func wrongFile(wrong: WrongFile) async throws {
         try await TestCertificates.run { certificates in
             var configuration = BrokerConfiguration.test()
@@ -247,7 +247,7 @@ struct TLSListenerTests {
         }
     }
 
-    /// The name in the certificate that the broker shows.
+    /// The common name in the certificate that the broker presents.
     private func shownName(_ broker: TestBroker) async throws -> String? {
         let wire = try await TestWire(to: broker.address, prepare: TestTransport.tls())
         #expect(try await eventually { wire.negotiated != nil })
@@ -258,7 +258,7 @@ struct TLSListenerTests {
         return name
     }
 
-    @Test("new files are for new connections, wrong ones for none, and those that are there go on")
+    @Test("reloaded certificates apply to new connections, invalid ones are ignored, and clients stay connected")
     func reload() async throws {
         try await TestCertificates.runBroker { certificates, broker in
             let established = try await broker.connect("a", prepare: TestTransport.tls())
@@ -274,7 +274,7 @@ struct TLSListenerTests {
             try certificates.write("nonsense", to: "cert.pem")
             await broker.broker.reload()
             #expect(try await self.shownName(broker) == "second")
-            // The key of the one and the certificate of the other: as if read while they are being replaced.
+            // The key and the certificate do not match, as if they were read while being replaced.
             try certificates.write(certificates.sign("third").certificatePEM, to: "cert.pem")
             await broker.broker.reload()
             #expect(try await self.shownName(broker) == "second")
@@ -290,7 +290,7 @@ struct TLSListenerTests {
     // MARK: Hostile clients
 
     @Test(
-        "what is no TLS is closed and counted once, and others are served",
+        "a connection that sends non-TLS data is closed and counted once, and others are served",
         arguments: ["\u{10}\u{0C}\u{0}\u{4}MQTT", "GET / HTTP/1.1\r\n\r\n", String(repeating: "\u{16}", count: 5000)]
     )
     func garbage(text: String) async throws {
@@ -304,13 +304,14 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("who never begins, or never ends, the handshake is closed when its time is over", arguments: [0, 1, 3, 100])
+    @Test(
+        "a connection that never starts or finishes the handshake is closed by the timeout", arguments: [0, 1, 3, 100])
     func slowHandshake(length: Int) async throws {
         try await TestCertificates.runBroker(.test { $0.connectTimeoutSeconds = 1 }) { _, broker in
             let wire = try await TestWire(to: broker.address)
             // The beginning of a record that begins a handshake.
             let beginning: [UInt8] = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xFC, 3, 3] + Array(repeating: 7, count: 100)
-            // It fails where a busy machine let the time pass before.
+            // The write fails if the timeout has already expired on a busy machine.
             try? await wire.send(Array(beginning[..<length]))
             try await wire.expectClosed()
             #expect(broker.sessionCount == 0)
@@ -324,7 +325,7 @@ struct TLSListenerTests {
             try await watcher.subscribe("will")
             let will = Will(topic: "will", payload: Array("gone".utf8))
             let client = try await broker.connect("a", will: will, prepare: TestTransport.tls())
-            // Past the client's TLS.
+            // Bypass the client's TLS handler.
             try await client.channel.pipeline.context(handlerType: NIOSSLClientHandler.self).flatMap { context in
                 context.writeAndFlush(NIOAny(ByteBuffer(repeating: 0x55, count: 50)))
             }.get()
@@ -333,9 +334,9 @@ struct TLSListenerTests {
         }
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    @Test("the broker says goodbye in TLS too, after the reason in MQTT")
+    @Test("the broker sends a TLS close_notify after its DISCONNECT")
     func goodbye() async throws {
         try await TestCertificates.runBroker { _, broker in
             let wire = try await TestWire(to: broker.address, prepare: TestTransport.tls())
@@ -345,12 +346,12 @@ struct TLSListenerTests {
             _ = try await broker.connect("a", prepare: TestTransport.tls())
             try await wire.expectClosed()
             #expect(wire.bytes == (try TestWebSocket.encode([.disconnect(Disconnect(reason: .sessionTakenOver))])))
-            // A close without the goodbye would be an error of the client's TLS.
+            // Without close_notify, the client's TLS handler would report an error.
             #expect(wire.errors == [])
         }
     }
 
-    @Test("the answers to what came before DISCONNECT arrive, and the end is clean")
+    @Test("responses to packets before DISCONNECT arrive, and TLS closes cleanly")
     func disconnect() async throws {
         try await TestCertificates.runBroker { _, broker in
             let wire = try await TestWire(to: broker.address, prepare: TestTransport.tls())
@@ -363,7 +364,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("a client that vanishes without TLS's goodbye has its last messages taken and its will published")
+    @Test("if a client closes without close_notify, its last messages and its will are published")
     func uncleanEnd() async throws {
         try await TestCertificates.runBroker { _, broker in
             let watcher = try await broker.connect("w", prepare: TestTransport.tls())
@@ -379,7 +380,7 @@ struct TLSListenerTests {
         }
     }
 
-    @Test("a stalled publisher goes on over TLS, and keeps the order")
+    @Test("a publisher under backpressure resumes over TLS, and its messages stay in order")
     func stall() async throws {
         try await TestCertificates.runBroker(.test { $0.maximumQueuedBytes = 64 * 1024 }) { _, broker in
             try await broker.checkStall(prepare: TestTransport.tls())

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("WebSocket frames")
 struct WebSocketDecoderTests {
-    /// Decodes bytes in pieces; returns the payload, the controls, and what was wrong.
+    /// Decodes bytes in pieces, and returns the payload, the control frames and any error.
     static func decode(
         _ pieces: [[UInt8]],
         payloadMax: Int = 1 << 20
@@ -57,7 +57,7 @@ struct WebSocketDecoderTests {
         #expect(single.payload == whole.payload && single.controls == whole.controls && single.error == nil)
     }
 
-    @Test("random bytes in random frames, masks and pieces come out as they went in", arguments: 1...20)
+    @Test("a random payload survives random framing, masking and splitting", arguments: 1...20)
     func random(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         var sent: [UInt8] = []
@@ -85,7 +85,7 @@ struct WebSocketDecoderTests {
         #expect(result.error == nil)
     }
 
-    @Test("a frame's length is judged before its payload is there, and the largest is taken")
+    @Test("a frame of the maximum length is accepted, and a longer one is refused from its header")
     func largest() {
         let largest = TestWebSocket.frame(0x82, Array(repeating: 1, count: 70_000))
         #expect(Self.decode([largest], payloadMax: 70_000).error == nil)
@@ -96,12 +96,12 @@ struct WebSocketDecoderTests {
         }
     }
 
-    @Test("any bytes are read or refused", arguments: 1...200)
+    @Test("random bytes are decoded or refused without a crash", arguments: 1...200)
     func fuzz(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         for _ in 0..<50 {
             let bytes = (0..<Int.random(in: 1...64, using: &generator)).map { index in
-                // Headers that are nearly right get further.
+                // Almost valid headers reach more of the decoder.
                 index == 0
                     ? [0x82, 0x02, 0x89, 0x88, 0x00].randomElement(using: &generator) ?? 0
                     : UInt8.random(

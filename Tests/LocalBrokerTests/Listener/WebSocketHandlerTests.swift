@@ -5,9 +5,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("How a WebSocket ends")
+@Suite("Closing a WebSocket")
 struct WebSocketHandlerTests {
-    /// A channel with an open WebSocket, and how its socket is closed.
+    /// A channel with an open WebSocket, which records how its socket is closed.
     private struct Harness {
         let channel = EmbeddedChannel()
         let closes = CloseRecorder()
@@ -48,7 +48,7 @@ struct WebSocketHandlerTests {
     static let closeNormally = TestWebSocket.frame(0x88, [0x03, 0xE8])
     static let closed: [UInt8] = [0x88, 2, 0x03, 0xE8]
 
-    @Test("the broker's close leaves the client two seconds to answer, and no more")
+    @Test("after its close frame, the broker waits two seconds for the client's")
     func unanswered() throws {
         let harness = try Harness()
         harness.close()
@@ -60,7 +60,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.sent() == nil)
     }
 
-    @Test("the client's answer ends the connection at once; frames before it are ignored")
+    @Test("the client's close frame ends the wait at once, and frames before it are ignored")
     func answered() throws {
         let harness = try Harness()
         harness.close()
@@ -73,7 +73,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.channel.readInbound(as: ByteBuffer.self) == nil)
     }
 
-    @Test("a goodbye of MQTT and one of WebSocket in one read end the connection at once")
+    @Test("DISCONNECT and a close frame in one read close the connection at once")
     func bothGoodbyes() throws {
         let harness = try Harness(closesOnRead: true)
         try harness.receive(TestWebSocket.binary(.disconnect(Disconnect())) + Self.closeNormally)
@@ -81,7 +81,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.sent() == Self.closed)
     }
 
-    @Test("who half-closes first may close for good at any time")
+    @Test("after a half-close, a full close takes effect at once")
     func halfClose() throws {
         let harness = try Harness()
         harness.close(.output)
@@ -94,7 +94,7 @@ struct WebSocketHandlerTests {
         #expect(try harness.sent() == nil)
     }
 
-    @Test("nothing is written behind the close frame")
+    @Test("nothing is written after the close frame")
     func writeAfterClose() throws {
         let harness = try Harness()
         harness.close(.output)
@@ -104,7 +104,7 @@ struct WebSocketHandlerTests {
     }
 }
 
-/// Notes how the socket is closed, which stays open.
+/// Records each request to close the socket, and leaves the socket open.
 private final class CloseRecorder: ChannelOutboundHandler {
     typealias OutboundIn = ByteBuffer
     private(set) var modes: [CloseMode] = []
@@ -115,7 +115,7 @@ private final class CloseRecorder: ChannelOutboundHandler {
     }
 }
 
-/// Closes on whatever is read.
+/// Closes the channel on any read.
 private final class ReadCloser: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

@@ -37,7 +37,7 @@ struct WebSocketListenerTests {
 
     // MARK: The request
 
-    @Test("a refused request is answered in words, closed and counted", arguments: [(404, "/x"), (426, "/mqtt")])
+    @Test("a refused upgrade gets an HTTP error, and is closed and counted", arguments: [(404, "/x"), (426, "/mqtt")])
     func refused(status: Int, path: String) async throws {
         try await Self.run { broker in
             let wire = try await TestWire(to: broker.address)
@@ -49,7 +49,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("where clients are let in for their address, a page from elsewhere is not, and hears which setting allows it")
+    @Test("if access depends on the address, a foreign origin is refused and told which setting allows it")
     func strangePage() async throws {
         try await Self.run { broker in
             for (origin, status) in [("http://evil.example", 403), ("http://127.0.0.1:8083", 101)] {
@@ -65,7 +65,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("while memory is short a request may not be long")
+    @Test("while memory is short, a long upgrade request is refused with 503")
     func longRequestInShortMemory() async throws {
         try await Self.run { broker in
             try await broker.setMemory(level: 1, refusesClients: true)
@@ -78,18 +78,18 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("a request that does not end is closed when its time is over")
+    @Test("an incomplete upgrade request is closed by the timeout")
     func slowRequest() async throws {
         try await Self.run(.test { $0.connectTimeoutSeconds = 1 }) { broker in
             let wire = try await TestWire(to: broker.address)
-            // It fails where a busy machine let the time pass before.
+            // The write fails if the timeout has already expired on a busy machine.
             try? await wire.send("GET /mqtt HTTP/1.1\r\nHost: h\r\n")
             try await wire.expectClosed()
             #expect(broker.sessionCount == 0)
         }
     }
 
-    @Test("the request may come byte by byte, with the first frame behind it")
+    @Test("the request may arrive byte by byte, directly followed by the first frame")
     func requestInPieces() async throws {
         try await Self.run { broker in
             let wire = try await TestWire(to: broker.address)
@@ -100,7 +100,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("NIO's own client is let in")
+    @Test("NIO's WebSocket client is accepted")
     func otherClient() async throws {
         try await Self.run { broker in
             let upgraded = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -189,7 +189,9 @@ struct WebSocketListenerTests {
         ),
     ]
 
-    @Test("a mistake closes with its code; what came before it counts, what comes after it not", arguments: mistakes)
+    @Test(
+        "an invalid frame closes with its status code, and only the frames before it are processed",
+        arguments: mistakes)
     func mistake(mistake: Mistake) async throws {
         try await Self.run { broker in
             let will = Will(topic: "will", payload: Array("gone".utf8))
@@ -223,7 +225,7 @@ struct WebSocketListenerTests {
             bytes += TestWebSocket.frame(0x89, [])
             bytes += TestWebSocket.frame(0x82, Array(packets[8...]))
             try await client.send(bytes)
-            // The pongs are not held up by what MQTT answers at the end of the read.
+            // Pongs are sent at once, before the MQTT responses, which are flushed at the end of the read.
             try await client.expect(
                 .init(first: 0x8A, payload: Array("first".utf8)),
                 .init(first: 0x8A, payload: []),
@@ -232,7 +234,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("a ping of 125 bytes is answered with the same, a pong with nothing")
+    @Test("a ping of 125 bytes is echoed in a pong, and a pong gets no response")
     func ping() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
@@ -245,7 +247,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("all that a tick has for a client goes out in one frame")
+    @Test("all packets for a client in one tick are sent in one frame")
     func oneFrame() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
@@ -262,7 +264,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    // MARK: The end
+    // MARK: Closing
 
     @Test(
         "the client's close is answered with its code, and its will is published",
@@ -282,7 +284,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("after the MQTT goodbye the broker closes with 1000 and does not wait for ever")
+    @Test("after DISCONNECT, the broker closes with 1000 even if the client does not respond")
     func goodbye() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
@@ -295,7 +297,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("an MQTT mistake is told by MQTT, then the WebSocket is closed")
+    @Test("a malformed MQTT packet gets DISCONNECT, and then the WebSocket is closed")
     func mqttMistake() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
@@ -322,7 +324,7 @@ struct WebSocketListenerTests {
     }
 
     @Test(
-        "a client that pings without end and reads nothing costs no memory for pongs",
+        "pongs do not accumulate for a client that keeps pinging without reading",
         .enabled(if: TestEnvironment.isFull)
     )
     func pingFlood() async throws {
@@ -334,7 +336,8 @@ struct WebSocketListenerTests {
             let ping = TestWebSocket.frame(0x89, Array(repeating: 7, count: 125))
             let many = Array(repeating: ping, count: 2000).flatMap { $0 }
             for _ in 0..<40 { try await wire.send(many) }
-            // Ten megabytes of pongs are owed, the sockets hold at most a few: the rest was left out, but not the last.
+            // Ten megabytes of pongs are due, and the sockets hold at most a few. The broker skips the excess, but not
+            // the last one.
             try await wire.send(TestWebSocket.frame(0x89, Array("last".utf8)))
             try await wire.channel.setOption(.autoRead, value: true).get()
             #expect(try await eventually { wire.bytes.suffix(6) == [0x8A, 4] + Array("last".utf8) })
@@ -342,7 +345,7 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("a stalled publisher goes on over WebSocket, and keeps the order")
+    @Test("a publisher under backpressure resumes over WebSocket, and its messages stay in order")
     func stall() async throws {
         try await Self.run(.test { $0.maximumQueuedBytes = 64 * 1024 }) { broker in
             try await broker.checkStall(prepare: TestTransport.webSocket())

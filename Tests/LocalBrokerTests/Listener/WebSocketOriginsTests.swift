@@ -2,10 +2,10 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Which pages may open a WebSocket")
+@Suite("Allowed WebSocket origins")
 struct WebSocketOriginsTests {
     @Test(
-        "in one's own network are private IP addresses, and names that only a local network can know",
+        "by default, only origins with private addresses or local host names are allowed",
         arguments: [
             ("http://localhost", true), ("https://LOCALHOST:3000", true), ("http://127.0.0.1:8083", true),
             ("http://192.168.1.5", true), ("http://[::1]:80", true), ("https://[fd00::5]", true),
@@ -29,7 +29,7 @@ struct WebSocketOriginsTests {
     }
 
     @Test(
-        "an app has a scheme of its own, which no page from the internet has, and is served like other programs",
+        "origins with an app's own scheme are allowed by default, since no web page can have one",
         arguments: [
             "capacitor://localhost", "ionic://localhost", "Capacitor://localhost/", "app://localhost", "app://bundle",
             "tauri://localhost", "org.example.my-app://app.example.org", "chrome-extension://aapbdbdomjkkjkaonfhkkikf",
@@ -40,7 +40,7 @@ struct WebSocketOriginsTests {
         #expect(!WebSocketOrigins.listed(["https://a.example"]).allow(origin))
     }
 
-    @Test("where something authenticates, or everyone is served, all may")
+    @Test("all origins are allowed if clients must authenticate or anyone may connect")
     func any() {
         var configuration = BrokerConfiguration()
         var listener = BrokerConfiguration.Listener(host: "", port: 0, webSocket: .init())
@@ -59,7 +59,7 @@ struct WebSocketOriginsTests {
         #expect(WebSocketOrigins(listener, of: configuration) == .any)
     }
 
-    @Test("what is listed counts alone")
+    @Test("with a list of origins, only those origins are allowed")
     func listed() {
         let options = BrokerConfiguration.Listener.WebSocketOptions(allowedOrigins: ["https://a.example"])
         let origins = WebSocketOrigins(.init(host: "", port: 0, webSocket: options), of: BrokerConfiguration())
@@ -68,7 +68,7 @@ struct WebSocketOriginsTests {
     }
 
     @Test(
-        "an origin is listed in any way that people write it, and an app's like a page's",
+        "listed origins are normalized before comparison, including those of apps",
         arguments: [
             ("https://a.example/", "https://a.example", true), ("https://a.example", "https://a.example/", true),
             ("https://A.example", "https://a.example", true), ("https://a.example:443", "https://a.example", true),

@@ -10,13 +10,13 @@ struct WebSocketRequestTests {
     struct Case: Sendable, CustomTestStringConvertible {
         var testDescription: String
         var request: String
-        /// The status of the answer.
+        /// The expected HTTP status.
         var status: Int
         var path = "/mqtt"
         var origins = WebSocketOrigins.any
     }
 
-    /// The verdict, or nil for an incomplete request, and the bytes that followed the request in its last read.
+    /// Returns the result, which is nil for an incomplete request, and the bytes after the request in its last read.
     static func read(
         _ bytes: [UInt8],
         inPiecesOf size: Int = 1 << 20,
@@ -202,7 +202,7 @@ struct WebSocketRequestTests {
         return Self.right("GET /mqtt HTTP/1.1", ["X": String(repeating: "x", count: length - empty.utf8.count)])
     }
 
-    @Test("each request gets its status, in whatever pieces it comes", arguments: cases)
+    @Test("each request gets its status, however it is split into reads", arguments: cases)
     func verdict(of example: Case) throws {
         let bytes = Array(example.request.utf8)
         for size in [bytes.count, bytes.count < 1000 ? 1 : 61] {
@@ -212,7 +212,7 @@ struct WebSocketRequestTests {
     }
 
     @Test(
-        "what is no HTTP is told what it looks like",
+        "a request in another protocol is refused with a hint about that protocol",
         arguments: [
             ([0x16, 0x03, 0x01], "TLS"), ([0x10, 0x0C, 0x00, 0x04], "MQTT"), (Array("SSH-2.0-x\r\n".utf8), "SSH"),
             ([0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A], "--ws-proxy-protocol"),
@@ -228,7 +228,7 @@ struct WebSocketRequestTests {
     }
 
     /// The example in RFC 6455, 1.3.
-    @Test("the answer proves that the key was read, and names the client's first subprotocol that is known")
+    @Test("the response has the accept key and the client's first supported subprotocol")
     func answer() throws {
         #expect(WebSocketRequest.acceptKey(TestWebSocket.key) == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
         let request = Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "x, mqttv3.1, mqtt"])
@@ -246,7 +246,7 @@ struct WebSocketRequestTests {
         )
     }
 
-    @Test("a request with any bytes changed in it is judged", arguments: 1...100)
+    @Test("a corrupt request is accepted, refused or left incomplete, without a crash", arguments: 1...100)
     func fuzz(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let right = Array(Self.right("GET /mqtt HTTP/1.1", [:]).utf8)

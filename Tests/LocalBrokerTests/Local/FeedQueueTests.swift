@@ -3,7 +3,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What waits for a reader in this process")
+@Suite("The queue of an in-process subscriber")
 struct FeedQueueTests {
     private static func append(_ texts: [String], to queue: inout FeedQueue) {
         var batch = ByteBuffer()
@@ -20,7 +20,7 @@ struct FeedQueueTests {
         return texts
     }
 
-    @Test("comes out as it went in, in parts or at once")
+    @Test("records are read in order, across batches")
     func order() {
         var queue = FeedQueue(FeedBuffer())
         Self.append(["a", "bb"], to: &queue)
@@ -33,7 +33,7 @@ struct FeedQueueTests {
     }
 
     @Test(
-        "beyond the count or the bytes the oldest or the newest are lost, and counted",
+        "beyond the count or byte limit, the oldest or newest records are dropped and counted",
         arguments: [
             (FeedBuffer(count: 3), ["c", "dddd", "e"]),
             (FeedBuffer(count: 3, whenFull: .slowPublishers), ["c", "dddd", "e"]),
@@ -52,7 +52,7 @@ struct FeedQueueTests {
         }
     }
 
-    @Test("one message that is larger than the buffer waits all the same, alone")
+    @Test("a message larger than the buffer is still queued, but alone")
     func large() {
         for whenFull in [FeedBuffer.WhenFull.dropOldest, .dropNewest] {
             var queue = FeedQueue(FeedBuffer(bytes: 3, whenFull: whenFull))

@@ -13,7 +13,7 @@ struct LocalEncoderTests {
     )
 
     @Test(
-        "a refusal has the reason that a client would be told, and names what to do",
+        "an invalid message is refused with an MQTT reason code and advice",
         arguments: [
             (Message("", "x"), ReasonCode.topicNameInvalid, "empty"),
             (Message("a/+/b", "x"), .topicNameInvalid, "wildcard"),
@@ -49,7 +49,7 @@ struct LocalEncoderTests {
         }
     }
 
-    @Test("what is allowed comes out again, but for what concerns one connection only")
+    @Test("a valid message survives a round trip, except for connection-specific properties")
     func roundTrip() {
         var message = Message("a/b/c/d", "payload", qos: .exactlyOnce, retain: true)
         message.properties.contentType = "text/plain"
@@ -70,7 +70,7 @@ struct LocalEncoderTests {
         #expect(Message(record: records, nowMilliseconds: now + 61_000) == nil)
     }
 
-    @Test("a small message does not keep the memory of those that came with it")
+    @Test("a small message does not retain the memory of its batch")
     func memory() throws {
         var records = ByteBuffer()
         #expect(self.encoder.append(Message("t", "small"), to: &records) == nil)

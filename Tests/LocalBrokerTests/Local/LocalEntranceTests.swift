@@ -5,9 +5,9 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("The application's way into a shard")
+@Suite("A shard's inbox for the application's messages")
 struct LocalEntranceTests {
-    /// Nobody looks into it.
+    /// The test never runs this mailbox's loop.
     private let mailbox = ShardMailbox(eventLoop: NIOAsyncTestingEventLoop())
 
     private func batch(_ text: String, _ publisher: String = "", count: Int = 1, waits: Bool = false) -> LocalBatch {
@@ -26,7 +26,7 @@ struct LocalEntranceTests {
         return texts
     }
 
-    @Test("what nobody waits for is joined, as long as the publisher stays the same")
+    @Test("consecutive batches of one publisher are joined unless they need a receipt")
     func joining() async {
         let entrance = LocalEntrance()
         for (text, publisher, waits) in [
@@ -38,7 +38,7 @@ struct LocalEntranceTests {
         #expect(self.rest(entrance) == ["p:ab", "q:c", "p:d", "p:e", "p:f"])
     }
 
-    @Test("who publishes waits while too much does, and then goes on in order")
+    @Test("publishers wait while the inbox is full, and then resume in order")
     func bound() async throws {
         let entrance = LocalEntrance()
         #expect(await entrance.submit(self.batch("a", count: LocalEntrance.bytesMax), self.mailbox))
@@ -58,7 +58,7 @@ struct LocalEntranceTests {
         }
     }
 
-    @Test("once it is closed, who waits and who comes is refused; what was taken is still there")
+    @Test("a closed inbox refuses waiting and new publishers, but keeps the batches that it accepted")
     func closed() async throws {
         let entrance = LocalEntrance()
         #expect(await entrance.submit(self.batch("a", count: LocalEntrance.bytesMax), self.mailbox))

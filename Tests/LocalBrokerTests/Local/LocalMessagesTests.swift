@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Messages that the application subscribes to")
 struct LocalMessagesTests {
-    /// What a reader gets next.
+    /// Reads the next `count` messages as text.
     private static func next(_ count: Int, of iterator: inout LocalMessages.Iterator) async -> [String] {
         var texts: [String] = []
         while texts.count < count, let message = await iterator.next() {
@@ -17,7 +17,7 @@ struct LocalMessagesTests {
         return texts
     }
 
-    @Test("come from clients of every shard, each once however many filters match, as they were published")
+    @Test("a subscription receives messages from all shards once each, with their payload and properties")
     func clients() async throws {
         try await TestBroker.run { broker in
             var messages = try await broker.broker.messages(matching: "a/#", "a/b", "+/b", "a/b").makeAsyncIterator()
@@ -37,7 +37,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("begin with the retained ones, each once")
+    @Test("a subscription first receives each matching retained message once")
     func retained() async throws {
         try await TestBroker.run { broker in
             let count = 300
@@ -56,7 +56,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("belong to no client: nobody is counted or listed, also if QoS 0 waits for those that are away")
+    @Test("a subscription is not counted or listed as a client, even if QoS 0 is queued for offline clients")
     func uncounted() async throws {
         try await TestBroker.run(.test { $0.queuesAtMostOnce = true }) { broker in
             let before = try await broker.broker.status()
@@ -72,7 +72,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("are sent here by other nodes, which know of the filters while somebody holds the sequence")
+    @Test("peers know a subscription's filters and forward messages for as long as its sequence is held")
     func peers() async throws {
         let observer = Observer()
         let inner = try await Broker.make(configuration: .test())
@@ -123,7 +123,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("stop when nobody holds the sequence or an iterator any more, and leave nothing behind")
+    @Test("releasing the sequence and its iterators removes the subscription completely")
     func released() async throws {
         try await TestBroker.run { broker in
             func routes() -> Int { broker.broker.shared.routes.statistics().routeCount }
@@ -147,7 +147,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("end when the reading task is cancelled, whether it waits or is busy")
+    @Test("iteration ends when the reading task is cancelled, whether it is waiting or busy")
     func cancelled() async throws {
         try await TestBroker.run { broker in
             let messages = try await broker.broker.messages(matching: "t")
@@ -172,7 +172,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("end with the broker, after the last one")
+    @Test("the sequence ends after its last message when the broker stops")
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let messages = try await broker.messages(matching: "#")
@@ -186,7 +186,7 @@ struct LocalMessagesTests {
         #expect(texts == ["last"])
     }
 
-    @Test("are lost beyond the buffer, which can be seen")
+    @Test("messages beyond the buffer are dropped and counted as missed")
     func missed() async throws {
         try await TestBroker.run { broker in
             let oldest = try await broker.broker.messages(matching: "t", buffer: FeedBuffer(count: 10))
@@ -202,7 +202,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("slow down who publishes them if that is asked for, as long as the reader takes some")
+    @Test("with slowPublishers, a filling buffer applies backpressure while the reader is active")
     func slowPublishers() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = broker.broker.shards[0]
@@ -210,7 +210,7 @@ struct LocalMessagesTests {
                 (FeedBuffer(count: 8), false), (FeedBuffer(count: 8, whenFull: .slowPublishers), true),
                 (FeedBuffer(bytes: 200, whenFull: .slowPublishers), true),
             ] {
-                // A reader that was not run for long counts as one that takes nothing.
+                // Retry, because a reader that was not scheduled for a long time counts as stuck.
                 try await eventually("publishers are\(slows ? "" : " not") slowed down") {
                     let messages = try await broker.broker.messages(matching: "t", buffer: buffer)
                     let isAsked = try await shard.eventLoop.submit {
@@ -229,7 +229,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("of a shared subscription are divided between the application and clients, those of a peer included")
+    @Test("a share group divides messages between the application and clients, including messages from peers")
     func shares() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -253,7 +253,7 @@ struct LocalMessagesTests {
         }
     }
 
-    @Test("of the broker's own figures come too")
+    @Test("the application can subscribe to $SYS topics")
     func figures() async throws {
         try await TestBroker.run { broker in
             var messages = try await broker.broker.messages(matching: "$SYS/broker/version").makeAsyncIterator()
@@ -263,7 +263,7 @@ struct LocalMessagesTests {
     }
 
     @Test(
-        "cannot be had with a filter that is not valid",
+        "subscribing with an invalid filter is refused",
         arguments: [
             [], [""], ["a", "a/#/b"], ["a+"], ["$share/g"], ["$share/+/a"], [String(repeating: "a/", count: 200)],
         ]

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Messages that the application publishes")
 struct LocalPublishTests {
-    @Test("reach subscribers on every shard with their QoS and what a PUBLISH may carry")
+    @Test("a message reaches subscribers on every shard with its QoS and properties")
     func delivery() async throws {
         try await TestBroker.run { broker in
             var clients: [TestClient] = []
@@ -35,7 +35,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("of one name keep their order, whichever task publishes, one by one or many at once")
+    @Test("messages of one publisher name stay in order across tasks and batches")
     func order() async throws {
         try await TestBroker.run { broker in
             let reader = try await broker.broker.messages(matching: "t", buffer: FeedBuffer(count: 100_000))
@@ -61,7 +61,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("in bulk: all come in order, however large or small they are")
+    @Test("a large batch of small and large messages arrives complete and in order")
     func bulk() async throws {
         try await TestBroker.run { broker in
             let count = 20_000
@@ -83,7 +83,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("are retained, and cleared by an empty one")
+    @Test("a retained message is stored, and an empty one clears it")
     func retained() async throws {
         try await TestBroker.run { broker in
             for qos in [QoS.atMostOnce, .atLeastOnce] {
@@ -98,7 +98,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("are refused if they cannot be retained, whatever their QoS, and reach nobody then")
+    @Test("a message that cannot be retained is refused at every QoS and reaches no subscriber")
     func full() async throws {
         try await TestBroker.run(.test { $0.maximumRetainedMessages = 1 }) { broker in
             try await broker.broker.publish(Message("a", "kept", retain: true))
@@ -109,7 +109,7 @@ struct LocalPublishTests {
                     try await broker.broker.publish(Message("b", "refused", qos: qos, retain: true))
                 }
             }
-            // Of many at once those before it are published, and none behind it.
+            // In a batch, the messages before the refused one are published, and those after it are not.
             let many = (0..<10_000).map { Message("b/\($0)", "x", retain: $0 == 5000) }
             await #expect(throws: BrokerRefusal.retainedStoreFull) { try await broker.broker.publish(contentsOf: many) }
             for index in 0..<5000 { #expect(try await client.nextMessage().topic == "b/\(index)") }
@@ -117,7 +117,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("many at once are published up to the first that is wrong")
+    @Test("a batch is published up to its first invalid message")
     func wrongOne() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -133,14 +133,14 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("wait for what a client's acknowledgement would wait for: peers")
+    @Test("publishing waits for the peers that a client's acknowledgement would wait for")
     func peers() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
             try await peer.subscribe("kept", isKept: true)
             try await peer.subscribe("passing")
             try await broker.broker.publish(Message("passing", "x", qos: .atLeastOnce))
-            // Names are spread over the shards.
+            // Different publisher names map to different shards.
             for index in 0..<8 {
                 let isDone = TestCounter()
                 try await withThrowingTaskGroup { group in
@@ -159,7 +159,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("wait for what a client's acknowledgement would wait for: the storage, which may refuse")
+    @Test("publishing waits for storage, and throws if the write fails")
     func storage() async throws {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {
@@ -189,7 +189,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("wait while the link to a peer that must get them is full, and a stop does not lose them")
+    @Test("publishing waits while a peer's link is congested, and a stop does not lose the message")
     func congestion() async throws {
         for stops in [false, true] {
             try await TestBroker.run { broker in
@@ -207,7 +207,7 @@ struct LocalPublishTests {
                 try #require(refusal == nil)
                 let receipt = LocalReceipt()
                 await broker.broker.submit(records, of: ClientID(text: ""), receipt)
-                // Others go on.
+                // Other publishers are not blocked.
                 let other = try await broker.connect("o")
                 for _ in 0..<20 { try await other.publish("u", "x") }
                 #expect(try await peer.records().map(\.payload) == ["1"])
@@ -218,7 +218,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("wait for a full link also if they are retained and nobody subscribes")
+    @Test("publishing a retained message waits for a congested link even without subscribers")
     func congestionOfRetained() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -236,7 +236,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("wait when any shard says that receivers do not keep up")
+    @Test("any shard can apply backpressure to the application")
     func stalls() async throws {
         try await TestBroker.run { broker in
             let (shards, congested) = (broker.broker.shards, broker.broker.shared.congestedPeers)
@@ -257,7 +257,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("reach the same member of a group if it is chosen by the publisher")
+    @Test("with hashing by client, one publisher name always reaches the same member of a share group")
     func shares() async throws {
         try await TestBroker.run(.test { $0.shareStrategy = .hashClient }) { broker in
             var clients: [TestClient] = []
@@ -272,7 +272,7 @@ struct LocalPublishTests {
                 }
                 var counts: [Int] = []
                 for (index, client) in clients.enumerated() {
-                    // What was published is with the members by the second answer.
+                    // The published messages have reached the member by its second PINGRESP.
                     try await client.send(.pingReq)
                     var count = 0
                     var pings = 0
@@ -293,7 +293,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("are refused after a stop, and nobody is left waiting by one")
+    @Test("after a stop, publishing and subscribing are refused without blocking")
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let unused = try await Broker.start(configuration: .test())
@@ -310,7 +310,7 @@ struct LocalPublishTests {
         }
     }
 
-    @Test("that still wait for a peer when the broker stops are refused")
+    @Test("a message that is still waiting for a peer is refused when the broker stops")
     func stoppedWhileWaiting() async throws {
         let broker = try await Broker.start(configuration: .test())
         let peer = try await TestBroker(broker: broker, address: #require(broker.addresses.first))

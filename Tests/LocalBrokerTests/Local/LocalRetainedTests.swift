@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Retained messages in the application's hands")
+@Suite("The application's access to retained messages")
 struct LocalRetainedTests {
     private static func topics(_ broker: TestBroker, _ filter: String = "#") async -> [String] {
         var topics: [String] = []
@@ -16,7 +16,7 @@ struct LocalRetainedTests {
         return topics
     }
 
-    @Test("all that match are read, in parts and in order")
+    @Test("all retained messages that match a filter are read in order")
     func reading() async throws {
         try await TestBroker.run { broker in
             let numbers = (1000..<2000).map { "a/\($0)" }
@@ -34,7 +34,7 @@ struct LocalRetainedTests {
         }
     }
 
-    @Test("one is found by its topic, with what it says")
+    @Test("a retained message is found by its exact topic, with its properties")
     func one() async throws {
         try await TestBroker.run { broker in
             var message = Message("a/b", "x", qos: .atLeastOnce, retain: true)
@@ -48,7 +48,7 @@ struct LocalRetainedTests {
         }
     }
 
-    @Test("those that match are deleted and counted, here and at all other nodes, and subscribers hear of it")
+    @Test("deleting by filter returns the count, and notifies subscribers and peers")
     func deletion() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Messages for one client")
 struct LocalSendTests {
-    @Test("reach a client on any shard, whatever it subscribes to, and nobody else")
+    @Test("a direct message reaches only its client, on any shard and regardless of subscriptions")
     func present() async throws {
         try await TestBroker.run { broker in
             let other = try await broker.connect("other")
@@ -24,7 +24,7 @@ struct LocalSendTests {
         }
     }
 
-    @Test("wait for a client that is away, if its session is kept and their QoS asks for it")
+    @Test("direct QoS 1 and 2 messages are queued for an offline client with a persistent session")
     func away() async throws {
         try await TestBroker.run(.test { $0.storage = .custom(MemoryStorage()) }) { broker in
             try await broker.connect("kept", keeps: true).disconnect()
@@ -42,7 +42,7 @@ struct LocalSendTests {
         }
     }
 
-    @Test("find a client that changes its shard all the time")
+    @Test("a direct message reaches a client that keeps changing shards")
     func moving() async throws {
         try await TestBroker.run { broker in
             var client = try await broker.connect("a", keeps: true)
@@ -50,7 +50,7 @@ struct LocalSendTests {
                 async let isSent = broker.broker.send(Message("t", "\(index)", qos: .atLeastOnce), to: "a")
                 client = try await broker.reconnect("a")
                 #expect(try await isSent)
-                // If it came to the earlier connection first, it comes again.
+                // If the message went to the previous connection, it is retransmitted.
                 let message = try await client.nextMessage()
                 #expect(message.text == "\(index)")
                 try await client.send(.ack(Ack(.pubAck, packetID: message.packetID)))
@@ -59,7 +59,7 @@ struct LocalSendTests {
         }
     }
 
-    @Test("are refused if no client could read them")
+    @Test("a direct message with an invalid topic is refused")
     func wrong() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.connect("a")

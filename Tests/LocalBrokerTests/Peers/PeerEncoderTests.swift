@@ -64,7 +64,7 @@ struct PeerEncoderTests {
         #expect(driver.add(4))
     }
 
-    @Test("an outlet counts the records, and drops QoS 0 while its peer is away", arguments: [false, true])
+    @Test("an outlet counts the records, and drops QoS 0 while its peer is absent", arguments: [false, true])
     func outlet(isAway: Bool) async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

@@ -12,7 +12,7 @@ struct PeerPromiseTests {
         try await client.send(.message(topic, "x", .atLeastOnce, retain: retain, id: id))
     }
 
-    @Test("a publisher on any shard is answered when the peer has what a kept session there must get")
+    @Test("a publisher on any shard is acknowledged once the peer with a persistent subscriber has the message")
     func kept() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -28,7 +28,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("a QoS 2 message that is sent again on another connection is not answered before the peer has it")
+    @Test("a QoS 2 message resent on a new connection is not acknowledged before the peer has it")
     func sentAgain() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -45,7 +45,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("an answer waits for those in front of it, and not for peers that its message does not concern")
+    @Test("an acknowledgement waits for earlier ones, but not for peers without a persistent subscriber")
     func order() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -64,7 +64,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("a retained message, and its deletion, is safe when all peers have it")
+    @Test("a retained message or its deletion is acknowledged once all peers have it")
     func retained() async throws {
         try await TestBroker.run { broker in
             let peers = [
@@ -82,7 +82,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("a peer that is gone holds up nobody")
+    @Test("detaching a peer releases the acknowledgements that wait for it")
     func gone() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -95,7 +95,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("a peer that says nothing holds up its publishers for a bounded time, and that is counted")
+    @Test("an unresponsive peer delays acknowledgements for a bounded time, and the timeouts are counted")
     func silent() async throws {
         try await TestBroker.run(.test { $0.peerWaitMax = .milliseconds(1) }) { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -110,7 +110,7 @@ struct PeerPromiseTests {
         }
     }
 
-    @Test("what a peer sends for a kept session is stored before the peer may forget it")
+    @Test("a peer's message for a persistent session is confirmed only after it is stored")
     func stored() async throws {
         let storage = FaultyStorage()
         let configuration = BrokerConfiguration.test {

@@ -26,7 +26,7 @@ struct PeerResponsivenessTests {
         #expect(peer.timeout(normal: self.normal, writeDelay: .zero, now: self.time(305)) == self.normal)
     }
 
-    @Test("a peer that is always behind but makes progress has no standstill")
+    @Test("a peer that is always behind but makes progress is not considered stalled")
     func slow() {
         var peer = PeerResponsiveness()
         for second: Int64 in 0..<60 {

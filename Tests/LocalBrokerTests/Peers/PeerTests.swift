@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Peers as subscribers")
 struct PeerTests {
-    @Test("a peer gets what its clients want, one copy for filters that overlap, from publishers on every shard")
+    @Test("a peer gets each matching message once, despite overlapping filters, from publishers on every shard")
     func oneCopy() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -35,7 +35,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a retained message goes to all peers once, with its stamp, whatever they subscribe to")
+    @Test("a retained message goes to all peers once, with its timestamp, regardless of their subscriptions")
     func retained() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]
@@ -50,7 +50,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a peer that is away gets retained messages later as messages, if a session that is kept there wants them")
+    @Test("retained messages are queued for an absent peer only if it has a persistent subscriber for them")
     func retainedForTheAway() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -63,7 +63,7 @@ struct PeerTests {
         }
     }
 
-    @Test("what comes from a peer goes to clients on all shards and to no peer")
+    @Test("a message from a peer goes to clients on all shards and to no other peer")
     func noSecondHop() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -89,7 +89,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a full link holds back QoS 1 publishers until it has room; who publishes elsewhere goes on")
+    @Test("a congested link applies backpressure only to QoS 1 publishers whose messages need it")
     func congestion() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -107,7 +107,8 @@ struct PeerTests {
             try await held.expect(.ack(Ack(.pubAck, packetID: 1)))
             for _ in 0..<20 { try await free.publish("u", "x") }
             try await free.publish("t", "unimportant", .atMostOnce)
-            // Beyond its keep-alive: it cannot be heard, so it is not closed for its silence.
+            // Wait until the stalled publisher's keep alive has passed. The broker is not reading from it, so it must
+            // not time out.
             let silent = try await broker.connect("r", keepAlive: 1)
             try await silent.expectClosed(.keepAliveTimeout)
             #expect(try await peer.records().filter { $0.qos == .atLeastOnce }.map(\.payload) == ["1"])
@@ -122,7 +123,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a full link holds back who publishes retained messages that nobody subscribes to, and nobody else")
+    @Test("a congested link applies backpressure to retained publishers even without subscribers, but not others")
     func congestionOfRetained() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let peer = try await broker.attachPeer("b")
@@ -143,7 +144,7 @@ struct PeerTests {
         }
     }
 
-    @Test("a peer that is gone holds nobody back and gets nothing")
+    @Test("a detached peer causes no backpressure and gets no messages")
     func detach() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -175,7 +176,7 @@ struct PeerTests {
         }
     }
 
-    @Test("SUBACK waits for the peers; a client that unsubscribes meanwhile gets no retained message after it")
+    @Test("SUBACK waits for the peers, and a client that unsubscribes meanwhile gets no retained message")
     func subAckWaits() async throws {
         let recorder = Recorder()
         let inner = try await Broker.make(configuration: .test())
@@ -198,7 +199,7 @@ struct PeerTests {
         await inner.stop()
     }
 
-    @Test("the observer is told of a filter's first and last client and its highest QoS, not of a moving session")
+    @Test("the observer learns of new and removed filters and QoS changes, but not of a session changing shards")
     func observer() async throws {
         let recorder = Recorder()
         let inner = try await Broker.make(configuration: .test())

@@ -86,7 +86,7 @@ struct RoutedBatchTests {
         #expect(try await self.deliveries(seed: UInt64(seed), isRouted: true) == direct)
     }
 
-    @Test("the result is used until a session's subscriptions change")
+    @Test("a precomputed match is used until a session's subscriptions change")
     func stale() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")

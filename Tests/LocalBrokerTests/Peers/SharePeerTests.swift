@@ -32,7 +32,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("own members come first; without one, one peer gets a copy that names the group")
+    @Test("local members are preferred, and without any, one peer gets the message addressed to the group")
     func ownFirst() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]
@@ -56,7 +56,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "a peer gets an ordinary copy and one for all its groups, at the QoS of each; a retained message likewise",
+        "a peer gets one ordinary record and one for all its groups, each at its own QoS, retained or not",
         arguments: [false, true]
     )
     func groupsAndOrdinary(retain: Bool) async throws {
@@ -76,7 +76,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("what a peer sends goes to the groups that it names, once each, or to ordinary subscribers")
+    @Test("a peer's message goes once to each group that it names, or else to ordinary subscribers")
     func fromPeer() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -136,7 +136,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("a group whose members have just gone is the node's to serve elsewhere, a bounded number of times")
+    @Test("a message for a group without local members is forwarded to another peer, up to the hop limit")
     func passedOn() async throws {
         try await TestBroker.run { broker in
             let from = try await broker.attachPeer("b")
@@ -152,7 +152,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("what a member of this node has not acknowledged goes to a peer's when its session ends and it was the last")
+    @Test("when the last local member's session ends, its unacknowledged messages go to a peer's member")
     func redistributed() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -168,7 +168,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("what a dead peer has not taken goes to other members; what is for groups without any goes nowhere")
+    @Test("messages that a dead peer did not take go to other members, or are dropped if there are none")
     func dead() async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("b")
@@ -190,7 +190,7 @@ struct SharePeerTests {
         }
     }
 
-    @Test("members of a peer without a link come behind all others, and get what nobody else can have")
+    @Test("members on an unlinked peer are chosen only if there are no others")
     func unlinked() async throws {
         try await TestBroker.run { broker in
             let peers = [try await broker.attachPeer("b"), try await broker.attachPeer("c")]
@@ -211,7 +211,7 @@ struct SharePeerTests {
     }
 
     @Test(
-        "members that wait: an own one, else a peer's; the publisher waits for a peer with a kept one",
+        "a local offline member is preferred to a peer's, and a persistent one there delays the acknowledgement",
         arguments: [true, false]
     )
     func offline(isKept: Bool) async throws {

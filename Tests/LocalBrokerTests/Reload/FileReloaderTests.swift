@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinFiles
 @testable import LocalBroker
 
-@Suite("Reading files again")
+@Suite("Reloading files")
 struct FileReloaderTests {
     private struct Wrong: Error {}
 
@@ -49,7 +49,7 @@ struct FileReloaderTests {
         }
     }
 
-    @Test("a file that is being written is read when two looks in a row find it the same, or at once when told to")
+    @Test("a changing file is read once two checks find it unchanged, or at once on a forced reload")
     func written() throws {
         try self.run { reloader, path, read in
             for text in ["a", "a and", "a and more"] {
@@ -65,7 +65,7 @@ struct FileReloaderTests {
         }
     }
 
-    @Test("told to, it reads what has not changed, and a wrong file is tried once until it changes")
+    @Test("a forced reload reads an unchanged file, and an invalid file is not retried until it changes")
     func always() throws {
         try self.run { reloader, path, read in
             reloader.check(always: true)

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Hybrid clock")
 struct HybridClockTests {
-    @Test("a stamp holds milliseconds and counter")
+    @Test("a timestamp consists of milliseconds and a counter")
     func parts() {
         let stamp = HybridTimestamp(milliseconds: 1_795_000_000_123, counter: 77)
         #expect(stamp.milliseconds == 1_795_000_000_123)
@@ -12,14 +12,14 @@ struct HybridClockTests {
         #expect(HybridTimestamp(milliseconds: .max).milliseconds == 1 << 48 - 1)
     }
 
-    @Test("stamps follow physical time when it moves")
+    @Test("timestamps follow physical time when it advances")
     func followsTime() {
         var clock = HybridClock()
         #expect(clock.now(physicalMilliseconds: 1000) == HybridTimestamp(milliseconds: 1000))
         #expect(clock.now(physicalMilliseconds: 2000) == HybridTimestamp(milliseconds: 2000))
     }
 
-    @Test("stamps rise when physical time stands still or goes back")
+    @Test("timestamps increase even if physical time stops or goes back")
     func rises() {
         var clock = HybridClock()
         let first = clock.now(physicalMilliseconds: 1000)
@@ -36,7 +36,7 @@ struct HybridClockTests {
         #expect(clock.now(physicalMilliseconds: 1000) == HybridTimestamp(milliseconds: 1001))
     }
 
-    @Test("what comes after an observed stamp is above it")
+    @Test("timestamps issued after observing one are greater than it")
     func observes() {
         var clock = HybridClock()
         let seen = HybridTimestamp(milliseconds: 5000, counter: 3)
@@ -46,7 +46,7 @@ struct HybridClockTests {
         #expect(clock.now(physicalMilliseconds: 6000) == HybridTimestamp(milliseconds: 6000))
     }
 
-    @Test("the last stamp of all does not overflow")
+    @Test("the largest timestamp saturates instead of overflowing")
     func saturates() {
         var clock = HybridClock()
         clock.observe(HybridTimestamp(rawValue: .max), physicalMilliseconds: 0)

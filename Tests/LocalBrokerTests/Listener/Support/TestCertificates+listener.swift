@@ -3,7 +3,7 @@ import TestSupport
 @testable import LocalBroker
 
 extension TestCertificates {
-    /// What makes a listener use these files.
+    /// The TLS options of a listener that uses these files.
     func options(
         _ clientCertificates: BrokerConfiguration.Listener.TLSOptions.ClientCertificates = .none,
         minimumVersion: BrokerConfiguration.Listener.TLSOptions.Version = .v12

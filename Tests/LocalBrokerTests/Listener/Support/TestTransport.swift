@@ -7,9 +7,9 @@ import Testing
 
 @testable import LocalBroker
 
-/// What a test client speaks below MQTT.
+/// The transports that a test client can use under MQTT.
 enum TestTransport {
-    /// TLS that takes any server certificate.
+    /// TLS that accepts any server certificate.
     static func tls(
         client: TestCertificates.Signed? = nil,
         protocols: [String] = [],
@@ -31,7 +31,7 @@ enum TestTransport {
         }
     }
 
-    /// WebSocket with NIO's own frame codec, over what `below` adds.
+    /// WebSocket with NIO's own frame codec, on top of the handlers that `below` adds.
     static func webSocket(
         below: @escaping @Sendable (any Channel) throws -> Void = { _ in }
     ) -> @Sendable (any Channel) throws -> Void {
@@ -42,7 +42,7 @@ enum TestTransport {
     }
 }
 
-/// Asks for a WebSocket, and makes place for the handlers of frames when it is there. What is written before waits.
+/// Performs the WebSocket upgrade, and then replaces itself with the frame handlers. Earlier writes are buffered.
 private final class ClientOpening: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -88,7 +88,7 @@ private final class ClientOpening: ChannelDuplexHandler, RemovableChannelHandler
     }
 }
 
-/// Puts every write into a frame, and takes bytes out of the server's.
+/// Wraps every write in a frame, and unwraps the server's frames.
 private final class ClientFrames: ChannelDuplexHandler {
     typealias InboundIn = WebSocketFrame
     typealias InboundOut = ByteBuffer
@@ -112,7 +112,7 @@ private final class ClientFrames: ChannelDuplexHandler {
 }
 
 extension TestBroker {
-    /// A client below whose MQTT is what `prepare` adds, and whose CONNECT was accepted.
+    /// Connects a client over the transport that `prepare` adds, and expects it to be accepted.
     func connect(
         _ id: String,
         _ version: ProtocolVersion = .v5,
@@ -129,7 +129,7 @@ extension TestBroker {
         return client
     }
 
-    /// What the connection of a client knows.
+    /// Runs `body` with a client's connection on its shard. Returns nil if the client is not connected.
     func connection<Value: Sendable>(
         of id: String,
         _ body: @escaping @Sendable (Connection) -> Value
@@ -143,7 +143,8 @@ extension TestBroker {
         return nil
     }
 
-    /// Publishes more than a subscriber takes at once: the publisher is not read from for a moment, as often as it takes.
+    /// Publishes faster than a subscriber reads, so that the publisher is stalled repeatedly, and checks that all
+    /// messages arrive in order.
     func checkStall(prepare: @escaping @Sendable (any Channel) throws -> Void) async throws {
         let subscriber = try await self.connect("s", prepare: prepare, configure: { $0.receiveMaximum = 1 })
         try await subscriber.subscribe("t")

@@ -5,13 +5,13 @@ import Testing
 
 @testable import LocalBroker
 
-/// A WebSocket client made by hand, which can do all that is wrong.
+/// A minimal WebSocket client that can also violate the protocol.
 struct TestWebSocket {
     let wire: TestWire
 
     static let key = "dGhlIHNhbXBsZSBub25jZQ=="
 
-    /// A request that is right but for what is changed in it: a field with nil is left out.
+    /// A valid upgrade request with `changes` applied to its fields. A nil value omits the field.
     static func request(
         _ line: String = "GET /mqtt HTTP/1.1",
         _ changes: [String: String?] = [:]
@@ -75,7 +75,7 @@ struct TestWebSocket {
         var payload: [UInt8]
     }
 
-    /// All complete frames that have come, which must be unmasked.
+    /// All complete frames received so far, which must be unmasked.
     var frames: [Frame] {
         var rest = self.wire.bytes[...]
         var frames: [Frame] = []

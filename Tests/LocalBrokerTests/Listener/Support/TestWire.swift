@@ -32,7 +32,7 @@ final class TestWire: Sendable {
         }
         let seen = Seen()
         self.seen = seen
-        // Before the connection is there, as it may be gone a moment later.
+        // Add the handlers before connecting, because the connection may close immediately.
         self.channel = try await bootstrap.channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 try prepare(channel)
@@ -56,12 +56,12 @@ final class TestWire: Sendable {
     var bytes: [UInt8] { self.seen.events.withLock { $0.bytes } }
     var text: String { String(decoding: self.bytes, as: UTF8.self) }
     var isClosed: Bool { self.seen.events.withLock { $0.isClosed } }
-    /// What the client's TLS did not like.
+    /// Errors on the client's side, such as those of TLS.
     var errors: [String] { self.seen.events.withLock { $0.errors } }
-    /// The protocol that TLS has agreed on; nil before the handshake's end.
+    /// The protocol negotiated with ALPN. The outer optional is nil until the handshake is complete.
     var negotiated: String?? { self.seen.events.withLock { $0.negotiated } }
 
-    /// Takes all bytes that have come.
+    /// Returns and removes all bytes received so far.
     func takeBytes() -> [UInt8] {
         self.seen.events.withLock { state in
             defer { state.bytes = [] }

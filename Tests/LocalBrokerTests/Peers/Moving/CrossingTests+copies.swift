@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// Moves at a node that has a backup.
+/// Migrations on a node that has a replica node.
 extension CrossingTests {
     private func run(
         _ storage: MemoryStorage,
@@ -26,7 +26,7 @@ extension CrossingTests {
     }
 
     @Test(
-        "what comes behind a marker is stored until the move is over, and does not leave with the session",
+        "messages after a marker are stored until the migration ends, and are not sent with the session",
         arguments: [false, true]
     )
     func storesBeside(stays: Bool) async throws {
@@ -38,7 +38,7 @@ extension CrossingTests {
             try await client.subscribe("t")
             try await client.disconnect()
             let publisher = try await broker.connect("p")
-            // So many that the last ones are in the storage only.
+            // Publish enough messages that the last ones are only in storage.
             for number in 0..<100 { try await publisher.publish("t", "\(number)") }
             let departure = try #require(try await self.fence("s", at: broker))
             try await departure.run { $0.onMarker(from: nil) }
@@ -58,7 +58,7 @@ extension CrossingTests {
         }
     }
 
-    @Test("a QoS 2 message of a client that resumes its session is published when the backup has that")
+    @Test("a resumed session's QoS 2 message is published only after the replica has recorded the resumption")
     func awaitsCopy() async throws {
         let copies = TestCopies()
         try await self.run(MemoryStorage(), copies) { broker in

@@ -6,7 +6,7 @@ import Testing
 @testable import LocalBroker
 
 extension CrossingTests {
-    @Test("a stored mark says whether it is that of a remnant", arguments: [false, true])
+    @Test("a stored provisional mark records whether it belongs to a residual queue", arguments: [false, true])
     func remnantMark(isRemnant: Bool) {
         let client = ClientID(text: "s")
         let mark = ProvisionalSession(original: SessionHome(node: 1, number: 2), isRemnant: isRemnant)
@@ -14,7 +14,7 @@ extension CrossingTests {
         #expect(read?.isRemnant == isRemnant)
     }
 
-    @Test("a remnant yields to an adopted session, even after loading and migration", arguments: [false, true])
+    @Test("a residual queue yields to an adopted session, even after loading and migration", arguments: [false, true])
     func remnantYields(isPostponed: Bool) {
         let home = SessionHome(node: 1, number: 2)
         let mark = ProvisionalSession(original: home, expiryPostponedSeconds: 3_600, isRemnant: true)
@@ -36,7 +36,7 @@ extension CrossingTests {
         #expect(verdicts == [true, true, false, false])
     }
 
-    @Test("the unconfirmed messages of a remnant survive a restart", arguments: [false, true])
+    @Test("the unconfirmed messages of a residual queue survive a restart", arguments: [false, true])
     func remnantAfterRestart(hasReturned: Bool) async throws {
         let storage = MemoryStorage()
         let configuration = BrokerConfiguration.test { $0.storage = .custom(storage) }

@@ -6,7 +6,7 @@ import Testing
 @testable import LocalBroker
 
 extension CrossingTests {
-    @Test("what its publisher sends again while a session comes from a dead node's copy is there once")
+    @Test("a message resent while a session migrates from a promoted replica is delivered once")
     func sentAgain() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -17,7 +17,7 @@ extension CrossingTests {
             let claim = try await claims.next()
             let session = try await self.receive(["t": 2], "s", at: broker)
             try await session.eventLoop.submit { session.value.onMarker(from: peer.slot) }.get()
-            // The copy of node 7 has the first of these messages and not the second. Node 6 is another dead one.
+            // The replica of node 7 has the first message but not the second. Node 6 is another failed node.
             for (payload, node, isCopied) in [("1", 7, true), ("2", 7, false), ("3", 6, true)]
                 as [(String, UInt64, Bool)]
             {

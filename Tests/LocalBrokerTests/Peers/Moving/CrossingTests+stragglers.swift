@@ -5,9 +5,9 @@ import Testing
 
 @testable import LocalBroker
 
-/// Nodes that are out of reach while a session moves.
+/// Lagging peers, which are unreachable while a session migrates.
 extension CrossingTests {
-    /// Encoded messages, as the session's old owner sends them.
+    /// A residual backlog with these payloads, encoded as the source sends it.
     private func rest(_ payloads: [String]) -> ByteBuffer {
         var log = OutboundLog()
         for payload in payloads {
@@ -27,7 +27,7 @@ extension CrossingTests {
         return payloads
     }
 
-    @Test("what a node sends before its marker for a session that has left is kept for where it is, and nothing else")
+    @Test("after a session migrates, the source keeps only what a lagging peer sends before its marker")
     func leavesWithRest() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -44,7 +44,7 @@ extension CrossingTests {
             try await departure.run { $0.leave(keepsRoutes: true) }
             #expect(try await eventually { broker.sessionCount == 0 })
 
-            // The client may come back before the move is over, and gets a new session.
+            // The client may return before the migration ends, and then gets a new session.
             let (again, answer) = try await broker.connected(.test("s", keeps: true))
             #expect(!answer.sessionPresent)
             try await again.subscribe("own")
@@ -67,7 +67,7 @@ extension CrossingTests {
     }
 
     @Test(
-        "a session that stays after all has what nodes without a marker have sent meanwhile",
+        "after an aborted migration, the session has the messages that lagging peers sent meanwhile",
         arguments: [false, true]
     )
     func staysWithRest(wasPassedOn: Bool) async throws {
@@ -88,7 +88,7 @@ extension CrossingTests {
         }
     }
 
-    @Test("a rest that comes while the session arrives goes before what has come behind the markers")
+    @Test("a residual backlog that arrives during the migration precedes messages after the markers")
     func earlyRest() async throws {
         try await TestBroker.run { broker in
             let straggler = try await broker.attachPeer("c")
@@ -115,8 +115,8 @@ extension CrossingTests {
         }
     }
 
-    /// A session has come by move 7 and its client is connected. Node `c` may still have messages for it at its old
-    /// owner.
+    /// Completes migration 7 of a session to this broker, and connects its client. The source may still receive
+    /// messages for it from the lagging peer `c`.
     private func arrived(
         at broker: TestBroker,
         _ claims: Claims
@@ -139,7 +139,7 @@ extension CrossingTests {
         return (client, straggler)
     }
 
-    @Test("of a node that was out of sight a session takes nothing until it has the rest, on whatever shard it goes on")
+    @Test("a migrated session ignores a lagging peer until its backlog has arrived, even across shards")
     func leavesOut() async throws {
         try await TestBroker.run { broker in
             let claims = Claims()
@@ -176,7 +176,7 @@ extension CrossingTests {
         }
     }
 
-    @Test("a rest that comes for a session that has left again is passed on, also if the next one is taken at once")
+    @Test("a residual backlog for a session that has migrated again is forwarded, even if requested at once")
     func restFollows() async throws {
         try await TestBroker.run { broker in
             _ = try await self.arrived(at: broker, Claims())
@@ -193,7 +193,7 @@ extension CrossingTests {
         }
     }
 
-    @Test("a session that is begun anew takes from all, and gets nothing of the rest of the one before")
+    @Test("after a clean start, a session accepts messages from all peers and gets no old residual backlog")
     func startsOver() async throws {
         try await TestBroker.run { broker in
             let claims = Claims()
@@ -216,7 +216,7 @@ extension CrossingTests {
         }
     }
 
-    @Test("what is no rest is refused")
+    @Test("a malformed residual backlog is refused")
     func malformedRest() async throws {
         try await TestBroker.run { broker in
             for bytes in [ByteBuffer(), ByteBuffer(integer: UInt32(1)), ByteBuffer(bytes: [0, 0, 0, 0, 0])] {

@@ -6,10 +6,10 @@ import Testing
 
 @testable import LocalBroker
 
-/// Moving sessions from the broker's side. The test plays the cluster.
-@Suite("Sessions that leave and arrive")
+/// Tests session migration from the broker's side. The test acts as the cluster.
+@Suite("Outgoing and incoming session migrations")
 struct CrossingTests {
-    /// Keeps the claims that clients make until the test answers them.
+    /// Holds the clients' session claims until the test resolves them.
     final class Claims: SessionClaims {
         let waiting = Mutex<[SessionClaim]>([])
 
@@ -63,7 +63,7 @@ struct CrossingTests {
         return payloads
     }
 
-    @Test("a session that is fenced ends its connection, and takes of each node what comes before that node's marker")
+    @Test("a fenced session is disconnected, and captures each node's messages up to that node's marker")
     func departs() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
@@ -91,7 +91,7 @@ struct CrossingTests {
             #expect(self.payloads(image) == ["own 0", "own 1", "own 2", "b before", "c before"])
             _ = try await other.publish("t", "last")
 
-            // A client that comes back meanwhile waits for the outcome of the move.
+            // A client that reconnects meanwhile waits for the outcome of the migration.
             let again = try await broker.client()
             try await again.send(.connect(.test("s", keeps: true)))
             try await departure.run { $0.takeBack() }
@@ -103,7 +103,7 @@ struct CrossingTests {
     }
 
     @Test(
-        "a session that stays after all has what came meanwhile behind what waits in the storage, once",
+        "after an aborted migration, messages that arrived meanwhile follow the stored ones, once each",
         arguments: [false, true]
     )
     func staysWithTail(isCaptured: Bool) async throws {
@@ -139,7 +139,7 @@ struct CrossingTests {
         }
     }
 
-    @Test("a session that another node has is gone: its routes, its place, and what is stored of it")
+    @Test("a session that has migrated away leaves no routes or state on the source")
     func forgets() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("s", keeps: true)
@@ -154,7 +154,7 @@ struct CrossingTests {
         }
     }
 
-    @Test("nothing is fenced where there is no session, or one that ends with its connection")
+    @Test("fencing holds nothing for an unknown client or a clean session")
     func nothing() async throws {
         try await TestBroker.run { broker in
             #expect(try await self.fence("nobody", at: broker) == nil)
@@ -165,7 +165,7 @@ struct CrossingTests {
         }
     }
 
-    @Test("a client gets what arrives for it, and of each node what comes after that node's marker, on whatever shard")
+    @Test("on any shard, an arriving session delivers its queue and then each node's messages after its marker")
     func arrives() async throws {
         for round in 0..<3 {
             try await TestBroker.run { broker in
@@ -211,7 +211,7 @@ struct CrossingTests {
         }
     }
 
-    @Test("peers are told of what arrives that its session is kept: they keep messages for it while this node is away")
+    @Test("an arriving session's routes are announced as persistent, so peers queue for it if this node is down")
     func arrivesKept() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
@@ -233,7 +233,7 @@ struct CrossingTests {
         }
     }
 
-    @Test("a client that must not be connected is refused, and nothing is left of it")
+    @Test("a client whose claim is refused gets the reason code and leaves no session")
     func refused() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
@@ -248,7 +248,7 @@ struct CrossingTests {
         }
     }
 
-    @Test("where there are no peers nobody is asked")
+    @Test("a broker without peers makes no session claims")
     func alone() async throws {
         try await TestBroker.run { broker in
             let claims = Claims()

@@ -7,7 +7,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// The test plays the cluster between two brokers.
+/// The test acts as the cluster between two brokers.
 @Suite("Queues that migrate in pages")
 struct QueuePagingTests {
     enum Interruption: CaseIterable, Sendable {

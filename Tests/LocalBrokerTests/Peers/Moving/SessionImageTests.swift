@@ -5,9 +5,10 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("A session as bytes")
+@Suite("Session images")
 struct SessionImageTests {
-    /// Messages at each stage, some waiting, with gaps, and everything else that a session has.
+    /// A session with messages at every stage, gaps in its queue, subscriptions, receipts and pending retained
+    /// deliveries.
     func state() -> SessionState {
         var state = SessionState()
         state.expirySeconds = 300
@@ -81,7 +82,7 @@ struct SessionImageTests {
         return subscribed
     }
 
-    @Test("all of a session comes back: subscriptions, messages at each stage, what is owed and what was received")
+    @Test("subscriptions, messages at every stage, retained deliveries and receipts survive a round trip")
     func roundTrip() throws {
         let state = self.state()
         var decoded = try #require(
@@ -103,7 +104,7 @@ struct SessionImageTests {
         #expect(self.messages(decoded) == self.messages(state))
         #expect(self.messages(decoded).map(\.payload) == ["0", "2", "3", "4", "5"])
         #expect(decoded.log.waitingCount == 2 && decoded.log.unfinishedCount == 3)
-        // The client acknowledges messages from before the move, and packet identifiers continue.
+        // The client acknowledges messages from before the migration, and packet identifiers continue.
         let isCompleted = decoded.log.onComplete(1)
         let isReceived = decoded.log.onReceived(3, isError: false)
         #expect(isCompleted && isReceived)
@@ -116,7 +117,7 @@ struct SessionImageTests {
     }
 
     @Test(
-        "of a client that is away the end of the session and the will come along, by how long it takes until they are due"
+        "an offline session's expiry and will are transferred as remaining times"
     )
     func absence() throws {
         var state = self.state()
@@ -134,7 +135,7 @@ struct SessionImageTests {
             state.absence = absence
             let image = SessionImage.encode(state, nowMilliseconds: 10_000)
             let subscribed = try self.subscribed(state)
-            // The other node's clock is another.
+            // The destination has a different clock.
             return try #require(SessionImage.decode(image, subscribed: subscribed, nowMilliseconds: 77_000)).absence
         }
         #expect(try moved(nil) == nil)
@@ -145,11 +146,11 @@ struct SessionImageTests {
         #expect(both.will?.topic == stored.topic && both.will?.payload == stored.payload)
         #expect(both.will?.qos == .atLeastOnce && both.will?.retain == true)
         #expect(both.will?.delaySeconds == 40 && both.will?.expirySeconds == 50)
-        // What is due already is due at once.
+        // An overdue deadline is due immediately.
         #expect(try moved(Absence(endsAt: 9_000, will: nil, willDueAt: 0))?.endsAt == 77_000)
     }
 
-    @Test("it takes along what tells messages of a dead node apart")
+    @Test("the image includes the state for recognizing messages resent after a node failure")
     func formerNode() throws {
         var state = self.state()
         let messages = [
@@ -180,7 +181,7 @@ struct SessionImageTests {
         #expect(self.messages(state).count == 1)
     }
 
-    @Test("it takes along the identifiers for which the client is owed PUBREL")
+    @Test("the image includes the identifiers for which PUBREL is still owed")
     func owedReleases() throws {
         var state = self.state()
         for packetID: UInt16 in [9, 40_000] { _ = state.owedReleases.insert(packetID) }
@@ -191,7 +192,7 @@ struct SessionImageTests {
         #expect(decoded?.carriedIdentifiers.all == [7])
     }
 
-    @Test("messages of QoS 0 that wait stay behind, and the others go")
+    @Test("queued QoS 0 messages are left out of the image")
     func atMostOnce() throws {
         var state = self.state()
         let before = self.messages(state)
@@ -204,7 +205,7 @@ struct SessionImageTests {
         #expect(self.messages(decoded).map(\.payload) == before.map(\.payload))
     }
 
-    @Test("bytes that are cut or corrupted are no session, or one that can be used")
+    @Test("a truncated image is rejected, and a corrupt one is rejected or safe to use")
     func fuzz() throws {
         var state = self.state()
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
@@ -236,7 +237,7 @@ struct SessionImageTests {
         }
     }
 
-    @Test("what a client has at two nodes is united: its options here stay, and what it has received stays away")
+    @Test("merging two sessions keeps the local subscription options and omits messages already received")
     func unites() {
         var here = SessionState()
         here.subscriptions[FilterKey(Array("a/+".utf8))] = HeldSubscription(
