@@ -2,7 +2,7 @@ import DunlinStorage
 import LocalBroker
 import TestSupport
 
-/// Changes to a storage, made from a seed. Few different keys, so that they meet again.
+/// Generates storage changes from a seed. It uses few distinct keys, so that changes often hit the same row.
 struct RandomChanges {
     var generator: SplitMix64
 

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Gossip
 
-@Suite("Calls of members that are gone")
+@Suite("Rejoin probes for departed members")
 struct AbsenteesTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
     private static let interval = GossipProfile.lan.callInterval
@@ -18,7 +18,7 @@ struct AbsenteesTests {
         return absentees
     }
 
-    /// The times of the calls that each one gets from so many callers until nobody calls any more.
+    /// The times at which each of `count` departed members is probed by `callers` nodes, up to `end`.
     private static func calls(of count: Int, by callers: Int, until end: TimeAmount) -> [String: [TimeAmount]] {
         var times: [String: [TimeAmount]] = [:]
         for caller in 0..<callers {
@@ -34,7 +34,7 @@ struct AbsenteesTests {
     }
 
     @Test(
-        "one that went a moment ago is called some twenty times a second, by whole rings of any size",
+        "a recently departed member is probed about twenty times a second, whatever the cluster's size",
         arguments: [2, 3, 50]
     )
     func often(callers: Int) throws {
@@ -47,7 +47,7 @@ struct AbsenteesTests {
         #expect(few <= 2, "a node that starts waits for a call in vain")
     }
 
-    @Test("the calls become rare after ten minutes, and end after an hour")
+    @Test("rejoin probes become rare after ten minutes, and end after an hour")
     func end() throws {
         let times = try #require(Self.calls(of: 1, by: 2, until: .hours(3))["n0"])
         #expect(try #require(times.last) < .hours(1))
@@ -57,7 +57,7 @@ struct AbsenteesTests {
         #expect(absentees.nextRound == .distantFuture)
     }
 
-    @Test("of many that are gone a few are called at a time, and the one that went last always")
+    @Test("each round probes a few of many departed members, always including the latest")
     func many() {
         var absentees = Self.absentees(1_000)
         #expect(absentees.all.count == Absentees.countMax && absentees.all.last?.name == "n999")
@@ -70,14 +70,14 @@ struct AbsenteesTests {
         #expect(called.count == Absentees.countMax)
     }
 
-    @Test("each tenth round goes over TCP")
+    @Test("every tenth round uses TCP")
     func streams() {
         var absentees = Self.absentees(1)
         let rounds = (1...100).map { _ in absentees.takeRound(callers: 1, now: absentees.nextRound).isOverStream }
         #expect(rounds.count { $0 } == 10)
     }
 
-    @Test("one that is back is called no more, nor one whose address another member has")
+    @Test("a member is no longer probed once it returns or another member has its address")
     func back() {
         var absentees = Self.absentees(3)
         absentees.remove("n0", or: Self.address(2))

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Gossip
 
-@Suite("Accusers that have missed something")
+@Suite("Correcting accusers that have outdated information")
 struct CorrectionTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
 
@@ -32,7 +32,7 @@ struct CorrectionTests {
             )
             _ = try Self.feed(&instance, .alive(alive), at: 0)
         }
-        // All this has been told.
+        // Treat these broadcasts as already sent.
         instance.queue.removeAll()
         return instance
     }
@@ -46,7 +46,7 @@ struct CorrectionTests {
         return instance.onPacket(packet, from: try Self.address(1), now: Self.start + .milliseconds(milliseconds))
     }
 
-    /// What is sent to a member, as it reads it.
+    /// The decoded messages that are sent to a member.
     private static func heard(_ index: Int, _ directives: [Directive]) throws -> [Message] {
         let address = try Self.address(index)
         return try directives.flatMap { directive -> [Message] in
@@ -59,7 +59,7 @@ struct CorrectionTests {
         directives.count { if case .send = $0 { true } else { false } }
     }
 
-    @Test("one that speaks of an incarnation before the last refutation hears of the new one, and nobody else does")
+    @Test("an accusation of an already refuted incarnation is corrected, and only the accuser is told")
     func refutedBefore() throws {
         var instance = try Self.instance(peers: 3)
         let accusation = Accusation(incarnation: 100, node: "me", from: "p1")
@@ -78,7 +78,7 @@ struct CorrectionTests {
         #expect(directives.isEmpty)
     }
 
-    @Test("whoever accuses in their names, members are sent no more than 32 of these in a second")
+    @Test("at most 32 corrections a second are sent, however many accusations arrive")
     func bounded() throws {
         var instance = try Self.instance(peers: 3)
         let accusation = Message.suspect(Accusation(incarnation: 99, node: "me", from: "p2"))
@@ -89,7 +89,7 @@ struct CorrectionTests {
         #expect(sent == 33)
     }
 
-    @Test("where news go to a few at a time the accuser is among the first to hear the refutation")
+    @Test("in a large cluster, the accuser is among the first to receive the refutation")
     func refutationInLargeRing() throws {
         for index in 1...20 {
             var instance = try Self.instance(peers: 20)
@@ -100,7 +100,7 @@ struct CorrectionTests {
         }
     }
 
-    @Test("where news go to a few at a time the suspect is among the first to hear of the suspicion")
+    @Test("in a large cluster, the suspect is among the first to receive the suspicion")
     func suspicionInLargeRing() throws {
         var instance = try Self.instance(peers: 20)
         var suspects = 0
@@ -116,7 +116,7 @@ struct CorrectionTests {
         #expect(suspects >= 6)
     }
 
-    @Test("one that suspects a member that has left hears of the leave, once all have been told")
+    @Test("a node that suspects a member that has left is sent the leave, once its broadcast has ended")
     func left() throws {
         var instance = try Self.instance(peers: 3)
         let leave = Message.dead(Accusation(incarnation: 6, node: "p1", from: "p1"))
@@ -132,7 +132,7 @@ struct CorrectionTests {
             #expect(try Self.heard(3, directives) == [leave])
             #expect(Self.sends(directives) == 1)
         }
-        // It has come back, which is news to this node.
+        // A higher incarnation means that the member has returned, which this node does not know yet.
         let directives = try Self.feed(&instance, suspicion(7), at: 6_000)
         #expect(Self.sends(directives) == 0)
         #expect(instance.peers["p1"]?.state == .left)

@@ -4,8 +4,7 @@ import Testing
 
 @testable import Gossip
 
-/// Packets that are made up, and what the core makes of them.
-@Suite("Packets that are made up")
+@Suite("Forged packets")
 struct HostilePacketTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
     private static let stranger = NodeAddress(literal: "10.0.9.9", port: 4_000)!
@@ -45,7 +44,7 @@ struct HostilePacketTests {
         Message.ping(Ping(sequence: sequence, target: target)).encoded()
     }
 
-    /// What is sent, beside broadcasts to members.
+    /// The packets that are sent to any address other than `members`.
     private static func answers(_ directives: [Directive], without members: [NodeAddress] = []) -> [[UInt8]] {
         directives.compactMap {
             if case .send(let bytes, let target) = $0, !members.contains(target) { bytes } else { nil }
@@ -54,7 +53,7 @@ struct HostilePacketTests {
 
     // MARK: Amplification
 
-    @Test("a ping is answered with fewer bytes than it has, whatever names and numbers are in it")
+    @Test("the response to a ping is never larger than the ping")
     func smallerAnswer() {
         for name in ["", "m", "me"] {
             for sequence in [0, 1, 200, 70_000, UInt32.max] {
@@ -70,7 +69,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("of many requests in one packet, compressed too, one is answered")
+    @Test("only one of many requests in a packet gets a response, even if the packet is compressed")
     func manyRequests() {
         let requests = [[UInt8]](repeating: Self.ping(), count: 127)
         for compresses in [false, true] {
@@ -81,7 +80,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("others are pinged for nobody without a key, except members where they are; with one, whoever is asked for")
+    @Test("without a key, an indirect ping is relayed only to a member's address, and with a key to any")
     func relays() {
         let member = NodeAddress(literal: "10.0.0.2", port: 7_946)!
         let rows: [(name: String, host: String, hasKey: Bool, isPinged: Bool)] = [
@@ -110,7 +109,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("whatever comes, who is no member is sent one packet at most, and not more than came")
+    @Test("a non-member is sent at most one packet in response, and never more bytes than it sent")
     func anyPacket() {
         var generator = SeededGenerator(seed: 20_261_127)
         let captures = GoldenPacket.plain.filter { !$0.isStream }.map {
@@ -143,7 +142,7 @@ struct HostilePacketTests {
         #expect(answered > FuzzTests.inputs / TestEnvironment.scaled(200, full: 100))
     }
 
-    @Test("answers to nothing are counted, and change nothing")
+    @Test("unsolicited acks and nacks are counted and ignored")
     func unsolicited() {
         var instance = Self.instance()
         for message in [Message.ack(sequence: 5, payload: [1, 2]), .nack(sequence: 5)] {
@@ -152,7 +151,7 @@ struct HostilePacketTests {
         #expect(instance.statistics.unsolicited == 2)
     }
 
-    @Test("what is not understood and what holds too much is counted apart, and not answered")
+    @Test("malformed and oversized packets are counted separately and get no response")
     func kinds() {
         var instance = Self.instance()
         var nested = Self.ping()
@@ -166,14 +165,14 @@ struct HostilePacketTests {
 
     // MARK: Members that do not exist
 
-    @Test("any number of made-up members leaves table, queue and memory bounded, and those that exist where they are")
+    @Test("a flood of forged members leaves the table and the queue bounded, and real members alive")
     func fabricatedMembers() {
         var instance = Self.instance()
         let names = (1...8).map { "real\($0)" }
         for (index, name) in names.enumerated() {
             _ = instance.onPacket(Self.alive(name, "10.0.0.\(index + 2)"), from: Self.stranger, now: Self.start)
         }
-        // The largest that is taken: 512 bytes of meta.
+        // This gives the largest accepted metadata, 512 bytes.
         let note = String(repeating: "x", count: 499)
         for number in 0..<8_000 {
             let host = "10.7.\(number >> 8).\(number & 255)"
@@ -187,7 +186,7 @@ struct HostilePacketTests {
         #expect(instance.statistics.ignored >= 8_000 - limits.membersMax)
     }
 
-    @Test("members that were there and are lost are not pushed out by those that never answered")
+    @Test("a dead member that once responded is not evicted by forged ones that never did")
     func lostMembers() {
         var instance = Self.instance { $0.deadMax = 8 }
         let real = NodeAddress(literal: "10.0.0.2", port: 7_946)!
@@ -211,7 +210,7 @@ struct HostilePacketTests {
         _ = instance.onPacket(word, from: Self.stranger, now: instance.now)
     }
 
-    /// Lets a probe go out to the member and answers it.
+    /// Runs the timer until the member is probed, and acknowledges the probe.
     private static func answerProbe(_ instance: inout Instance, of member: NodeAddress) {
         for _ in 0..<100 {
             for directive in instance.onTimer(now: instance.nextDeadline) {
@@ -228,16 +227,16 @@ struct HostilePacketTests {
         Issue.record("the member is never probed")
     }
 
-    // MARK: Obituaries
+    // MARK: False accusations
 
-    @Test("a member that was driven to the highest incarnation still answers a suspicion")
+    @Test("a member that was driven to the highest incarnation can still refute a suspicion")
     func top() {
         let peer = NodeAddress(literal: "10.0.0.2", port: 7_946)!
         let word = Self.alive("peer", "10.0.0.2", incarnation: Instance.incarnationMax)
         for untilDead in [false, true] {
             var instance = Self.instance()
             _ = instance.onPacket(word, from: peer, now: Self.start)
-            // It does not answer for a while.
+            // The member does not respond for a while.
             let wanted = untilDead ? MemberState.dead : .suspect
             for _ in 0..<1_000 where instance.members[1].state != wanted {
                 _ = instance.onTimer(now: instance.nextDeadline)
@@ -248,7 +247,7 @@ struct HostilePacketTests {
         }
     }
 
-    @Test("a node that hears its own death a thousand times says each time that it lives, and more of it is not kept")
+    @Test("a node refutes a thousand reports of its own death, and its queue stays bounded")
     func obituaries() {
         var instance = Self.instance()
         _ = instance.onPacket(Self.alive("peer", "10.0.0.2"), from: Self.stranger, now: Self.start)

@@ -187,7 +187,7 @@ struct MergeTests {
         ),
     ]
 
-    @Test("about another member", arguments: rows)
+    @Test("a message about another member changes its state as the table of rules says", arguments: rows)
     func aboutAnother(row: Row) {
         var instance = Self.instance()
         let directives = Self.feed(&instance, row.known + [row.heard])
@@ -230,7 +230,7 @@ struct MergeTests {
         #expect(Self.events(directives).isEmpty)
     }
 
-    @Test("a holder of this name that was earlier is asked whether it lives before anything is claimed")
+    @Test("a node probes an earlier holder of its name before it claims the name")
     func earlierHolder() {
         var instance = Self.instance(epoch: 50)
         let holder = Self.alive(120, node: "me", address: [10, 0, 0, 7], epoch: 49)
@@ -240,7 +240,7 @@ struct MergeTests {
         #expect(opened == [[10, 0, 0, 7]])
     }
 
-    @Test("an entry of a table that nobody could refute is ignored", arguments: [MemberState.suspect, .dead, .left])
+    @Test("a push/pull entry that could never be refuted is ignored", arguments: [MemberState.suspect, .dead, .left])
     func irrefutableInTable(state: MemberState) {
         var instance = Self.instance()
         _ = Self.feed(&instance, [Self.alive(5)])
@@ -252,7 +252,7 @@ struct MergeTests {
         #expect(instance.members[1].state == .alive)
     }
 
-    @Test("a dead entry in a table is only a suspicion")
+    @Test("a dead entry in a push/pull exchange only starts a suspicion")
     func deadInTable() {
         var instance = Self.instance()
         _ = Self.feed(&instance, [Self.alive(5)])
@@ -264,7 +264,7 @@ struct MergeTests {
         #expect(instance.members[1].state == .suspect)
     }
 
-    @Test("a table with versions that do not fit is refused as a whole")
+    @Test("a push/pull exchange with incompatible versions is refused as a whole")
     func incompatible() {
         var instance = Self.instance()
         var table = PushPull()
@@ -287,7 +287,7 @@ struct MergeTests {
     }
 
     @Test(
-        "of a proven death an agent hears as if from the dead, so that it takes another address for the name"
+        "a proven death reaches Serf agents as a leave, so that they accept a new address for the name"
     )
     func provenDeath() {
         var instance = Self.instance()
@@ -306,13 +306,13 @@ struct MergeTests {
         #expect(heard[[10, 0, 0, 4]]?.map(\.from) == ["me"])
     }
 
-    @Test("a ping for another node is not answered")
+    @Test("a ping for another node gets no response")
     func foreignPing() {
         var instance = Self.instance()
         #expect(Self.feed(&instance, [.ping(Ping(sequence: 1, target: "other"))]).isEmpty)
     }
 
-    @Test("a ping is answered to where it says, and never with more than an acknowledgement to a stranger")
+    @Test("a ping is acknowledged to its stated source, unless that is a public address")
     func answer() {
         var instance = Self.instance()
         let source = PingSource(name: "x", address: [10, 0, 0, 9], port: 99)
@@ -325,7 +325,7 @@ struct MergeTests {
         #expect(Self.feed(&instance, [.ping(Ping(sequence: 7, target: "me", source: reflected))]).isEmpty)
     }
 
-    @Test("members beyond the limit are not taken in")
+    @Test("members beyond the limit are not added")
     func memberLimit() {
         var settings = Self.instance().settings
         settings.membersMax = 3

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("The size of packets")
 struct PacketSizeTests {
-    /// The sizes of what a node sends that hears of so many members with long tags.
+    /// The sizes of the packets that a node sends after it learns of `members` members with long tags.
     private static func sizes(members: Int, packetBytesMax: Int) -> [Int] {
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
         let settings = Instance.Settings(
@@ -35,7 +35,7 @@ struct PacketSizeTests {
     }
 
     @Test(
-        "no packet is larger than is set, in small rings and in large ones, and what fits is used",
+        "packets are well filled but never exceed the size limit, in small and large clusters",
         arguments: [12, 40],
         [1_000, 1_200, 1_400, 8_000]
     )

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Round trips")
 struct RoundTripTests {
-    @Test("the first is taken as it is, each later one moves the figure by an eighth of the difference")
+    @Test("the first sample sets the round-trip time, and each later one moves it by an eighth of the difference")
     func smoothed() throws {
         let address = try #require(NodeAddress(literal: "10.0.0.1", port: 1))
         var peer = Peer(Alive(node: "n2"), address, .own, now: .uptimeNanoseconds(1))
@@ -18,7 +18,7 @@ struct RoundTripTests {
         #expect(peer.member.roundTripMicroseconds == 800)
     }
 
-    @Test("in a ring every member has one, of about twice the delay")
+    @Test("every member gets a round-trip time of about twice the network delay")
     func measured() {
         let simulation = Simulation(seed: 5)
         simulation.weather.delayMilliseconds = 2...2.001

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Gossip
 
-/// A seed by name, as the name service answers for it from one attempt to the next.
+/// Tests a seed whose name resolves differently from one attempt to the next.
 @Suite("Seeds by name")
 struct SeedTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
@@ -39,7 +39,7 @@ struct SeedTests {
         return nil
     }
 
-    @Test("all its addresses of both families are tried, except this node's own and public ones")
+    @Test("all of a seed's IPv4 and IPv6 addresses are tried, except this node's own and public ones")
     func allAddresses() {
         var instance = Self.instance()
         #expect(instance.start(now: Self.start) == [.resolve(seed: 0)])
@@ -48,7 +48,7 @@ struct SeedTests {
         #expect(Self.opened(directives).map(\.host) == ["10.0.0.2", "10.0.0.3", "fd00::4"])
     }
 
-    @Test("of a name with very many addresses not all are tried at a time")
+    @Test("at most 64 addresses of a seed are tried at a time")
     func manyAddresses() {
         var instance = Self.instance()
         _ = instance.start(now: Self.start)
@@ -56,7 +56,7 @@ struct SeedTests {
         #expect(Self.opened(instance.onResolved(seed: 0, .success(all), now: Self.start)).count == 64)
     }
 
-    @Test("it is looked up anew for every attempt, and what it stands for by then is tried")
+    @Test("a seed's name is resolved again for every attempt")
     func anew() throws {
         var instance = Self.instance()
         _ = instance.start(now: Self.start)
@@ -70,7 +70,7 @@ struct SeedTests {
         }
     }
 
-    @Test("a name that is not known yet is looked up until it is")
+    @Test("a name that does not resolve is retried")
     func unknown() throws {
         var instance = Self.instance()
         _ = instance.start(now: Self.start)
@@ -82,7 +82,7 @@ struct SeedTests {
         }
     }
 
-    @Test("a seed that is this node by another name of its host is passed over from then on")
+    @Test("a seed that turns out to be this node is skipped from then on")
     func itself() throws {
         var instance = Self.instance()
         _ = instance.start(now: Self.start)
@@ -99,7 +99,7 @@ struct SeedTests {
         #expect(Self.opened(instance.onResolved(seed: 0, own, now: again)).isEmpty)
     }
 
-    @Test("a silent seed is worth a warning after ten seconds to a node that is alone, then once a minute")
+    @Test("a node without peers warns of an unresponsive seed after ten seconds, then once a minute")
     func silence() throws {
         var instance = Self.instance()
         _ = instance.start(now: Self.start)

@@ -2,12 +2,12 @@ import Testing
 
 @testable import Gossip
 
-@Suite("What gossip counts")
+@Suite("Gossip statistics")
 struct StatisticsTests {
-    @Test("every counter has its own value under its own name, with hyphens, and in one group")
+    @Test("every counter is reported once, with its own value and a hyphenated name")
     func names() {
         var statistics = GossipStatistics()
-        // It holds numbers only: each gets another one.
+        // The struct holds only integers. Give each a different value.
         withUnsafeMutableBytes(of: &statistics) { bytes in
             for (index, _) in bytes.bindMemory(to: Int.self).enumerated() {
                 bytes.storeBytes(of: index + 1, toByteOffset: index * MemoryLayout<Int>.size, as: Int.self)

@@ -7,7 +7,7 @@ import Testing
 struct SuspicionTests {
     private let start = NIODeadline.uptimeNanoseconds(0)
 
-    @Test("alone it takes the longest; the expected confirmation brings it down to the least")
+    @Test("an unconfirmed suspicion has the longest timeout, and the expected confirmation gives the shortest")
     func confirmation() {
         var suspicion = Suspicion(from: "a", members: 5, profile: .lan, now: self.start)
         #expect(suspicion.deadline(witnesses: 3) - self.start == .milliseconds(6_000))
@@ -28,10 +28,10 @@ struct SuspicionTests {
         #expect(suspicion.confirmations == 1)
     }
 
-    @Test("with three confirmations expected the time goes down with the logarithm, as the reference computes it")
+    @Test("with three expected confirmations, the timeout falls logarithmically, as in memberlist")
     func logarithm() {
         var suspicion = Suspicion(from: "a", members: 9, profile: .wan, now: self.start)
-        // least 15 s, most 90 s, three expected: 90 - 75 × ln(c + 1) / ln 4.
+        // The minimum is 15 s and the maximum 90 s, so c confirmations give 90 - 75 × ln(c + 1) / ln 4.
         let expected = [90.0, 52.5, 30.564, 15.0]
         for (index, seconds) in expected.enumerated() {
             if index > 0 { _ = suspicion.confirm(from: "c\(index)") }
@@ -40,7 +40,7 @@ struct SuspicionTests {
         }
     }
 
-    @Test("where nobody is left to confirm, nobody is waited for")
+    @Test("the timeout is the shortest when no other member could confirm")
     func nobody() {
         let suspicion = Suspicion(from: "a", members: 3, profile: .lan, now: self.start)
         #expect(suspicion.deadline(witnesses: 0) - self.start == .milliseconds(1_500))
@@ -49,7 +49,7 @@ struct SuspicionTests {
     }
 }
 
-@Suite("A node that was held up")
+@Suite("A node that has stalled")
 struct HoldUpTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
     private let address = NodeAddress(bytes: [10, 0, 0, 2], port: 7_946)!
@@ -67,7 +67,7 @@ struct HoldUpTests {
         _ = instance.onPacket(PacketCodec.encode(parts, withCRC: false), from: self.address, now: now)
     }
 
-    @Test("puts off suspicions for as long, but not those that began when it went on")
+    @Test("a stall postpones earlier suspicions by its length, but not those that begin afterwards")
     func postponed() throws {
         var instance = Instance(
             .init(
@@ -82,7 +82,7 @@ struct HoldUpTests {
         instance.hasMetOthers = true
         self.accused(&instance, "before", at: self.start)
         let end = self.start + .seconds(20)
-        // What came meanwhile is read before the timer fires.
+        // Packets that arrived during the stall are read before the timer fires.
         self.accused(&instance, "after", at: end)
         let due = instance.nextDeadline
         _ = instance.onTimer(now: end)
@@ -91,7 +91,7 @@ struct HoldUpTests {
         #expect(instance.suspicions["after"]?.start == end)
     }
 
-    @Test("refutes at once, whatever it has just told of others, and at most every ten milliseconds")
+    @Test("a refutation is sent at once even just after a gossip round, but at most every ten milliseconds")
     func refutesAtOnce() throws {
         let own = try #require(NodeAddress(bytes: [10, 0, 0, 1], port: 7_946))
         var instance = Instance(
@@ -119,7 +119,7 @@ struct HoldUpTests {
 
 @Suite("Suspicion of a member that refutes")
 struct RefutedSuspicionTests {
-    @Test("an accusation of a higher incarnation is another suspicion, and no confirmation of the first")
+    @Test("an accusation of a higher incarnation starts a new suspicion instead of confirming the old one")
     func restarted() throws {
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
         let address = try #require(NodeAddress(bytes: [10, 0, 0, 1], port: 7_946))
@@ -159,7 +159,7 @@ struct BroadcastQueueTests {
         #expect(taken == [self.bytes(10, 2)])
     }
 
-    @Test("one of many is replaced where it is, however often each was sent")
+    @Test("a broadcast in a long queue is replaced, however often it has been sent")
     func replaceOneOfMany() {
         var queue = BroadcastQueue()
         for index in 0..<60 {
@@ -173,7 +173,7 @@ struct BroadcastQueueTests {
         #expect(queue.isEmpty && !queue.contains(.member("m7")))
     }
 
-    @Test("whatever is queued and taken, the order is that of a plain list that is sorted anew each time")
+    @Test("after random operations, the queue's order matches that of a sorted list")
     func model() {
         struct Entry {
             let name: Int
@@ -215,7 +215,7 @@ struct BroadcastQueueTests {
         #expect(taken.map { $0[0] } == [3, 4, 2, 0, 1])
     }
 
-    @Test("what does not fit is left for later, what is smaller still goes")
+    @Test("a broadcast that does not fit stays queued, and a smaller one is sent")
     func budget() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("big"), self.bytes(100, 1))
@@ -225,7 +225,7 @@ struct BroadcastQueueTests {
         #expect(queue.count == 1)
     }
 
-    @Test("after its transmissions a broadcast is gone")
+    @Test("a broadcast is removed after its last transmission")
     func limit() {
         var queue = BroadcastQueue()
         queue.enqueue(.member("a"), self.bytes(10, 1))
@@ -236,7 +236,7 @@ struct BroadcastQueueTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("a round tells everything once, in as many packets as it takes")
+    @Test("a round sends every broadcast once, in as many packets as necessary")
     func round() {
         var queue = BroadcastQueue()
         for index in 0..<300 { queue.enqueue(.member("m\(index)"), self.bytes(20, UInt8(index & 0xff))) }

@@ -3,8 +3,8 @@ import Testing
 
 @testable import Gossip
 
-/// What agents of Debian's Serf 0.9.4 sent each other: for `serf force-leave -prune`, for a query with a relay factor, and
-/// when two of them, at 127.0.98.1 and 127.0.98.9, were called s1.
+/// Messages captured between agents of Debian's Serf 0.9.4: for `serf force-leave -prune`, for a query with a relay
+/// factor, and when two agents, at 127.0.98.1 and 127.0.98.9, were both named s1.
 private enum Captured {
     static let prune = "0083a54c54696d6502a44e6f6465a27334a55072756e65c3"
     static let relay = """
@@ -22,14 +22,14 @@ private enum Captured {
         6e666c696374a75061796c6f6164a27331a4506f7274cd1f0aab52656c6179466163746f7200aa536f757263654e6f6465a27331a754696d65\
         6f7574ce5f5e1000
         """
-    /// s3 to the first.
+    /// The response of s3 to the holder of the name.
     static let holderIsTold = """
         0585a5466c61677300a446726f6da27333a24944ce3ae38b1da54c54696d6502a75061796c6f6164da0083068ba441646472a47f006201ab44\
         656c656761746543757205ab44656c65676174654d617805ab44656c65676174654d696e02a44e616d65a27331a4506f7274cd1f0aab50726f\
         746f636f6c43757202ab50726f746f636f6c4d617805ab50726f746f636f6c4d696e01a653746174757301a45461677381a46b696e64a56167\
         656e74
         """
-    /// And to the second.
+    /// The response of s3 to the claimant.
     static let claimantIsTold = """
         0585a5466c61677300a446726f6da27333a24944ce31d61264a54c54696d6502a75061796c6f6164da0083068ba441646472a47f006201ab44\
         656c656761746543757205ab44656c65676174654d617805ab44656c65676174654d696e02a44e616d65a27331a4506f7274cd1f0aab50726f\
@@ -38,7 +38,7 @@ private enum Captured {
         """
 }
 
-/// A node of ours among agents, and what it says to them.
+/// A Dunlin node among Serf agents, which records what it sends to them.
 private struct Neighbour {
     var instance: Instance
     private(set) var events: [MembershipEvent] = []
@@ -82,9 +82,9 @@ private struct Neighbour {
         for case .event(let event) in directives { self.events.append(event) }
     }
 
-    /// Hears a message, and waits for the round of gossip that follows.
+    /// Receives a message, and runs the gossip round that follows.
     ///
-    /// - Returns: what it sends of Serf's messages, and where to.
+    /// - Returns: the Serf messages that the node sends, with their destinations.
     mutating func hear(
         _ message: Message,
         after delay: TimeAmount = .milliseconds(1)
@@ -106,7 +106,7 @@ private struct Neighbour {
         self.hear(.user([UInt8](hex: hex)), after: delay)
     }
 
-    /// Name, holder and claimant of each conflict that it has told.
+    /// The name, holder and claimant of each conflict that the node has reported.
     var conflicts: [[String]] {
         self.events.compactMap { event in
             guard case .nameConflict(let name, let holder, let claimant, localIsRefused: false) = event else {
@@ -117,11 +117,14 @@ private struct Neighbour {
     }
 }
 
-@Suite("What agents say of members is passed on")
+@Suite("Forwarding the intents of Serf agents")
 struct AgentIntentTests {
-    @Test("an intent to leave goes on as it came, with what only agents read in it", arguments: [[1, 4], [1, 2]])
+    @Test(
+        "a leave intent is forwarded unchanged, including fields that only agents read",
+        arguments: [[1, 4], [1, 2]]
+    )
     func prune(agents: [UInt8]) {
-        // Also where this node does not know the member, which agents may remember for longer.
+        // This holds even if the node does not know the member, because agents may remember it for longer.
         var node = Neighbour(agents: agents)
         let sent = node.hear(Captured.prune)
         #expect(Set(sent.map(\.hex)) == [Captured.prune])
@@ -130,14 +133,14 @@ struct AgentIntentTests {
         #expect(node.hear(Captured.prune).isEmpty)
     }
 
-    @Test("fields that no agent of today knows stay in it")
+    @Test("unknown fields of an intent are preserved")
     func unknownFields() {
         var node = Neighbour(agents: [1, 4])
         let future = "0084a54c54696d6502a44e6f6465a27334a55072756e65c3a3576879a464656164"
         #expect(Set(node.hear(future).map(\.hex)) == [future])
     }
 
-    @Test("of intents about nodes that are made up some are passed on in a second")
+    @Test("at most 64 intents about unknown nodes are forwarded in a second")
     func flood() {
         var node = Neighbour()
         let packet = PacketCodec.encode(
@@ -153,7 +156,7 @@ struct AgentIntentTests {
         #expect(node.instance.statistics.ignored == 36)
     }
 
-    @Test("a node that is said to leave, and does not, says that it is here: once, and above the time of what was said")
+    @Test("a node refutes a false leave intent once, with a join intent of a later time")
     func refutation() throws {
         var node = Neighbour()
         let leave = SerfIntent(kind: .leave, node: "s3", time: 40).encoded().hex
@@ -166,9 +169,9 @@ struct AgentIntentTests {
     }
 }
 
-@Suite("Two nodes of one name")
+@Suite("Two nodes with the same name")
 struct AgentConflictTests {
-    @Test("who asks for the holder of its name is answered as agents do it, the holder and the other one")
+    @Test("a conflict query from the holder or the claimant gets the same response as from a Serf agent")
     func answers() {
         var node = Neighbour()
         let holder = node.hear(Captured.holderAsks).filter { $0.hex.hasPrefix("05") }
@@ -181,13 +184,13 @@ struct AgentConflictTests {
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])
     }
 
-    @Test("a node that does not know the name says nothing, and passes the question on")
+    @Test("a node that does not know the name forwards the conflict query without responding")
     func unknownName() {
         var node = Neighbour(agents: [2])
         #expect(Set(node.hear(Captured.claimantAsks).map(\.hex)) == [Captured.claimantAsks])
     }
 
-    @Test("a node whose own name is asked for does not judge itself, and tells that somebody has its name")
+    @Test("a node does not respond to a conflict query about its own name, but reports the conflict")
     func ownName() {
         var node = Neighbour("s1", at: 1, agents: [2])
         #expect(node.hear(Captured.claimantAsks).allSatisfy { !$0.hex.hasPrefix("05") })
@@ -196,7 +199,7 @@ struct AgentConflictTests {
     }
 
     @Test(
-        "an agent that takes this node's name is told of, though its incarnation is lower; a life of this node is not"
+        "an agent that takes this node's name is reported despite a lower incarnation, but an earlier run is not"
     )
     func rivals() {
         var node = Neighbour("s1", at: 1, agents: [2])
@@ -211,7 +214,7 @@ struct AgentConflictTests {
         #expect(node.conflicts.count == 2)
     }
 
-    @Test("where anybody can speak an address without a member is answered twice a second", arguments: [false, true])
+    @Test("without a key, a non-member gets at most two responses a second", arguments: [false, true])
     func strangers(hasKeys: Bool) throws {
         var node = Neighbour(hasKeys: hasKeys)
         var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantAsks))
@@ -225,7 +228,7 @@ struct AgentConflictTests {
         #expect(node.instance.statistics.unanswered == (hasKeys ? 0 : 3))
     }
 
-    @Test("tags that make the answer too long for a response are left out")
+    @Test("tags are omitted if they would make the response too long")
     func longAnswer() throws {
         var node = Neighbour(String(repeating: "n", count: 255))
         var long = Neighbour.alive(String(repeating: "m", count: 255), at: 7)
@@ -239,7 +242,7 @@ struct AgentConflictTests {
         #expect(payload.hex.hasSuffix("a45461677380"))
     }
 
-    @Test("of conflicts that are made up by the hundreds some are told")
+    @Test("only a limited number of conflicts is reported during a flood of forged ones")
     func flood() throws {
         var node = Neighbour(agents: Array(10..<60))
         var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantAsks))
@@ -253,9 +256,9 @@ struct AgentConflictTests {
     }
 }
 
-@Suite("Answers that take a second way")
+@Suite("Relayed query responses")
 struct AgentRelayTests {
-    @Test("one that is to be handed on goes to who asked, as it is")
+    @Test("a response that is to be relayed is forwarded unchanged to the query's sender")
     func relay() throws {
         var node = Neighbour()
         let sent = node.hear(Captured.relay)
@@ -264,7 +267,7 @@ struct AgentRelayTests {
         #expect(try SerfRelay(payload: [UInt8](hex: Captured.relay)).encoded().hex == Captured.relay)
     }
 
-    @Test("nobody can have this node speak to strangers, or say anything but answers")
+    @Test("the node relays only query responses, and only to members")
     func reflection() throws {
         var node = Neighbour()
         var relay = try SerfRelay(payload: [UInt8](hex: Captured.relay))
@@ -280,7 +283,10 @@ struct AgentRelayTests {
         #expect(node.instance.statistics.malformed == 1)
     }
 
-    @Test("this node's own answer takes as many more ways as the query wishes, five at most", arguments: [0, 2, 255])
+    @Test(
+        "the node's own response is also sent through as many relays as the query asks for, up to five",
+        arguments: [0, 2, 255]
+    )
     func own(factor: UInt8) throws {
         var node = Neighbour(agents: Array(10..<20), hasKeys: true)
         var query = SerfQuery()

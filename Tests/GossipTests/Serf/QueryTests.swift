@@ -3,8 +3,8 @@ import Testing
 
 @testable import Gossip
 
-/// What the core makes of queries and events, one node and whole rings.
-@Suite("Queries in the ring")
+/// Tests how the core handles queries and events, on one node and in simulated clusters.
+@Suite("Queries in a cluster")
 struct QueryTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
     private static let peerAddress = NodeAddress(bytes: [10, 0, 0, 2], port: 7_946)!
@@ -82,9 +82,9 @@ struct QueryTests {
 
     private static func message(_ query: SerfQuery) -> Message { .user(query.encoded()) }
 
-    // MARK: Passing on
+    // MARK: Forwarding
 
-    @Test("a query that nobody here knows is passed on once, and neither answered nor acknowledged unasked")
+    @Test("an unknown query is forwarded once, and gets neither a response nor an unrequested acknowledgement")
     func unknown() {
         var instance = Self.instance()
         let query = Self.query("uptime")
@@ -96,7 +96,7 @@ struct QueryTests {
         #expect(instance.statistics.malformed == 0 && instance.statistics.ignored == 0)
     }
 
-    @Test("one that is for its receiver alone is not passed on; one that asks for it is acknowledged to who asks")
+    @Test("a query's flags can suppress forwarding and request an acknowledgement")
     func flags() throws {
         var instance = Self.instance()
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
@@ -107,7 +107,7 @@ struct QueryTests {
         #expect((response.time, response.id, response.from) == (3, 7, "me"))
     }
 
-    @Test("without keys only members are answered, so that nobody can have answers sent to others")
+    @Test("without a key only members get responses, so that responses cannot be reflected to others")
     func reflection() {
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
         var open = Self.instance()
@@ -120,7 +120,7 @@ struct QueryTests {
         #expect(Self.sent(Self.feed(&closed, Self.message(query))).count == 1)
     }
 
-    @Test("a user event is passed on as it is, once")
+    @Test("a user event is forwarded once, unchanged")
     func event() throws {
         let packet = try #require(GoldenPacket.datagrams.first { $0.id == "user-serf-event" })
         let message = try #require(try PacketCodec.decode(packet.bytes).messages.first)
@@ -130,14 +130,14 @@ struct QueryTests {
         let queued = instance.queue.count
         _ = Self.feed(&instance, message)
         #expect(instance.queue.count <= queued)
-        // Another of the same time is another.
+        // An event with the same time and another payload is a new event.
         var other = payload
         other[other.count - 1] ^= 1
         let passedOn = Self.sent(Self.feed(&instance, .user(other))).map(\.payload)
         #expect(passedOn.contains(other))
     }
 
-    @Test("what is too large for a packet of gossip does not get stuck in the queue")
+    @Test("a query that is too large for a gossip packet is not queued")
     func large() {
         var instance = Self.instance(packetBytesMax: 1_000)
         let query = Self.query("big", payload: [UInt8](repeating: 1, count: 1_200))
@@ -147,7 +147,7 @@ struct QueryTests {
         #expect(Self.sent(Self.feed(&instance, Self.message(fits))).count == 1)
     }
 
-    @Test("of events and queries that are made up by the hundreds some are passed on in a second", arguments: [3, 4])
+    @Test("at most 64 events or queries are forwarded in a second", arguments: [3, 4])
     func flood(type: UInt8) {
         var instance = Self.instance()
         let message = { (id: Int) -> [UInt8] in
@@ -162,13 +162,13 @@ struct QueryTests {
         _ = instance.onPacket(packet(0..<100), from: Self.peerAddress, now: now)
         #expect(instance.queue.count == 64)
         #expect(instance.statistics.ignored == 36)
-        // What was not taken in is not taken for seen.
+        // The messages that were dropped are not marked as seen.
         _ = instance.onPacket(packet(60..<100), from: Self.peerAddress, now: now + .seconds(1))
         #expect(instance.queue.count == 100)
         #expect(instance.statistics.ignored == 36)
     }
 
-    @Test("where anybody can speak only so many queries are answered in a second", arguments: [false, true])
+    @Test("without a key, at most eight queries a second are acknowledged", arguments: [false, true])
     func answers(hasKeys: Bool) {
         var instance = Self.instance(hasKeys: hasKeys)
         let packet = { (ids: Range<UInt32>) in
@@ -186,7 +186,7 @@ struct QueryTests {
         #expect(sent.count == 2)
     }
 
-    @Test("intents of times that are made up are not passed on, and leave this node's own something above them")
+    @Test("an intent with an implausible time is ignored, so the node's own clock cannot overflow")
     func madeUpIntents() {
         for time in [UInt64.max, UInt64.max / 2 + 1] {
             var instance = Self.instance()
@@ -206,16 +206,16 @@ struct QueryTests {
         #expect(instance.lamportTime == UInt64.max / 2)
     }
 
-    @Test("messages that are not well-formed are counted")
+    @Test("malformed messages are counted")
     func malformed() {
         var instance = Self.instance()
         for payload in [[4], [4, 0xff], [5, 0x81], [3, 0xc1]] as [[UInt8]] { _ = Self.feed(&instance, .user(payload)) }
         #expect(instance.statistics.malformed == 4)
     }
 
-    // MARK: Answering
+    // MARK: Responding
 
-    @Test("a query about keys is handed on, and its outcome told to who asks, in time")
+    @Test("a key query is passed to the shell, and its outcome is sent back only before the deadline")
     func keys() throws {
         var instance = Self.instance(hasKeys: true)
         let operation = KeyOperation.add(CapturedKeys.new)
@@ -239,7 +239,7 @@ struct QueryTests {
         #expect(Self.sent(late).isEmpty)
     }
 
-    @Test("a key of another length is refused in the words of the answer")
+    @Test("a key of the wrong length is refused with an explanation")
     func length() throws {
         var instance = Self.instance(hasKeys: true)
         var query = try SerfQuery(payload: [UInt8](hex: CapturedKeys.shortKeyQuery))
@@ -250,7 +250,7 @@ struct QueryTests {
         #expect(KeyAnswer(payload: response.payload).refusal == "a key must be 16, 24 or 32 bytes long")
     }
 
-    @Test("a list of keys that is too long for a response is cut, and says so")
+    @Test("a key list that is too long for a response is truncated and marked as such")
     func truncated() throws {
         var ring = KeyRing(CapturedKeys.old)
         for byte in 1..<UInt8(KeyRing.countMax) {
@@ -278,9 +278,9 @@ struct QueryTests {
         }
     }
 
-    // MARK: Asking
+    // MARK: Sending queries
 
-    /// Has every node of a simulated ring answer queries about keys as a shell would.
+    /// Makes every node of a simulated cluster respond to key queries, as its shell would.
     private static func answerQueries(_ simulation: Simulation, refusing: Set<String> = []) {
         for node in simulation.nodes where node.isUp {
             while case .keys(let operation, let source)? = node.serf.first {
@@ -313,7 +313,7 @@ struct QueryTests {
         return outcome
     }
 
-    @Test("every member answers, in small rings and large ones", arguments: [2, 5, 16, 40])
+    @Test("every member responds to a query, in small and large clusters", arguments: [2, 5, 16, 40])
     func everyone(count: Int) throws {
         let simulation = Simulation(seed: UInt64(count))
         #expect(simulation.ring(count))
@@ -328,7 +328,7 @@ struct QueryTests {
         }
     }
 
-    @Test("lost packets are made up for by asking anew", arguments: [1, 2, 3, 4, 5, 6, 7, 8])
+    @Test("a query is repeated to make up for lost packets", arguments: [1, 2, 3, 4, 5, 6, 7, 8])
     func loss(seed: UInt64) throws {
         let simulation = Simulation(seed: seed)
         #expect(simulation.ring(8))
@@ -337,7 +337,7 @@ struct QueryTests {
         #expect(outcome.silent == [])
     }
 
-    @Test("a member that does not answer is named, and one that died before is not waited for")
+    @Test("an unresponsive member is reported, and one that is already dead is not waited for")
     func silence() throws {
         let simulation = Simulation(seed: 3)
         #expect(simulation.ring(4))
@@ -351,7 +351,7 @@ struct QueryTests {
         #expect(Set(outcome.answers.keys) == ["n2"])
     }
 
-    @Test("a node that is alone has its answer at once")
+    @Test("a query on a node without peers completes with no responses")
     func alone() throws {
         let simulation = Simulation(seed: 1)
         simulation.add("n1", at: 1)
@@ -359,7 +359,7 @@ struct QueryTests {
         #expect(outcome.answers.isEmpty && outcome.silent.isEmpty)
     }
 
-    @Test("a node that leaves waits for nobody any more")
+    @Test("a query on a node that is leaving completes at once")
     func leaving() throws {
         var instance = Self.instance(hasKeys: true)
         let now = instance.now
@@ -368,7 +368,7 @@ struct QueryTests {
         #expect(instance.serf.running == nil)
     }
 
-    @Test("the clock of queries comes with an exchange, so that a newcomer's query is not taken for an old one")
+    @Test("a joining node learns the query clock, so that its queries are not mistaken for old ones")
     func clock() throws {
         let simulation = Simulation(seed: 4)
         #expect(simulation.ring(2))
@@ -378,7 +378,7 @@ struct QueryTests {
         #expect(late.instance.serf.queries.clock == 5_000)
     }
 
-    @Test("answers of strangers, to other questions, and second ones do not count")
+    @Test("responses from non-members or to other queries are ignored, and so are acknowledgements")
     func strangers() throws {
         var instance = Self.instance(hasKeys: true)
         let now = instance.now
@@ -398,7 +398,7 @@ struct QueryTests {
         let directives = Self.feed(&instance, .user(right.encoded()))
         #expect(directives.contains(.serf(.answered(["peer": answer], silent: []))))
         #expect(instance.serf.running == nil)
-        // Its own question comes back from others and is not taken for somebody else's.
+        // When the node's own query is gossiped back to it, it is not handled again.
         #expect(!Self.feed(&instance, Self.message(query)).contains { if case .serf = $0 { true } else { false } })
     }
 }

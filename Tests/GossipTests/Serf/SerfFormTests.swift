@@ -2,7 +2,7 @@ import Testing
 
 @testable import Gossip
 
-@Suite("Serf's own forms")
+@Suite("Serf's message formats")
 struct SerfFormTests {
     @Test("intents are written as agents write them")
     func intents() {
@@ -13,7 +13,7 @@ struct SerfFormTests {
         #expect(SerfIntent(payload: join.encoded()) == join)
     }
 
-    @Test("other messages of Serf are no intents")
+    @Test("other Serf messages are not read as intents")
     func others() {
         for packet in GoldenPacket.datagrams where packet.id.hasPrefix("user-") {
             let isIntent = packet.id == "user-serf-leave" || packet.id == "user-serf-join"
@@ -24,7 +24,7 @@ struct SerfFormTests {
         }
     }
 
-    @Test("the clocks of an agent's user state are found, and ours are read back")
+    @Test("the clocks in an agent's user state are decoded, and ours survive a round trip")
     func clock() throws {
         let packet = try #require(GoldenPacket.streams.first { $0.id == "tcp-pushpull-3nodes" })
         var decoder = StreamDecoder()
@@ -41,7 +41,7 @@ struct SerfFormTests {
     }
 
     @Test(
-        "a meta is read as agents read it",
+        "node metadata is decoded as agents decode it",
         arguments: [
             ("", [:]), ("ff80", [:]), ("ff81a4726f6c65a3757064", ["role": "upd"]),
             ("0102036d", ["role": "\u{1}\u{2}\u{3}m"]),
@@ -52,7 +52,7 @@ struct SerfFormTests {
         #expect(SerfTags.decode([UInt8](hex: hex)) == tags)
     }
 
-    @Test("tags of any number and length come back as they were, and equal tags are equal bytes")
+    @Test("tags of any number and length survive a round trip, and equal tags encode to equal bytes")
     func roundTrip() {
         let tags = Dictionary(uniqueKeysWithValues: (0..<40).map { ("key\($0)", String(repeating: "ä", count: $0)) })
         #expect(SerfTags.decode(SerfTags.encode(tags)) == tags)
@@ -60,7 +60,7 @@ struct SerfFormTests {
     }
 
     @Test(
-        "private addresses and others",
+        "private addresses are distinguished from public ones",
         arguments: [
             ("10.0.0.1", true), ("8.8.8.8", false), ("fd00::1", true), ("2001:db8::1", false),
             ("::ffff:10.0.0.1", true), ("::ffff:8.8.8.8", false),

@@ -52,7 +52,7 @@ enum CapturedKeys {
 @Suite("Serf's queries")
 struct SerfQueryTests {
     @Test(
-        "captured queries are read, and written as they were",
+        "captured queries decode and encode to the same bytes",
         arguments: [CapturedKeys.installQuery, CapturedKeys.useQuery, CapturedKeys.removeQuery]
     )
     func queries(hex: String) throws {
@@ -66,7 +66,7 @@ struct SerfQueryTests {
         #expect(operation.queryName == query.name)
     }
 
-    @Test("they say what is to be done with which key")
+    @Test("a key query names its operation and its key")
     func operations() throws {
         let read = { (hex: String) in try KeyOperation(query: SerfQuery(payload: [UInt8](hex: hex))) }
         #expect(try read(CapturedKeys.listQuery) == .list)
@@ -79,7 +79,7 @@ struct SerfQueryTests {
         #expect(try KeyOperation(query: other) == nil)
     }
 
-    @Test("the captured query and acknowledgement of others are read, and written as they were")
+    @Test("a captured user query and its acknowledgement decode and encode to the same bytes")
     func golden() throws {
         for (id, isQuery) in [("user-serf-query", true), ("user-serf-query-response", false)] {
             let packet = try #require(GoldenPacket.datagrams.first { $0.id == id })
@@ -99,7 +99,7 @@ struct SerfQueryTests {
         }
     }
 
-    @Test("captured answers are read, and written as they were")
+    @Test("captured responses decode and encode to the same bytes")
     func answers() throws {
         let list = try SerfQueryResponse(payload: [UInt8](hex: CapturedKeys.listResponse))
         #expect(list.from == "s2")
@@ -118,12 +118,12 @@ struct SerfQueryTests {
         }
     }
 
-    @Test("an answer that is none is a refusal", arguments: ["", "05", "08", "08ff", "0881a44b65797381", "0880"])
+    @Test("a malformed response counts as a refusal", arguments: ["", "05", "08", "08ff", "0881a44b65797381", "0880"])
     func nonsense(hex: String) {
         #expect(KeyAnswer(payload: [UInt8](hex: hex)).refusal != nil)
     }
 
-    @Test("no key shows where a value is described")
+    @Test("the description of a key operation or response does not show the key")
     func secrecy() {
         let answer = KeyAnswer(KeyRing(CapturedKeys.old), to: .list)
         let values: [Any] = [answer, KeyOperation.add(CapturedKeys.old), ["n1": answer]]
@@ -161,7 +161,7 @@ struct SerfFilterTests {
         SerfFilter.admit(filters, name: "n1", tags: Self.tags)
     }
 
-    @Test("without a filter everyone is meant, with names those who are named")
+    @Test("a query without a filter matches every node, and one with names matches only those nodes")
     func names() {
         #expect(Self.admits())
         #expect(Self.admits(Self.names(["n0", "n1"])))
@@ -171,12 +171,12 @@ struct SerfFilterTests {
     }
 
     @Test(
-        "a tag is matched by a plain text, at its ends or anywhere",
+        "a tag filter matches literal text, anchored or not",
         arguments: [
             ("role", "dunlin", true), ("role", "unl", true), ("role", "^dun", true), ("role", "^unl", false),
             ("role", "lin$", true), ("role", "dun$", false), ("zone", "^plant-7$", true), ("zone", "^plant$", false),
             ("none", "", true), ("none", "^$", true), ("none", "x", false),
-            // Expressions are not: some take for ever.
+            // Regular expressions never match, because some take unbounded time to evaluate.
             ("role", "d.*", false), ("role", "(a+)+$", false), ("role", "[d]unlin", false),
         ]
     )
@@ -184,7 +184,7 @@ struct SerfFilterTests {
         #expect(Self.admits(Self.tag(tag, expression)) == isMatch)
     }
 
-    @Test("what is not understood admits nobody", arguments: [[], [0], [0, 0xff], [1], [1, 0x90], [2, 0x80], [9]])
+    @Test("a malformed filter matches no node", arguments: [[], [0], [0, 0xff], [1], [1, 0x90], [2, 0x80], [9]])
     func nonsense(filter: [UInt8]) {
         #expect(!Self.admits(filter))
     }
@@ -196,7 +196,7 @@ struct SeenMessagesTests {
         seen.insert(.init(time: time, id: id))
     }
 
-    @Test("each is new once, and so is another of the same time")
+    @Test("a message is new only once, and another with the same time is new too")
     func once() {
         var seen = SeenMessages()
         #expect(Self.isNew(&seen, 5, 1))
@@ -206,7 +206,7 @@ struct SeenMessagesTests {
         #expect(seen.clock == 6)
     }
 
-    @Test("one that is 512 times older than the newest is not new any more")
+    @Test("a message that is 512 or more behind the clock is treated as already seen")
     func old() {
         var seen = SeenMessages()
         #expect(Self.isNew(&seen, 1_000, 1))
@@ -219,7 +219,7 @@ struct SeenMessagesTests {
         #expect(seen.clock == 2_000)
     }
 
-    @Test("however many come, a bounded number is remembered")
+    @Test("the number of remembered messages is bounded")
     func bounded() {
         var seen = SeenMessages()
         for time in 0..<UInt64(2_000) {
@@ -229,7 +229,7 @@ struct SeenMessagesTests {
         #expect(!Self.isNew(&seen, 1_999, 99))
     }
 
-    @Test("times that are made up are not taken in", arguments: [UInt64.max, .max - 1, .max / 2 + 1] as [UInt64])
+    @Test("an implausible time is ignored", arguments: [UInt64.max, .max - 1, .max / 2 + 1] as [UInt64])
     func wild(time: UInt64) {
         var seen = SeenMessages()
         #expect(!Self.isNew(&seen, time, 1))

@@ -2,7 +2,7 @@ import NIOCore
 
 @testable import Gossip
 
-/// What is to happen, by time and then in the order in which it was planned: a binary heap.
+/// The simulation's pending events in a binary heap, ordered by time and then by insertion.
 struct Agenda {
     enum Input {
         case packet([UInt8], from: NodeAddress, to: NodeAddress)
@@ -15,7 +15,7 @@ struct Agenda {
         case action(() -> Void)
     }
 
-    /// The heap moves these, not what is planned.
+    /// The heap moves these small entries instead of the inputs themselves.
     private struct Entry {
         let time: UInt64
         let number: UInt64

@@ -4,11 +4,11 @@ import Testing
 
 @testable import Gossip
 
-/// What theory promises, measured.
-@Suite("Bounds of simulated rings", .ownThread)
+/// Measures simulated clusters against the bounds in `Theory`.
+@Suite("Bounds of simulated clusters", .ownThread)
 struct BoundsTests {
     @Test(
-        "a silent host is dead to all within the time that the profile says",
+        "every node declares an unresponsive host dead within the time that the profile predicts",
         arguments: [3, 5, 10, 16, 17, 50],
         [GossipProfile.lan, .wan, .local]
     )
@@ -30,7 +30,7 @@ struct BoundsTests {
     }
 
     @Test(
-        "with one packet in ten lost small rings still keep to three seconds, nearly always",
+        "with 10% packet loss, small clusters nearly always detect a failure within three seconds",
         arguments: [3, 5, 10, 16]
     )
     func detectionWithLoss(size: Int) {
@@ -52,11 +52,14 @@ struct BoundsTests {
                 #expect(time ?? .seconds(99) <= .seconds(6), "\(Seeds.replay(seed)): \(node.name)")
             }
         }
-        // Where nothing is lost there is none; here a survivor that lost much itself waits for longer.
+        // Without loss, no detection is late. With loss, a survivor that has lost many packets waits longer.
         #expect(late * 20 <= all, "\(late) of \(all) took more than three seconds")
     }
 
-    @Test("news reach a ring in as many rounds as an epidemic takes", arguments: [10, 17, 50, 200])
+    @Test(
+        "an update reaches every node in the number of rounds that the epidemic model predicts",
+        arguments: [10, 17, 50, 200]
+    )
     func dissemination(size: Int) {
         let theory = Theory(profile: .lan, size: size)
         for seed in Seeds.first(3) {
@@ -74,7 +77,7 @@ struct BoundsTests {
         }
     }
 
-    @Test("the load of a node does not grow with the ring: packets in a second at 10, 100 and 1,000 nodes")
+    @Test("a node's packet rate does not grow with the size of the cluster")
     func load() {
         var rates: [Double] = []
         let runs: [(Int, Int64)] = [(10, 20), (100, 5), (1_000, 2)]
@@ -86,7 +89,7 @@ struct BoundsTests {
             rates.append(Double(simulation.packets) / Double(seconds) / Double(size))
         }
         print("measured: packets per node and second at 10, 100, 1,000 nodes: \(rates)")
-        // A ping and an acknowledgement for each probe, whoever sends them.
+        // Each probe costs one ping and one acknowledgement.
         let profile = GossipProfile.lan
         let probes = Double(profile.probesPerInterval) * 1e9 / Double(profile.probeInterval.nanoseconds)
         for rate in rates { #expect(rate <= 2 * probes * 1.1 && rate >= probes) }

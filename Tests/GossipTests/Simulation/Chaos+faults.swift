@@ -2,7 +2,7 @@ import NIOCore
 
 @testable import Gossip
 
-/// What goes wrong, by chance.
+/// The random faults.
 extension Chaos {
     private enum Fault: CaseIterable {
         case crash, kill, restart, restartElsewhere, leave, new, flap
@@ -39,15 +39,15 @@ extension Chaos {
         self.cuts = [:]
         self.simulation.datagramCut = { _, _ in false }
         self.simulation.weather = self.weatherLast
-        // A process that is held up is let go; one that leaves, and what is still underway, are waited for. A message
-        // may be underway for as long as its opener and then the other side waits.
+        // Resume the stalled processes, and wait for leaves and for messages in flight. A stream's message can be in
+        // flight for the initiator's timeout plus the acceptor's.
         for node in self.simulation.nodes where node.isPaused {
             node.pausedUntil = self.simulation.now
             self.simulation.resume(node)
         }
         self.isCalm = true
         self.simulation.run(atMost: GossipProfile.lan.streamTimeout.scaled(2))
-        // Without any of the seeds two parts that have forgotten each other could not find together.
+        // Without a live seed, two partitions that have forgotten each other could not merge.
         let seeds = self.lives.filter { Self.seeds.contains($0.name) }
         if let first = seeds.first, seeds.allSatisfy({ !$0.node.isUp }) { self.restart(first, elsewhere: false) }
         self.simulation.tell("the faults have ended")
@@ -74,7 +74,7 @@ extension Chaos {
         self.lives.append(Life(name: name, index: self.lastIndex, node: node))
     }
 
-    /// Every node has the same seeds, as one would set them.
+    /// Every node has the same seeds, as in a real deployment.
     private static let seeds = ["n1", "n2", "n3"]
 
     private func end(hostStays: Bool) {
@@ -85,7 +85,7 @@ extension Chaos {
     private func restart(_ life: Life, elsewhere: Bool) {
         life.starts += 1
         if elsewhere { life.index = 1_000 * life.starts + life.index % 1_000 }
-        // Now and then the clock was set back: the epoch is lower than before, and so is the incarnation.
+        // Sometimes the clock has been set back, so the epoch and the incarnation are lower than before.
         if Int.random(in: 0..<5, using: &self.generator) == 0 {
             life.clockOffset -= Int64.random(in: 10...100_000, using: &self.generator)
         }
@@ -137,7 +137,7 @@ extension Chaos {
         self.simulation.drive(life.node) { $0.setTags(["zone": value], now: $1) ?? [] }
     }
 
-    /// A link tells that a process is gone, rightly or wrongly.
+    /// Simulates a link that reports a process as dead, rightly or wrongly.
     private func bringProof() {
         guard let witness = self.pickUp(), let accused = self.lives.randomElement(using: &self.generator) else {
             return

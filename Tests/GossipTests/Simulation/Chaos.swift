@@ -2,12 +2,12 @@ import NIOCore
 
 @testable import Gossip
 
-/// A ring in which everything goes wrong for two minutes, and then nothing any more.
+/// A simulated cluster that suffers random faults for up to two minutes, and then none.
 ///
-/// While things go wrong the core's tables must keep their bounds and each node's events must tell the story of its
-/// table. When the faults have ended, all that live must come to agree, and stay so.
+/// During the faults, the core's tables must stay within their bounds, and each node's events must be consistent with
+/// its member table. Afterwards, all live nodes must converge and stay converged.
 final class Chaos {
-    /// A name, and the node that goes by it at the moment.
+    /// A node name, and the process that currently has it.
     final class Life {
         let name: String
         var index: Int
@@ -23,8 +23,8 @@ final class Chaos {
     }
 
     static let sizes = [3, 3, 4, 5, 5, 8, 12, 16, 17, 20, 33]
-    /// In the worst of cases the news of the last restart was lost to somebody, who learns of it by the exchange of
-    /// tables; and what was lost long ago is called upon at longer intervals.
+    /// The time allowed for convergence. In the worst case, a node has missed the last restart and learns of it only
+    /// through a push/pull exchange. Members that were lost long ago are also probed less often.
     static let settleMax = TimeAmount.seconds(60)
     static let agreedFor = TimeAmount.seconds(20)
 
@@ -35,7 +35,7 @@ final class Chaos {
     var cuts: [Int: (NodeAddress, NodeAddress) -> Bool] = [:]
     var lastCut = 0
     var lastIndex = 0
-    /// Whether the faults have ended; those underway end with it.
+    /// Whether the faults have ended. Faults in progress stop too.
     var isCalm = false
     var brokenRule: String?
     private(set) var settledAfter: TimeAmount?
@@ -83,11 +83,11 @@ final class Chaos {
         return self.brokenRule
     }
 
-    /// Once agreed, nothing changes any more: nobody is declared dead who lives, and nobody rises who does not.
+    /// Checks that the membership stays stable after convergence: no live node fails, and no dead node returns.
     private func checkPeace() {
         let start = self.simulation.now
         self.simulation.run(atMost: Self.agreedFor)
-        // Where packets are lost somebody may be under suspicion at this moment.
+        // With packet loss, a member may be suspected at this moment.
         let isAgreed = self.simulation.run(
             until: { self.simulation.isConverged },
             every: .milliseconds(50),
@@ -133,8 +133,9 @@ final class Chaos {
                 ("relays", instance.relayedPings.count, 256),
                 ("names to probe", instance.probeList.names.count, instance.peers.count),
                 ("broadcasts", instance.queue.count, 2 * names),
-                // One for each probe, and of exchanges and calls what their deadline and their distance let be open, with one
-                // exchange for each member that has answered a call.
+                // There is one stream for each probe, and one exchange for each member that has responded to a rejoin
+                // probe. The constant covers the exchanges and rejoin probes that their timeouts and intervals let
+                // overlap.
                 ("streams", instance.streams.count, instance.probes.count + instance.seeds.count + names + 26),
                 ("open streams", life.node.openStreams.count, instance.streams.count),
             ]
@@ -149,7 +150,7 @@ final class Chaos {
         }
     }
 
-    /// The events of each node, told to somebody who keeps a table by them, give the table of its core.
+    /// Checks that replaying each node's events reproduces its core's member table.
     private func checkEvents() {
         for life in self.lives where life.node.isUp {
             var told: [String: MemberState] = [:]

@@ -3,11 +3,11 @@ import Testing
 
 @testable import Gossip
 
-/// Random faults of all kinds; `DUNLIN_SIMULATION_RUNS` sets how many runs are made. A failure tells its story and how to
-/// see it again.
-@Suite("Rings in which everything goes wrong", .ownThread)
+/// Injects random faults of all kinds. `DUNLIN_SIMULATION_RUNS` sets the number of runs. A failure prints its trace and
+/// the seed that reproduces it.
+@Suite("Clusters under random faults", .ownThread)
 struct ChaosTests {
-    @Test("whatever goes wrong, tables keep their bounds, and when it ends all that live agree")
+    @Test("tables stay bounded during random faults, and all live nodes converge afterwards")
     func chaos() {
         var slowest = (seconds: 0.0, seed: UInt64(0))
         for seed in Seeds.first(12) {

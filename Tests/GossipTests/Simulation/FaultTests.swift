@@ -4,12 +4,15 @@ import Testing
 
 @testable import Gossip
 
-/// The faults that have undone other gossip, each by itself.
+/// Tests, one at a time, the faults that have broken other gossip implementations.
 @Suite("Simulated faults", .ownThread)
 struct FaultTests {
     private static let seeds = Seeds.first(4)
 
-    @Test("many nodes that join at once through one seed are a ring within three seconds", arguments: [0.0, 0.1])
+    @Test(
+        "many nodes that join at once through one seed converge within three seconds, or twenty with loss",
+        arguments: [0.0, 0.1]
+    )
     func massJoin(loss: Double) {
         for seed in Self.seeds.prefix(1) {
             let simulation = Simulation(seed: seed)
@@ -27,7 +30,7 @@ struct FaultTests {
         }
     }
 
-    @Test("where datagrams are cut and streams are not, nobody is suspected", arguments: [2, 5])
+    @Test("no member is suspected when UDP is blocked but TCP works", arguments: [2, 5])
     func datagramsCut(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -41,7 +44,7 @@ struct FaultTests {
     }
 
     @Test(
-        "a node that hears and is not heard is dead to the others alone, and back when it is heard",
+        "a node that can receive but not send is the only one declared dead, and returns when it can send",
         arguments: TestEnvironment.scaled([3, 8], full: [3, 8, 30])
     )
     func mute(size: Int) {
@@ -63,7 +66,7 @@ struct FaultTests {
     }
 
     @Test(
-        "after ten minutes apart the halves are one ring within seconds, and nobody dies of it",
+        "a ten-minute partition heals within seconds, and the merge declares no node dead",
         arguments: TestEnvironment.scaled([4], full: [4, 16, 40])
     )
     func longPartition(size: Int) {
@@ -75,7 +78,7 @@ struct FaultTests {
             simulation.run(atMost: .minutes(10))
             simulation.cut = { _, _ in false }
             let healed = simulation.now
-            // However long it was: each node calls two of the lost ones every second or so.
+            // However long the partition lasted, each node probes two of the lost members about once a second.
             #expect(Self.agrees(simulation, within: .seconds(2)), "\(Seeds.replay(seed))")
             simulation.run(atMost: .seconds(20))
             for node in simulation.nodes {
@@ -85,7 +88,7 @@ struct FaultTests {
         }
     }
 
-    @Test("halves are one ring again as soon when most members never come back")
+    @Test("a partition heals just as quickly when most members never return")
     func partitionAmongTheLost() {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)
@@ -99,7 +102,7 @@ struct FaultTests {
         }
     }
 
-    @Test("a node that was held up for 30 seconds holds nobody dead, and is back at once", arguments: [3, 12])
+    @Test("a node that stalls for 30 seconds declares no member dead, and rejoins at once", arguments: [3, 12])
     func longPause(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -116,7 +119,7 @@ struct FaultTests {
     }
 
     @Test(
-        "a node that comes and goes every second is seen so, and harms nobody else",
+        "a node that restarts every two seconds causes no false failures of other nodes",
         arguments: TestEnvironment.scaled([3, 10], full: [3, 10, 20])
     )
     func flapping(size: Int) {
@@ -139,7 +142,7 @@ struct FaultTests {
         }
     }
 
-    @Test("a restart elsewhere, with the clock set back, replaces what the ring holds for alive", arguments: [3, 20])
+    @Test("a node that restarts at another address with its clock set back replaces its old entry", arguments: [3, 20])
     func restartElsewhereClockBack(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -151,12 +154,12 @@ struct FaultTests {
         }
     }
 
-    @Test("two starts of a node that met a torn ring do not go on to replace each other")
+    @Test("two runs of a node that joined different partitions do not keep replacing each other")
     func twoStarts() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
             simulation.settledRing(8)
-            // The one half knows the start with the later epoch, the other that with the higher incarnation.
+            // One half knows the run with the later epoch, and the other half the run with the higher incarnation.
             let isFirst = { (address: NodeAddress) in address.bytes[3] <= 4 || address.bytes[3] == 100 }
             simulation.cut = { isFirst($0) != isFirst($1) }
             simulation.crash(simulation.nodes[7], hostStays: true)
@@ -191,7 +194,7 @@ struct FaultTests {
         }
     }
 
-    @Test("a node whose process dies and is back at once, without a seed, is found by the others", arguments: [2, 5])
+    @Test("a node that restarts at once without a seed is found by the others", arguments: [2, 5])
     func rebornAtOnce(size: Int) {
         for seed in Seeds.first(30) {
             let simulation = Simulation(seed: seed)
@@ -208,7 +211,7 @@ struct FaultTests {
         }
     }
 
-    @Test("a node that missed a leave learns of it as soon as it suspects the one who left", arguments: [20, 33])
+    @Test("a node that missed a leave learns of it as soon as it suspects that member", arguments: [20, 33])
     func missedLeave(size: Int) {
         var suspicions = 0
         for seed in Seeds.first(8) {
@@ -221,7 +224,7 @@ struct FaultTests {
             simulation.run(atMost: .seconds(1))
             simulation.datagramCut = { _, _ in false }
             let healed = simulation.now
-            // What it suspected while cut off it told to nobody.
+            // A suspicion raised during the partition reached no other node, so it cannot be corrected.
             guard absent.count(of: { $0.isSuspected("n2") }) == 0 else { continue }
             let isKnown = simulation.run(
                 until: { absent.count { $0.isLeft("n2") } == 1 },
@@ -230,7 +233,7 @@ struct FaultTests {
             )
             #expect(isKnown, "\(Seeds.replay(seed))")
             #expect(absent.count { $0.isFailed("n2") } == 0, "\(Seeds.replay(seed))")
-            // Now and then an exchange of tables comes first.
+            // Sometimes a push/pull exchange comes first.
             let suspected = absent.time(of: { $0.isSuspected("n2") }, after: healed)
             guard let suspected, let left = absent.time(of: { $0.isLeft("n2") }, after: healed) else { continue }
             suspicions += 1

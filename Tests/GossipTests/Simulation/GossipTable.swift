@@ -2,9 +2,9 @@ import NIOCore
 
 @testable import Gossip
 
-/// Measures one size of ring, with Lifeguard or as plain SWIM: the figures of `docs/internals/gossip.md`.
+/// Measures one cluster size, with Lifeguard or as plain SWIM, for the tables in `docs/internals/gossip.md`.
 ///
-/// Chance comes from seeds alone: the same code gives the same figures.
+/// All randomness comes from seeds, so the same code gives the same results.
 struct GossipTable {
     struct Times {
         private(set) var milliseconds: [Int64] = []
@@ -21,10 +21,10 @@ struct GossipTable {
         var text: String { "\(self.percentile(0.5)) / \(self.percentile(0.99))" }
     }
 
-    /// Milliseconds that starved nodes are held up for at a time: shorter than detection takes, and often longer.
+    /// The lengths of a starved node's stalls, in milliseconds: shorter than detection takes, and often longer.
     static let stalls: [ClosedRange<Int64>] = [100...2_000, 200...4_000]
 
-    /// Milliseconds that they run for in between.
+    /// How long a starved node runs between stalls, in milliseconds.
     static let runs: ClosedRange<Int64> = 1...200
 
     let size: Int
@@ -32,7 +32,8 @@ struct GossipTable {
 
     static let losses = [0, 0.1, 0.25]
 
-    /// Simulated for each figure of false deaths; packets lost in a large ring make so much talk that less must do.
+    /// The simulated time for each rate of false deaths. Large clusters get less, because packet loss generates so much
+    /// traffic in them.
     var nodeHours: Double { self.size < 100 ? 20 : self.size < 1_000 ? 10 : 4 }
 
     var name: String { self.usesLifeguard ? "Dunlin" : "plain SWIM" }
@@ -49,7 +50,7 @@ struct GossipTable {
 
     // MARK: Detection
 
-    /// Hosts vanish, in large rings a few at once; how long until each of the others holds each of them dead.
+    /// Makes hosts vanish, several at once in large clusters, and measures when each survivor declares each one dead.
     func detection(loss: Double) -> Times {
         var times = Times()
         let (rings, victimCount) = self.size >= 1_000 ? (1, 5) : self.size >= 100 ? (6, 3) : (1_200 / self.size, 1)
@@ -78,8 +79,8 @@ struct GossipTable {
 
     // MARK: False deaths
 
-    /// How often members that live are declared dead, for each node-hour; each wrong verdict counts once, however many
-    /// hear it.
+    /// How often live members are declared dead, per node-hour. Each false death counts once, however many nodes hear
+    /// of it.
     func falseDeaths(loss: Double) -> (rate: Double, load: Load) {
         let simulation = self.ring(99, loss: loss)
         var verdicts: Set<String> = []
@@ -102,7 +103,7 @@ struct GossipTable {
         let bytes: Double
     }
 
-    /// A tenth of the nodes, at least one, runs only now and then.
+    /// The rates of false deaths when a tenth of the nodes, or at least one, run only intermittently.
     func falseDeathsWhereStarved(stalls: ClosedRange<Int64>) -> (healthy: Double, starved: Double) {
         let simulation = self.ring(98, loss: 0)
         let starved = simulation.nodes.prefix(max(1, self.size / 10))
@@ -123,9 +124,9 @@ struct GossipTable {
         )
     }
 
-    // MARK: Coming and going
+    // MARK: Joining and leaving
 
-    /// A node joins: until all know it, and it knows all.
+    /// The time from a node's start until it knows every member and every member knows it.
     func join(loss: Double) -> Times {
         var times = Times()
         for seed in 1...UInt64(self.repetitions) {
@@ -145,7 +146,7 @@ struct GossipTable {
         return times
     }
 
-    /// A node leaves: until nobody holds it for a member any more.
+    /// The time from a node's leave until no other node considers it a member.
     func leave(loss: Double) -> Times {
         var times = Times()
         for seed in 1...UInt64(self.repetitions) {

@@ -4,13 +4,13 @@ import Testing
 @testable import Gossip
 
 /// Prints the tables of `docs/internals/gossip.md` for the sizes in `DUNLIN_GOSSIP_TABLE`, like 3,10,100.
-@Suite("The figures of gossip", .ownThread, .enabled(if: TestEnvironment.text("DUNLIN_GOSSIP_TABLE") != nil))
+@Suite("Gossip measurements", .ownThread, .enabled(if: TestEnvironment.text("DUNLIN_GOSSIP_TABLE") != nil))
 struct GossipTableTests {
     private static let sizes = (TestEnvironment.text("DUNLIN_GOSSIP_TABLE") ?? "").split(separator: ",").compactMap {
         Int($0)
     }
 
-    @Test("detection, false deaths, and how changes spread")
+    @Test("the tables of detection times, false deaths and dissemination times are printed")
     func table() {
         let tables = Self.sizes.flatMap { size in
             [true, false].map { GossipTable(size: size, usesLifeguard: $0) }
@@ -21,7 +21,7 @@ struct GossipTableTests {
         print("\n" + GossipTable.falseDeathsHead)
         for table in tables { print(table.falseDeathsRow()) }
         print("\n" + GossipTable.changesHead)
-        // Lifeguard is about judging members; how news spread is the same without it.
+        // Lifeguard affects only failure detection, so dissemination is the same without it.
         for table in tables where table.usesLifeguard { print(table.changesRow()) }
     }
 }

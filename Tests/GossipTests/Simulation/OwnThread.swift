@@ -3,8 +3,8 @@ import Testing
 
 /// Runs a suite's tests one after another on a thread of their own.
 ///
-/// Tests share as many threads as the machine has cores. One that computes for a minute holds one up, and others beside it,
-/// which wait for answers with a deadline, get none meanwhile.
+/// Tests share as many threads as the machine has cores. A test that computes for a minute occupies one of them, and
+/// can starve other tests that wait for a response with a deadline.
 struct OwnThread: SuiteTrait, TestTrait, TestScoping {
     let isRecursive = true
 

@@ -6,7 +6,7 @@ import Testing
 @Suite("Replaced machines and duplicate names")
 struct ReplacedMachineTests {
     @Test(
-        "a cluster finds a blank seed before that would serve clients",
+        "a cluster finds a seed that restarted without its data before that seed would serve clients",
         arguments: [0, 2, 300] as [Int64],
         [false, true]
     )
@@ -56,7 +56,10 @@ struct ReplacedMachineTests {
         }
     }
 
-    @Test("a replaced machine that returns gives way, and then stays silent", arguments: 1...5 as ClosedRange<UInt64>)
+    @Test(
+        "a replaced machine that returns gives up its name, and then sends nothing",
+        arguments: 1...5 as ClosedRange<UInt64>
+    )
     func returningMachine(seed: UInt64) {
         let simulation = Simulation(seed: seed)
         simulation.settledRing(3)

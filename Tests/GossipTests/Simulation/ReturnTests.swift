@@ -4,7 +4,7 @@ import Testing
 
 @testable import Gossip
 
-/// Members that go and come back, whatever they know themselves.
+/// Tests members that leave and return, with or without a memory of the cluster.
 @Suite("Members that come back", .ownThread)
 struct ReturnTests {
     private static let seeds = Seeds.first(6)
@@ -13,7 +13,7 @@ struct ReturnTests {
         case leaves, isKilled, vanishes
     }
 
-    /// Has a node go, and the others know of it.
+    /// Stops a node, and lets the other nodes learn of it.
     private static func end(_ node: Simulation.Node, _ going: Going, in simulation: Simulation) {
         switch going {
         case .leaves:
@@ -34,14 +34,14 @@ struct ReturnTests {
         }
     }
 
-    /// Whether a node knows others before it gives up waiting for them, and soon all know all.
+    /// Whether a node is found before it stops waiting for rejoin probes, and the cluster then converges quickly.
     private static func isFound(_ node: Simulation.Node, in simulation: Simulation) -> Bool {
         simulation.run(until: { node.instance.activeCount > 0 }, atMost: GossipProfile.lan.callsAwaited)
             && simulation.run(until: { simulation.isConverged }, atMost: .seconds(1))
     }
 
     @Test(
-        "the first node of a ring knows nobody when it starts anew, and is found before it serves clients",
+        "a first node that restarts without seeds is found by the others before it serves clients",
         arguments: [2, 3, 5, 20],
         Going.allCases
     )
@@ -57,7 +57,7 @@ struct ReturnTests {
     }
 
     @Test(
-        "so is one whose clock was set back, or starts at the same time whenever the host does",
+        "a restarted first node is found even if its clock was set back or repeats an earlier time",
         arguments: [0, 1, 2]
     )
     func clockSetBack(epoch: UInt64) {
@@ -71,7 +71,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("so is each of a ring whose nodes are restarted one after the other, all without a seed")
+    @Test("each node is found again in a rolling restart without seeds")
     func oneAfterTheOther() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -85,7 +85,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("a node that remembers its members finds them from another address, however long it was away")
+    @Test("a node that remembers its members finds them from another address, however long it was down")
     func elsewhere() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -95,7 +95,7 @@ struct ReturnTests {
             #expect(kept.map(\.name) == ["n2", "n3", "n4"])
             Self.end(first, .leaves, in: simulation)
             simulation.run(atMost: .minutes(seed % 2 == 0 ? 0 : TestEnvironment.scaled(2, full: 70)))
-            // One of them is somewhere else by now.
+            // One of the remembered members has moved to another address.
             simulation.crash(simulation.nodes[1])
             simulation.add("n2", at: 100, seeds: ["n3"], epoch: 2)
             simulation.run(until: { simulation.isConverged }, atMost: .seconds(5))
@@ -107,7 +107,10 @@ struct ReturnTests {
         }
     }
 
-    @Test("nodes that start at once and remember or name each other are a ring", arguments: [false, true])
+    @Test(
+        "nodes that start together converge if they remember each other or have each other as seeds",
+        arguments: [false, true]
+    )
     func together(areSeeds: Bool) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -122,7 +125,7 @@ struct ReturnTests {
         }
     }
 
-    @Test("who has the address of a member that is gone, and another name, is left alone")
+    @Test("a node with another name at a remembered member's address is not joined")
     func strangers() {
         let simulation = Simulation(seed: 1)
         simulation.settledRing(2)
@@ -133,7 +136,7 @@ struct ReturnTests {
         #expect(simulation.nodes[0].alive == ["n1", "n2"])
     }
 
-    @Test("an agent of Serf that has left is not called back")
+    @Test("a Serf agent that has left gets no rejoin probes")
     func agents() throws {
         let simulation = Simulation(seed: 1)
         simulation.settledRing(2)

@@ -1,6 +1,6 @@
 import TestSupport
 
-/// Which runs of a simulation are made.
+/// Chooses the seeds with which a simulation runs.
 ///
 /// `DUNLIN_SIMULATION_RUNS` sets how many seeds each scenario runs with, `DUNLIN_SIMULATION_SEED` runs one seed alone.
 enum Seeds {
@@ -12,6 +12,6 @@ enum Seeds {
         return Array(1...max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? UInt64(runs)))
     }
 
-    /// What to run to see it again.
+    /// The environment setting that reproduces a run.
     static func replay(_ seed: UInt64) -> String { "DUNLIN_SIMULATION_SEED=\(seed)" }
 }

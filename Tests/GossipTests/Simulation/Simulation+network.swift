@@ -2,9 +2,9 @@ import NIOCore
 
 @testable import Gossip
 
-/// What lies between the nodes: datagrams, streams and the looking up of names.
+/// The simulated network: datagrams, streams and name resolution.
 extension Simulation {
-    /// Datagrams that the socket of a process holds that does not read it.
+    /// The number of datagrams that a socket buffers while its process is not reading.
     private static let socketDatagramsMax = 256
 
     func carryOut(_ directive: Directive, _ node: Node) {
@@ -18,7 +18,7 @@ extension Simulation {
             }
         case .open(let id, let target, let bytes, let timeout): self.open(id, node, target, bytes, timeout)
         case .resolve(let index):
-            // The name service knows the node that was started last under a name.
+            // A name resolves to the node that was last started with it.
             let found = self.nodes.last { $0.name == node.seeds[index] }
             let outcome = found.map { Result<[NodeAddress], StreamFailure>.success([$0.address]) }
             self.agenda.add(
@@ -73,7 +73,7 @@ extension Simulation {
 
     // MARK: Streams
 
-    /// What TCP waits for before it sends again what was lost: to open a connection, and within one.
+    /// TCP's initial retransmission timeouts, during the handshake and on an open connection.
     private static let openingWait = TimeAmount.seconds(1)
     private static let segmentWait = TimeAmount.milliseconds(200)
 
@@ -89,13 +89,13 @@ extension Simulation {
         let silence = Result<Message, StreamFailure>.failure(.unreachable("no answer in time"))
         self.agenda.add(end, .outcome(node, id, silence))
         var decoder = StreamDecoder()
-        // What we write is well-formed; anything else would show as a stream without an answer.
+        // The core writes only well-formed messages. A malformed one would appear as a stream without a response.
         guard let message = try? decoder.receive(bytes) else { return }
         let stream = SimulatedStream(id: id, opener: node, target: target, message: message, end: end)
         self.carry(from: node, to: target, again: Self.openingWait, until: end) { self.knocked(stream) }
     }
 
-    /// An opening came to a host, which takes it if the process is there, whether or not it is held up.
+    /// Handles a connection attempt. The host accepts it if the process exists, even if the process is stalled.
     private func knocked(_ stream: SimulatedStream) {
         guard let node = self.hosts[stream.target] else { return }
         let isTaken = node.isUp
@@ -105,10 +105,10 @@ extension Simulation {
         }
     }
 
-    /// The opener sends its message, unless it has given up.
+    /// Sends the initiator's message, unless the initiator has given up.
     ///
-    /// From here on it cannot take the message back: its system goes on sending, and the other side takes what comes
-    /// before its own time is over. That began when the last packet of the opening came.
+    /// From here on, the message cannot be withdrawn. The initiator's kernel keeps sending it, and the acceptor handles
+    /// it if it arrives within the acceptor's timeout, which starts with the handshake's last packet.
     private func connected(_ stream: SimulatedStream, _ acceptor: Node, _ input: Agenda.Input) {
         let opener = stream.opener
         guard opener.isUp, opener.openStreams.contains(stream.id) else { return }
@@ -150,12 +150,12 @@ extension Simulation {
         }
     }
 
-    /// Brings a segment of a stream over; one that is lost, or meets a cut or no host, is sent again after a while, and
-    /// then after twice that each time.
+    /// Delivers one segment of a stream. If the segment is lost, or meets a partition or a missing host, it is
+    /// retransmitted with exponential backoff.
     ///
     /// - Parameters:
-    ///   - end: When nobody waits for it any more.
-    ///   - giveUp: What happens then if it has not arrived.
+    ///   - end: The deadline for its arrival.
+    ///   - giveUp: Runs at the deadline if the segment has not arrived.
     private func carry(
         from source: Node,
         to target: NodeAddress,

@@ -2,19 +2,20 @@ import NIOCore
 
 @testable import Gossip
 
-/// A ring in one thread under a virtual clock: what happens depends on the seed alone.
+/// A cluster that runs on one thread under a virtual clock. The seed alone determines a run.
 ///
-/// This file has the nodes and the clock; `Simulation+network` has what lies between the nodes.
+/// This file has the nodes and the clock, and `Simulation+network` has the network.
 final class Simulation {
     final class Node {
         var instance: Instance
-        /// The names whose addresses are this node's seeds, looked up anew each time.
+        /// The names of this node's seeds, which are resolved again for each attempt.
         let seeds: [String]
         /// Whether the process runs.
         var isUp = true
-        /// Whether the host is there: one without the process refuses connections, one that is gone says nothing.
+        /// Whether the host is up. A host without the process refuses connections, and one that is down does not
+        /// respond.
         var isHostUp = true
-        /// Whether the process is held up: nothing is handled, and what its sockets hold is there when it goes on.
+        /// The end of the process's stall, if any. Input is buffered until then.
         var pausedUntil: NIODeadline?
         var backlog: [Agenda.Input] = []
         var backlogDatagrams = 0
@@ -45,28 +46,28 @@ final class Simulation {
     let seed: UInt64
     var now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     var weather = Weather()
-    /// Whether nothing gets from the first to the second.
+    /// Whether all traffic from the first address to the second is blocked.
     var cut: (NodeAddress, NodeAddress) -> Bool = { _, _ in false }
-    /// The same for datagrams alone.
+    /// Like `cut`, but only for datagrams.
     var datagramCut: (NodeAddress, NodeAddress) -> Bool = { _, _ in false }
     private(set) var nodes: [Node] = []
-    /// Whoever was last at an address.
+    /// The node that last had each address.
     var hosts: [NodeAddress: Node] = [:]
     var packets = 0
     var packetBytes = 0
     var generator: SeededGenerator
     var agenda = Agenda()
-    /// Lifeguard, for the comparison with plain SWIM.
+    /// Whether nodes use Lifeguard. It is turned off for the comparison with plain SWIM.
     var usesLifeguard = true
-    /// Whether members that are gone are called.
+    /// Whether departed members get rejoin probes.
     var callsAbsentees = true
-    /// Events go here as well, or only here if `keepsEvents` is off.
+    /// Called for every event, whether or not `keepsEvents` is set.
     var onEvent: ((Node, MembershipEvent) -> Void)?
     var keepsEvents = true
-    /// What happened, a line each, if `isTelling`.
+    /// Whether to record a trace in `story`, one line per event.
     var isTelling = false
     private(set) var story: [String] = []
-    /// Over the times and sizes of all that nodes were given: two runs with the same digest are the same run.
+    /// A hash of the times and sizes of all inputs to the nodes. Runs with the same digest are identical.
     private(set) var digest: UInt64 = 0xcbf2_9ce4_8422_2325
 
     init(seed: UInt64) {
@@ -83,8 +84,8 @@ final class Simulation {
     /// Starts a node.
     ///
     /// - Parameters:
-    ///   - clockOffset: Seconds that its clock is wrong by.
-    ///   - acquaintances: What its last life has kept.
+    ///   - clockOffset: The error of its clock, in seconds.
+    ///   - acquaintances: The members that it remembers from its previous run.
     @discardableResult
     func add(
         _ name: String,
@@ -114,7 +115,7 @@ final class Simulation {
         return node
     }
 
-    /// A ring of nodes n1…, all seeded with the first, run until all know all.
+    /// Starts the nodes n1, n2 and so on, with n1 as their seed, and runs until they converge.
     func ring(_ count: Int, profile: GossipProfile = .lan) -> Bool {
         for index in 1...count {
             self.add("n\(index)", at: index, seeds: index == 1 ? [] : ["n1"], profile: profile)
@@ -122,8 +123,8 @@ final class Simulation {
         return self.run(until: { self.isConverged }, every: .milliseconds(20), atMost: .seconds(20))
     }
 
-    /// A ring that has been there for long: all know all and have nothing to tell. Joining costs the square of the
-    /// size, which is too much for large rings where something else is to be seen.
+    /// Creates a cluster that has already converged and has nothing to broadcast. Joining costs the square of the size,
+    /// which is too slow for large clusters in tests that are not about joining.
     func settledRing(_ count: Int, profile: GossipProfile = .lan) {
         for index in 1...count { self.add("n\(index)", at: index, profile: profile) }
         let peers = self.nodes.compactMap { node in
@@ -141,7 +142,7 @@ final class Simulation {
         }
     }
 
-    /// The node's process ends without a word, with its host or without.
+    /// Kills the node's process without notice, and its host too unless `hostStays` is set.
     func crash(_ node: Node, hostStays: Bool = false) {
         node.isUp = false
         node.isHostUp = hostStays
@@ -162,7 +163,7 @@ final class Simulation {
         self.agenda.add(end, .resume(node))
     }
 
-    /// The process runs only now and then, as on a machine whose processors are busy.
+    /// Makes the process run only intermittently, as on a machine with busy CPUs.
     func starve(
         _ node: Node,
         stalls: ClosedRange<Int64>,
@@ -176,7 +177,8 @@ final class Simulation {
         self.after(stall + run) { self.starve(node, stalls: stalls, runs: runs, until: end) }
     }
 
-    /// Every node that is up takes exactly those for alive, each as the start of the node that it is, and suspects nobody.
+    /// Whether every running node considers exactly the running nodes alive, with their current addresses and boot
+    /// epochs, and suspects none.
     var isConverged: Bool {
         let up = self.nodes.filter(\.isUp)
         let starts = Dictionary(up.map { ($0.name, $0) }, uniquingKeysWith: { $1 })
@@ -197,10 +199,10 @@ final class Simulation {
         self.agenda.add(self.now + amount, .action(action))
     }
 
-    /// Runs until something is so.
+    /// Runs until a condition holds.
     ///
-    /// - Parameter distance: How often that is looked at; with zero after each input.
-    /// - Returns: Whether it became so within the time.
+    /// - Parameter distance: The interval between checks. With zero, the condition is checked after each input.
+    /// - Returns: Whether the condition held within the time.
     @discardableResult
     func run(
         until isDone: () -> Bool = { false },
@@ -229,7 +231,7 @@ final class Simulation {
         self.plan(node)
     }
 
-    /// A timer that is early looks again; one that would be late is joined by another.
+    /// Schedules a timer if the node's deadline is before its next wake-up. A timer that fires early schedules another.
     private func plan(_ node: Node) {
         node.deadline = node.instance.nextDeadline
         guard node.deadline < node.wakesAt else { return }
@@ -248,7 +250,7 @@ final class Simulation {
         }
     }
 
-    /// The process goes on. What its sockets hold is read before or after its timers fire, as chance has it.
+    /// Resumes a stalled process. It reads its buffered input before or after its timers fire, at random.
     func resume(_ node: Node) {
         guard let end = node.pausedUntil, end <= self.now else { return }
         node.pausedUntil = nil
@@ -263,7 +265,7 @@ final class Simulation {
         self.plan(node)
     }
 
-    // MARK: What is told of the run
+    // MARK: Tracing
 
     func tell(_ node: Node, _ what: @autoclosure () -> String) {
         guard self.isTelling else { return }

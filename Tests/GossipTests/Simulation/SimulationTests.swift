@@ -4,13 +4,13 @@ import Testing
 
 @testable import Gossip
 
-/// Rings under a virtual clock; a seed that fails replays exactly.
-@Suite("Simulated rings", .ownThread)
+/// Tests clusters under a virtual clock. A seed that fails replays exactly.
+@Suite("Simulated clusters", .ownThread)
 struct SimulationTests {
     private static let seeds = Seeds.first(8)
     private static let sizes = TestEnvironment.scaled([2, 3, 8], full: [2, 3, 4, 5, 8, 12, 16])
 
-    @Test("a joining ring converges, also with loss and duplicates", arguments: sizes, [0.0, 0.1, 0.25])
+    @Test("joining nodes converge, even with lost and duplicated packets", arguments: sizes, [0.0, 0.1, 0.25])
     func join(size: Int, loss: Double) {
         for seed in Self.seeds.prefix(3) {
             let simulation = Simulation(seed: seed)
@@ -20,7 +20,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a silent host is dead to everyone within three seconds", arguments: sizes)
+    @Test("every node declares an unresponsive host dead within three seconds", arguments: sizes)
     func crash(size: Int) throws {
         var times: [Int64] = []
         for seed in Self.seeds {
@@ -41,7 +41,7 @@ struct SimulationTests {
         print("measured: detection, \(size) nodes: p50 \(times[times.count / 2]) ms, most \(times.last ?? 0) ms")
     }
 
-    @Test("two hosts that vanish together are dead to the third in time")
+    @Test("two hosts that vanish together are declared dead by the third within three seconds")
     func twoCrashes() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -58,7 +58,7 @@ struct SimulationTests {
     }
 
     @Test(
-        "nobody who lives is declared dead in five minutes of loss",
+        "no live node is declared dead in five minutes of packet loss",
         arguments: TestEnvironment.scaled([0.1], full: [0.0, 0.05, 0.1])
     )
     func falsePositives(loss: Double) {
@@ -69,7 +69,7 @@ struct SimulationTests {
             simulation.run(atMost: .minutes(5))
             let failures = simulation.nodes.reduce(0) { $0 + $1.count { $0.isAnyFailure } }
             #expect(failures == 0, "\(Seeds.replay(seed))")
-            // Nobody was held up, and nobody takes an early timer for a late one.
+            // No node has stalled, so none may mistake an early timer for a late one.
             #expect(simulation.nodes.allSatisfy { $0.instance.statistics.starvations == 0 }, "\(Seeds.replay(seed))")
         }
     }
@@ -101,7 +101,7 @@ struct SimulationTests {
             simulation.add("n3", at: 3, seeds: ["n1"], epoch: epoch)
             let isKnown = {
                 simulation.nodes[0...1].allSatisfy { node in
-                    // The start before had 1.
+                    // The previous run had boot epoch 1.
                     node.instance.members.contains { $0.name == "n3" && $0.bootEpoch == 2 && $0.state == .alive }
                 }
             }
@@ -110,7 +110,7 @@ struct SimulationTests {
     }
 
     @Test(
-        "the halves of a torn ring find together again",
+        "the halves of a partitioned cluster merge again",
         arguments: TestEnvironment.scaled([2, 5], full: [2, 3, 5, 16]),
         [20, 60]
     )
@@ -130,7 +130,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("one path that is cut does not make a member fail: others ask for it")
+    @Test("a broken path between two members causes no failure, because others probe indirectly")
     func partialPartition() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -145,7 +145,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a node that was held up does not take the others for dead, and is back at once")
+    @Test("a node that has stalled does not declare the others dead, and rejoins at once")
     func pause() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -158,7 +158,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a short hold-up of one node makes nobody declare it dead", arguments: [200, 600, 1_200])
+    @Test("a node that stalls briefly is not declared dead", arguments: [200, 600, 1_200])
     func starved(milliseconds: Int64) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -188,7 +188,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("two live nodes of one name: the later gives way, the ring keeps the first")
+    @Test("of two live nodes with the same name, the later one is refused and the first stays")
     func conflict() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -203,7 +203,7 @@ struct SimulationTests {
         }
     }
 
-    @Test("a ring of fifty, gossiping to a few at a time, converges and detects a death")
+    @Test("a cluster of fifty, gossiping to a few nodes at a time, converges and detects a death")
     func large() {
         let simulation = Simulation(seed: 7)
         #expect(simulation.ring(50))

@@ -3,8 +3,8 @@ import Testing
 
 @testable import Gossip
 
-/// What the simulated TCP does, so that rings are told what sockets would tell them: every packet takes 10 ms here, and
-/// the second of two nodes that do not know each other opens a stream to the first at once.
+/// Checks that simulated TCP behaves like real sockets. Every packet takes 10 ms. The two nodes do not know each other,
+/// and the second opens a stream to the first at the start.
 @Suite("Simulated streams", .ownThread)
 struct StreamTests {
     private let simulation = Simulation(seed: 1)
@@ -27,7 +27,7 @@ struct StreamTests {
         }
     }
 
-    /// Runs until so long after the start.
+    /// Runs until this many milliseconds after the start.
     private func run(to milliseconds: Int64) {
         let end = NIODeadline.uptimeNanoseconds(1_000_000_000) + .milliseconds(milliseconds)
         self.simulation.run(atMost: end - self.simulation.now)
@@ -41,7 +41,7 @@ struct StreamTests {
     private var answered: Int { self.opener.instance.statistics.exchanges }
     private var failed: Int { self.opener.instance.statistics.exchangesFailed }
 
-    @Test("a stream takes two packets to open, one each for message and answer")
+    @Test("a stream takes two packets to open, one for the request and one for the response")
     func undisturbed() {
         self.run(to: 29)
         #expect(self.taken == 0)
@@ -52,7 +52,7 @@ struct StreamTests {
     }
 
     @Test(
-        "an opening that is lost is sent again after 1, 3 and 7 s, until the opener gives up",
+        "a lost connection attempt is repeated after 1, 3 and 7 s, until the initiator gives up",
         arguments: [2_000, 4_000]
     )
     func lostOpening(healed: Int64) {
@@ -68,7 +68,7 @@ struct StreamTests {
         #expect(self.taken == (isInTime ? 1 : 0), "nothing of it comes after that")
     }
 
-    @Test("a message that is lost is sent again, until the other side gives up", arguments: [2_000, 4_000])
+    @Test("a lost request is retransmitted until the acceptor gives up", arguments: [2_000, 4_000])
     func lostMessage(healed: Int64) {
         self.run(to: 15)
         self.cut()
@@ -84,7 +84,7 @@ struct StreamTests {
     }
 
     @Test(
-        "an answer that is lost is sent again, and not taken once the opener has given up",
+        "a lost response is retransmitted, and is ignored once the initiator has given up",
         arguments: [2_000, 4_000]
     )
     func lostAnswer(healed: Int64) {
@@ -97,7 +97,7 @@ struct StreamTests {
         #expect(self.answered == (healed < 3_030 ? 1 : 0) && self.failed == 1 - self.answered)
     }
 
-    @Test("a side that waits for less time ends the connection for both")
+    @Test("the side with the shorter timeout closes the connection for both")
     func impatient() {
         let test = StreamTests(acceptorProfile: .local)
         test.run(to: 15)
@@ -112,7 +112,7 @@ struct StreamTests {
         #expect(test.taken == 0)
     }
 
-    @Test("a process that is back at once knows nothing of the connections before it")
+    @Test("a restarted process resets the connections of its predecessor")
     func reborn() {
         self.run(to: 15)
         self.cut()
@@ -126,7 +126,7 @@ struct StreamTests {
         #expect(self.failed == 1 && self.taken == 0 && second.instance.statistics.exchanges == 0)
     }
 
-    @Test("a host that is gone sends nothing again")
+    @Test("a host that has vanished retransmits nothing")
     func vanished() {
         self.run(to: 15)
         self.cut()
@@ -137,7 +137,7 @@ struct StreamTests {
         #expect(self.taken == 0)
     }
 
-    @Test("a node that is held up sends its message when it goes on")
+    @Test("a stalled node sends its request when it resumes")
     func heldUp() {
         self.run(to: 5)
         self.simulation.pause(self.opener, for: .milliseconds(1_000))

@@ -2,15 +2,15 @@ import NIOCore
 
 @testable import Gossip
 
-/// What the network does to all that is sent.
+/// The fault profile of the simulated network: loss, duplication and delay.
 struct Weather {
-    /// The share of datagrams that are lost; segments of streams are lost as often, and sent again.
+    /// The share of datagrams that are lost. Stream segments are lost at the same rate, and are retransmitted.
     var loss = 0.0
     /// The share of datagrams that arrive twice.
     var duplicates = 0.0
     var delayMilliseconds = 0.2...2.0
-    /// The share of packets that are held up for much longer, by Pareto's law with an exponent of 1.2, and so are
-    /// overtaken by those sent after them.
+    /// The share of packets that get a long extra delay, so that later packets overtake them. The delay follows a
+    /// Pareto distribution with shape 1, limited to `tailMilliseconds`.
     var tail = 0.0
     var tailMilliseconds = 20.0...3_000.0
 
@@ -40,6 +40,6 @@ struct SimulatedStream {
     let opener: Simulation.Node
     let target: NodeAddress
     let message: Message
-    /// When the opener gives up.
+    /// When the initiator gives up.
     let end: NIODeadline
 }

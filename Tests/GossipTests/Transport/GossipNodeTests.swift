@@ -37,7 +37,7 @@ struct GossipNodeTests {
         for node in nodes { await node.node.shutdown() }
     }
 
-    @Test("a node that falls silent is declared dead by the others")
+    @Test("a node that stops responding is declared dead by the others")
     func silence() async throws {
         let nodes = try await self.ring(3, profile: .lan)
         await nodes[2].node.shutdown()
@@ -59,7 +59,7 @@ struct GossipNodeTests {
         }
     }
 
-    @Test("proof of death from outside is known everywhere without a failed probe")
+    @Test("external proof of death reaches every node without a failed probe")
     func confirmDead() async throws {
         var profile = GossipProfile.lan
         profile.probeInterval = .hours(1)
@@ -72,7 +72,7 @@ struct GossipNodeTests {
         for node in nodes[0...1] { await node.node.shutdown() }
     }
 
-    @Test("a proof of death that is wrong is refuted")
+    @Test("a false proof of death is refuted")
     func refute() async throws {
         let nodes = try await self.ring(3)
         nodes[0].node.confirmDead(name: "n3", bootEpoch: nil)
@@ -103,7 +103,7 @@ struct GossipNodeTests {
         for node in nodes[0...1] + [reborn] { await node.node.shutdown() }
     }
 
-    @Test("a second live node of one name is refused, and the ring keeps the first")
+    @Test("a second live node with the same name is refused, and the cluster keeps the first")
     func conflict() async throws {
         let nodes = try await self.ring(2)
         let second = try await TestNode.start("n2", bind: "127.0.0.22", seeds: [nodes[0].seed], bootEpoch: 2)
@@ -121,7 +121,7 @@ struct GossipNodeTests {
         for node in nodes + [second] { await node.node.shutdown() }
     }
 
-    @Test("what a node has kept of its members is enough for its next start to find them, from another address")
+    @Test("a node that restarts at another address finds the cluster through its remembered members")
     func acquaintances() async throws {
         let nodes = try await self.ring(2)
         let kept = Mutex<[GossipConfiguration.Acquaintance]>([])
@@ -150,10 +150,10 @@ struct GossipNodeTests {
         await second.shutdown()
     }
 
-    @Test("a seed that is not there yet is tried until it answers")
+    @Test("a seed that has not started yet is retried until it responds")
     func lateSeed() async throws {
-        // A port that was found free and given back may be another's by the time the seed comes: this one is of an address
-        // that only this process uses, and below those that the system gives out.
+        // A port that was found free and released could be taken before the seed starts. So use an address that is
+        // unique to this process, and a port below the ephemeral range.
         let process = UInt32(bitPattern: getpid())
         let seed = GossipConfiguration.Seed(
             host: "127.\(64 + process >> 16 & 63).\(process >> 8 & 255).\(process & 255)",
@@ -174,13 +174,13 @@ struct GossipNodeTests {
             bind: "0.0.0.0",
             seeds: [.init(host: "localhost", port: first.node.boundPort)]
         )
-        // The route to the seed says which address of all is told to others.
+        // The route to the seed determines which of the host's addresses is advertised.
         #expect(second.node.advertisedAddress.host == "127.0.0.1")
         for node in [first, second] { try await eventually("joined") { await node.alive() == ["a", "b"] } }
         for node in [first, second] { await node.node.shutdown() }
     }
 
-    @Test("what is advertised is settable")
+    @Test("the advertised address can be configured")
     func advertise() async throws {
         let logger = Logger(label: "a") { _ in SwiftLogNoOpLogHandler() }
         let configuration = GossipConfiguration(
@@ -198,7 +198,7 @@ struct GossipNodeTests {
         #expect(await node.members().isEmpty)
     }
 
-    @Test("new tags are seen by the others, and too many are refused")
+    @Test("new tags reach the other nodes, and oversized tags are refused")
     func tags() async throws {
         let nodes = try await self.ring(2)
         try await nodes[0].node.setTags(["draining": "yes"])
@@ -209,7 +209,7 @@ struct GossipNodeTests {
         for node in nodes { await node.node.shutdown() }
     }
 
-    @Test("a port in use is an error that says so")
+    @Test("a port that is in use gives an error that names it")
     func portInUse() async throws {
         let first = try await TestNode.start("a")
         let port = first.node.boundPort

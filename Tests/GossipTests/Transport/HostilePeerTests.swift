@@ -6,8 +6,8 @@ import Testing
 
 @testable import Gossip
 
-/// Somebody who reaches the port of a node and means no good, on real sockets.
-@Suite("Peers that mean no good")
+/// Tests, on real sockets, an attacker who can reach a node's gossip port.
+@Suite("Hostile peers")
 struct HostilePeerTests {
     private static let ring = KeyRing(KeyRing.Key(bytes: [UInt8](repeating: 7, count: 32))!)
 
@@ -16,13 +16,13 @@ struct HostilePeerTests {
     }
 
     @Test(
-        "one address cannot use up the streams, with a key or without: others join meanwhile",
+        "one address cannot exhaust the streams and keep other nodes from joining, with or without a key",
         arguments: [false, true]
     )
     func streams(isEncrypted: Bool) async throws {
         let ring = isEncrypted ? Self.ring : nil
         let base = isEncrypted ? "127.0.5.1" : "127.0.5.2"
-        // Its streams have as much time as the test takes.
+        // The node's streams must not time out during the test.
         var profile = GossipProfile.wan
         profile.streamTimeout = .hours(1)
         let inside = try await TestNode.start("in", bind: "\(base)0", profile: profile, keyRing: ring)
@@ -51,7 +51,7 @@ struct HostilePeerTests {
         for node in [inside, late] { await node.node.shutdown() }
     }
 
-    @Test("a recorded packet that is sent again is dropped, counted and not answered")
+    @Test("a replayed packet is dropped and counted, and gets no response")
     func replay() async throws {
         let node = try await TestNode.start("in", bind: "127.0.5.31", keyRing: Self.ring)
         let stranger = try await Stranger.bind("127.0.5.32")
@@ -68,7 +68,7 @@ struct HostilePeerTests {
         await node.node.shutdown()
     }
 
-    @Test("nothing that a stranger sends is answered with more than it sent")
+    @Test("a non-member never gets a response larger than its packet")
     func amplification() async throws {
         let node = try await TestNode.start("in", bind: "127.0.5.41")
         let stranger = try await Stranger.bind("127.0.5.42")
@@ -84,13 +84,13 @@ struct HostilePeerTests {
         try await eventually("the ping after all that is answered") {
             stranger.received.contains(Message.shortAck(9))
         }
-        // One for each packet with several pings, none of them larger than that.
+        // A packet with several pings gets only one acknowledgement, which is no larger than the packet.
         #expect(stranger.received == [0, 3, 3, 9].map { Message.shortAck($0) })
         try await stranger.close()
         await node.node.shutdown()
     }
 
-    @Test("a flood of false obituaries and suspicions leaves everybody alive")
+    @Test("a flood of false deaths and suspicions leaves every node alive")
     func falseDeath() async throws {
         var nodes: [TestNode] = []
         for index in 1...3 {
@@ -103,7 +103,7 @@ struct HostilePeerTests {
         for round in 0..<200 {
             for victim in names {
                 let known = try #require(await nodes[round % 3].member(victim)).incarnation
-                // As loud as the victim, somewhat louder, and as loud as it gets.
+                // Use the victim's incarnation, a slightly higher one, and the highest possible ones.
                 let incarnation = [known, known + 3, Instance.incarnationMax - 1, .max][round % 4]
                 let word = Accusation(incarnation: incarnation, node: victim, from: "n\(round % 3 + 1)")
                 let message = round.isMultiple(of: 2) ? Message.dead(word) : .suspect(word)
@@ -120,7 +120,7 @@ struct HostilePeerTests {
     }
 }
 
-/// A UDP socket of somebody who is no member.
+/// A UDP socket of a non-member.
 private final class Stranger: Sendable {
     private let channel: any Channel
     private let inbox: Inbox

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Gossip
 
-@Suite("The address that a node tells the others")
+@Suite("The address that a node advertises")
 struct OwnAddressTests {
     struct Row: Sendable, CustomTestStringConvertible {
         let testDescription: String
@@ -76,7 +76,10 @@ struct OwnAddressTests {
         Row("loopback where there is nothing at all", "127.0.0.1", .loopback),
     ]
 
-    @Test("chosen where no setting says it", arguments: rows)
+    @Test(
+        "without a setting, the address is chosen from the bind address, the routes and the interfaces",
+        arguments: rows
+    )
     func choose(row: Row) {
         let own = OwnAddress.choose(
             bind: Self.address(row.bind),
@@ -88,7 +91,7 @@ struct OwnAddressTests {
         #expect(own.doubt == row.doubt)
     }
 
-    @Test("what a setting says is taken, and doubted where gossip cannot speak it")
+    @Test("a configured address is flagged if it has the wrong family, or is public without a key")
     func judge() {
         func doubt(_ address: String, bind: String) -> OwnAddress.Doubt? {
             OwnAddress.judge(Self.address(address), bind: Self.address(bind), isEncrypted: false).doubt
@@ -100,7 +103,7 @@ struct OwnAddressTests {
         #expect(doubt("203.0.113.5", bind: "10.0.0.1") == .publicWithoutKey)
     }
 
-    @Test("of a seed's addresses those are used that the socket can speak to; if there is none, that is said")
+    @Test("only a seed's addresses that the socket can reach are used, and having none is an error")
     func usable() {
         let mixed = ["10.0.0.1", "fd00::1", "10.0.0.2"].map(Self.address)
         #expect(Self.address("0.0.0.0").usable(of: .success(mixed)) == .success([mixed[0], mixed[2]]))
@@ -112,7 +115,7 @@ struct OwnAddressTests {
         #expect(failure.text.contains("set --bind"))
     }
 
-    @Test("a node that listens on all IPv4 addresses never tells an IPv6 one, whatever its seed resolves to")
+    @Test("a node that binds all IPv4 addresses never advertises IPv6, whatever its seed resolves to")
     func seedOfBothFamilies() async throws {
         for seed in ["::1", "localhost"] {
             let node = try await TestNode.start("a", bind: "0.0.0.0", seeds: [.init(host: seed, port: 9)])
@@ -121,7 +124,7 @@ struct OwnAddressTests {
         }
     }
 
-    @Test("a seed that is this host under its own name says nothing of its address, unless loopback is meant")
+    @Test("a seed that resolves to loopback determines the address only if it explicitly names loopback")
     func ownName() {
         let isTaken = { (host: String, address: String) in
             OwnAddress.isRoute(Self.address(address), of: host, bind: Self.address("0.0.0.0"))

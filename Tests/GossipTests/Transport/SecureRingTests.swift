@@ -17,7 +17,7 @@ struct SecureRingTests {
         return ring
     }
 
-    @Test("encrypted and labelled nodes form a ring, over packets and streams, and notice a death")
+    @Test("encrypted and labelled nodes form a cluster over UDP and TCP, and detect a death")
     func ring() async throws {
         var nodes: [TestNode] = []
         for index in 1...3 {
@@ -44,7 +44,7 @@ struct SecureRingTests {
         }
     }
 
-    @Test("nodes with different keys, without one, or with another label stay strangers, and both sides count it")
+    @Test("a node with another key, no key or another label cannot join, and both sides count the failure")
     func strangers() async throws {
         let cases:
             [(KeyRing?, String, WritableKeyPath<GossipStatistics, Int>, WritableKeyPath<GossipStatistics, Int>)] =
@@ -77,7 +77,7 @@ struct SecureRingTests {
         await inside.node.shutdown()
     }
 
-    @Test("a datagram without the key is dropped, counted and not answered")
+    @Test("a datagram without the key is dropped and counted, and gets no response")
     func datagram() async throws {
         let node = try await TestNode.start("in", bind: "127.0.2.21", keyRing: try Self.ring(1))
         let answered = Flag()
@@ -92,7 +92,7 @@ struct SecureRingTests {
         var generator = SplitMix64(seed: 1)
         try await send(ping)
         try await eventually("counted") { await node.node.statistics().plaintextDropped == 1 }
-        // One nonce in fifteen makes what is sealed look like a plain packet, and counted as such.
+        // One nonce in fifteen makes an encrypted packet look like plaintext, and it would be counted as that.
         var foreign: [UInt8]
         repeat {
             foreign = Sealing(ring: try Self.ring(2)).seal(packet: ping, using: &generator)
@@ -108,7 +108,7 @@ struct SecureRingTests {
         await node.node.shutdown()
     }
 
-    @Test("keys are added, made the first and removed at run time; nobody is lost on the way")
+    @Test("keys are added, made primary and removed at run time without losing a member")
     func rotation() async throws {
         var nodes: [TestNode] = []
         for index in 1...3 {
@@ -124,7 +124,7 @@ struct SecureRingTests {
         for node in nodes { try await eventually("all join") { await node.alive() == ["n1", "n2", "n3"] } }
         for ring in [try Self.ring(1, 2), try Self.ring(2, 1), try Self.ring(2)] {
             for node in nodes { try node.node.setKeyRing(ring) }
-            // What is said under each ring is heard by all.
+            // An update that is sent under each key ring reaches every node.
             let mark = "\(ring.keys.count)\(ring.keys[0] == Self.key(2))"
             try await nodes[0].node.setTags(["mark": mark])
             for node in nodes[1...] {
@@ -139,7 +139,7 @@ struct SecureRingTests {
         for node in nodes + [late] { await node.node.shutdown() }
     }
 
-    @Test("a node that was started without keys takes none, and one that has left takes none")
+    @Test("setting keys fails on a node that started without keys or has shut down")
     func noKeys() async throws {
         let plain = try await TestNode.start("p", bind: "127.0.2.41")
         #expect(throws: GossipError.startedWithoutKeys) { try plain.node.setKeyRing(Self.ring(1)) }
@@ -149,7 +149,7 @@ struct SecureRingTests {
         #expect(throws: GossipError.closed) { try secure.node.setKeyRing(Self.ring(1)) }
     }
 
-    @Test("a label of more than 255 bytes is an error, and so is a packet that leaves no room beside the layers")
+    @Test("a label of more than 255 bytes is an error, and so is a packet size too small for the overhead")
     func limits() async throws {
         let label = String(repeating: "x", count: 256)
         await #expect(throws: GossipError.invalidLabel(label)) { _ = try await TestNode.start("n", label: label) }
@@ -173,7 +173,7 @@ private final class Flag: Sendable {
     func set() { self.value.store(true, ordering: .releasing) }
 }
 
-/// Notes that something came.
+/// Sets a flag when a packet arrives.
 private final class AnswerFlag: ChannelInboundHandler, Sendable {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
     private let flag: Flag

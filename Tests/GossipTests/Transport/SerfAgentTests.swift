@@ -5,10 +5,10 @@ import Testing
 
 @testable import Gossip
 
-/// A real agent of Debian's `serf` package in one ring with our nodes.
+/// Tests a real agent from Debian's `serf` package in one cluster with Dunlin nodes.
 @Suite("With a Serf agent", .serialized, .enabled(if: SerfAgent.isExpected, "serf is not installed: apt install serf"))
 struct SerfAgentTests {
-    @Test("the agent joins our ring and both sides list each other with tags; each side's leave is seen as left")
+    @Test("an agent joins Dunlin nodes, and each side sees the other's tags and leaves")
     func agent() async throws {
         let first = try await TestNode.start(
             "d1",
@@ -60,7 +60,7 @@ struct SerfAgentTests {
         await first.node.shutdown()
     }
 
-    @Test("we join the agent's ring; an agent killed is failed to us, a silent node of ours is failed to the agent")
+    @Test("Dunlin nodes join an agent, and each side detects the other's death")
     func deaths() async throws {
         let agent = try SerfAgent(name: "s2", host: "127.0.1.20", tags: [:])
         defer { agent.kill() }
@@ -79,7 +79,7 @@ struct SerfAgentTests {
     }
 }
 
-/// The process of an agent and the commands that ask it.
+/// A Serf agent's process, and the commands that query it.
 final class SerfAgent {
     private static let path = "/usr/bin/serf"
     /// In CI, a missing agent fails the tests instead of skipping them.
@@ -143,7 +143,7 @@ final class SerfAgent {
 
     deinit {
         self.kill()
-        // The log is of no use any more; that it stays behind in a temporary folder harms nobody.
+        // A failure is harmless: it only leaves the log in a temporary folder.
         try? FileManager.default.removeItem(at: self.logFile)
     }
 }

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Gossip
 
-/// A real agent, started with `-encrypt`, in one ring with our nodes.
+/// Tests a real agent, started with `-encrypt`, in one cluster with Dunlin nodes.
 @Suite(
     "With an encrypting Serf agent",
     .serialized,
@@ -16,7 +16,7 @@ struct SerfEncryptionTests {
         return statistics.malformed + statistics.undecryptable + statistics.plaintextDropped == 0
     }
 
-    /// Lines in which the agent complains, those about its commands aside.
+    /// The errors and warnings that the agent's memberlist has logged.
     private func complaints(_ agent: SerfAgent) throws -> [Substring] {
         try agent.log().split(separator: "\n").filter { line in
             (line.contains("[ERR]") || line.contains("[WARN]")) && line.contains("memberlist:")
@@ -24,7 +24,7 @@ struct SerfEncryptionTests {
     }
 
     @Test(
-        "both sides list each other, leave is left, and death is failed",
+        "with encryption, the agent and Dunlin nodes list each other, and see leaves and deaths",
         arguments: TestEnvironment.scaled([32], full: [16, 24, 32])
     )
     func agent(keyBytes: Int) async throws {
@@ -34,7 +34,7 @@ struct SerfEncryptionTests {
         defer { agent.kill() }
         try await eventually("agent answers") { try agent.command("members").contains("s1") }
         let first = try await TestNode.start("d1", bind: "127.0.3.1", tags: ["role": "broker"], keyRing: KeyRing(key))
-        // One joins through the agent, and the agent joins through the other.
+        // Two nodes join through the agent, and the agent joins through the first node.
         let seed = GossipConfiguration.Seed(host: host, port: 7_946)
         let second = try await TestNode.start("d2", bind: "127.0.3.2", seeds: [seed], keyRing: KeyRing(key))
         let third = try await TestNode.start("d3", bind: "127.0.3.3", seeds: [seed], keyRing: KeyRing(key))
@@ -83,14 +83,14 @@ struct SerfEncryptionTests {
             while !Task.isCancelled {
                 count += 1
                 try await second.node.setTags(["count": "\(count)"])
-                // The pace of the traffic; nothing waits for it.
+                // This only paces the traffic. No check depends on it.
                 try await Task.sleep(for: .milliseconds(20))
             }
         }
         let steps = [("-install", both), ("-use", turned), ("-remove", KeyRing(new))]
         for (step, ring) in steps {
             for node in nodes { try node.node.setKeyRing(ring) }
-            // Our nodes have made the step already, which is as good.
+            // The Dunlin nodes have already taken this step, which makes no difference to the agent.
             _ = try agent.command("keys", "\(step)=\(step == "-remove" ? old.base64 : new.base64)")
             try await first.node.setTags(["step": step])
             try await eventually("the agent hears us after \(step)") {

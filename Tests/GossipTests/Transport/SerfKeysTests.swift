@@ -4,14 +4,14 @@ import Testing
 
 @testable import Gossip
 
-/// `serf keys` of a real agent changes our rings, and ours changes the agent's.
+/// Tests that a real agent's `serf keys` changes the key rings of Dunlin nodes, and the reverse.
 @Suite(
     "Keys of a Serf agent",
     .serialized,
     .enabled(if: SerfAgent.isExpected, "serf is not installed: apt install serf")
 )
 struct SerfKeysTests {
-    /// Fails unless all of them did it.
+    /// Performs a key operation, and expects it to succeed on all the named nodes.
     private static func perform(_ operation: KeyOperation, at node: TestNode, names: [String]) async throws -> KeyReport
     {
         let report = try await node.node.performOnKeys(operation)
@@ -21,7 +21,7 @@ struct SerfKeysTests {
         return report
     }
 
-    @Test("from either side a key is added, made the first and removed everywhere, and all lists agree")
+    @Test("either side can add a key, make it primary and remove it everywhere, and all lists agree")
     func rotation() async throws {
         let (old, new) = (KeyRing.Key.random(), KeyRing.Key.random())
         let agent = try SerfAgent(name: "s1", host: "127.0.3.60", key: old)
@@ -40,7 +40,7 @@ struct SerfKeysTests {
         for key in [old, new] { #expect(both.contains("\(key.base64)  [3/3]"), "\(both)") }
 
         _ = try await Self.perform(.use(new), at: second, names: names)
-        // The first of an agent's list is the one it encrypts with.
+        // The first key in an agent's list is the one that it encrypts with.
         var report = try await Self.perform(.list, at: first, names: names)
         #expect(report.answers.values.allSatisfy { $0.keys == [new.base64, old.base64] })
 
@@ -72,7 +72,7 @@ struct SerfKeysTests {
         for node in [first, second] { await node.node.shutdown() }
     }
 
-    @Test("where there are no keys the agent is told so, and an own command too; events and queries are passed over")
+    @Test("without encryption, key commands from either side are refused, and events and queries do no harm")
     func plaintext() async throws {
         let agent = try SerfAgent(name: "s1", host: "127.0.3.70")
         defer { agent.kill() }

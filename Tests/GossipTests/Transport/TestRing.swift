@@ -6,7 +6,7 @@ import Testing
 
 @testable import Gossip
 
-/// The events a node has told of so far.
+/// The events that a node has reported so far.
 final class EventLog: Sendable {
     private let events = Mutex<[MembershipEvent]>([])
 
@@ -64,7 +64,7 @@ struct TestNode: Sendable {
         await self.node.members().first { $0.name == name }
     }
 
-    /// The names of the members that are taken for alive, sorted.
+    /// The sorted names of the members that the node considers alive.
     func alive() async -> [String] {
         await self.node.members().filter { $0.state == .alive }.map(\.name).sorted()
     }

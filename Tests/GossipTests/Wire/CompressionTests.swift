@@ -3,30 +3,30 @@ import Testing
 
 @testable import Gossip
 
-@Suite("Compression that is sent")
+@Suite("Compression of outgoing packets")
 struct CompressionTests {
-    /// Those with a content that is one compress layer.
+    /// The captures that consist of a single compression layer.
     private static let captures = GoldenPacket.plain.filter {
         $0.innerHex.count == 1 && ($0.bytes[0] == 9 || $0.bytes[0] == 12)
     }
 
-    @Test("what we compress is what was captured, bit by bit", arguments: captures)
+    @Test("compressing a capture's content reproduces its bytes", arguments: captures)
     func golden(packet: GoldenPacket) {
         let content = [UInt8](hex: packet.innerHex[0])
         let captured = packet.bytes[0] == 12 ? Array(packet.bytes[5...]) : packet.bytes
         let compressed = PacketCodec.compressed(content)
-        // A stream of the reference implementation is compressed also where that makes it larger.
+        // The reference implementation compresses a stream even if that makes it larger.
         #expect(compressed.hex == (captured.count < content.count ? captured.hex : content.hex))
         #expect(content.isEmpty || (try? LZW.decompress(LZW.compress(content)[...], limit: 1 << 20)) == content)
     }
 
-    @Test("there are captures to compare with, smaller ones too")
+    @Test("at least three captures are smaller than their uncompressed content")
     func captureCount() {
         #expect(Self.captures.count { $0.bytes.count < $0.innerHex[0].count / 2 } >= 3)
     }
 
     @Test(
-        "what is compressed unpacks to itself, through all widths of codes and full tables",
+        "LZW survives a round trip at every code width and with full tables",
         arguments: [1, 2, 4, 16, 256],
         [0, 1, 2, 300, 5_000, 70_000]
     )
@@ -61,7 +61,7 @@ struct CompressionTests {
         }
     }
 
-    @Test("nodes that compress and nodes that do not are one ring")
+    @Test("nodes with and without compression form one cluster")
     func ring() async throws {
         let first = try await TestNode.start("c1", bind: "127.0.4.1", tags: ["note": "x"], compresses: true)
         let second = try await TestNode.start("c2", bind: "127.0.4.2", seeds: [first.seed])

@@ -7,7 +7,7 @@ import Testing
 /// Decoders given garbage: they may only return or throw, within their limits.
 @Suite("Bad input", .ownThread)
 struct FuzzTests {
-    /// Inputs of each random test; `DUNLIN_FUZZ_INPUTS` makes it more.
+    /// The number of inputs for each random test. `DUNLIN_FUZZ_INPUTS` overrides it.
     static let inputs = Int(TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(5_000, full: 20_000))
 
     private static func decodeStream(_ bytes: [UInt8]) -> Message? {
@@ -17,7 +17,7 @@ struct FuzzTests {
     }
 
     @Test(
-        "every truncation of every capture throws, waits, or loses parts; none reads on",
+        "a truncated capture is rejected, incomplete or partly decoded, and is never read past its end",
         arguments: GoldenPacket.plain
     )
     func truncation(packet: GoldenPacket) {
@@ -28,15 +28,15 @@ struct FuzzTests {
             } else if packet.bytes[0] == 12, count > 5 {
                 #expect(throws: WireError.checksumMismatch) { try PacketCodec.decode(part) }
             } else {
-                // What is whole within a compound may be returned.
+                // The complete parts of a compound message may be returned.
                 _ = try? PacketCodec.decode(part)
             }
         }
     }
 
-    @Test("every corruption of one byte of every capture is survived", arguments: GoldenPacket.all)
+    @Test("corrupting any one byte of a capture causes no crash", arguments: GoldenPacket.all)
     func corruption(packet: GoldenPacket) {
-        // Behind the CRC, where there is one: it would hide the rest from everything that is not caught by it.
+        // Remove the CRC, if there is one. Otherwise it would stop the corruption before the decoders see it.
         let content = packet.bytes[0] == 12 ? Array(packet.bytes[5...]) : packet.bytes
         for index in content.indices {
             for value in TestEnvironment.scaled(
@@ -50,7 +50,7 @@ struct FuzzTests {
         }
     }
 
-    @Test("random mutations of captures and random bytes are survived, and so is what the core makes of them")
+    @Test("random mutations of captures crash neither the decoders nor the core")
     func random() {
         var generator = SeededGenerator(seed: 20_261_123)
         var instance = Instance(
@@ -90,7 +90,7 @@ struct FuzzTests {
         #expect(instance.members.count <= instance.settings.membersMax + 1)
     }
 
-    @Test("compression that unpacks to more than the limit is refused, nested or not")
+    @Test("excessive decompressed size and excessive nesting are both refused")
     func bomb() throws {
         // A run of one byte is LZW's best case: 4 KiB of codes make megabytes.
         let bomb = Self.compressedRun(codes: 3_800)
@@ -102,7 +102,7 @@ struct FuzzTests {
         #expect(throws: WireError.limitExceeded(.nestingDepth)) { try PacketCodec.decode(nested) }
     }
 
-    @Test("a map that claims more than it holds costs nothing")
+    @Test("a length that exceeds the available bytes is rejected")
     func claims() {
         let liars: [[UInt8]] = [
             [0x00, 0xdf, 0xff, 0xff, 0xff, 0xff], [0x00, 0x81, 0xdb, 0xff, 0xff, 0xff, 0xff],
@@ -130,7 +130,10 @@ struct FuzzTests {
         }
     }
 
-    @Test("the number of parts that Debian's memberlist would drop is never written", arguments: [1, 2, 126, 127])
+    @Test(
+        "a compound message with up to 127 parts, the most that Debian's memberlist accepts, round-trips",
+        arguments: [1, 2, 126, 127]
+    )
     func parts(count: Int) throws {
         let ping = Message.ping(Ping(sequence: 1, target: "x")).encoded()
         let packet = PacketCodec.encode([[UInt8]](repeating: ping, count: count), withCRC: true)

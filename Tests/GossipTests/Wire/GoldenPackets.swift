@@ -12,16 +12,16 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
     let isLabelled: Bool
     /// The label and the key that the capture was made with.
     let sealing: Sealing
-    /// What the side wrote that did not open the stream.
+    /// Whether the acceptor of the stream wrote it.
     let isAnswer: Bool
-    /// The content of the encryption, and its nonce.
+    /// The plaintext of an encrypted capture, and its nonce.
     let plainHex: String?
     let nonce: [UInt8]
     /// The leaves of the capture's own decoding: messages with their bodies, as JSON text with sorted keys.
     let expected: [String]
-    /// Some layer of it is compressed, so that our encoder makes other bytes.
+    /// Whether a layer is compressed, in which case Dunlin's encoder produces different bytes.
     let isCompressed: Bool
-    /// The content of compress layers: (LZW input is within the packet) what must come out.
+    /// The expected output of each compression layer.
     let innerHex: [String]
 
     var testDescription: String { self.id }
@@ -35,13 +35,13 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
         return packets.compactMap(GoldenPacket.init)
     }()
 
-    /// Those without the outer layers.
+    /// The captures without encryption or a label.
     static let plain = Self.all.filter { !$0.isEncrypted && !$0.isLabelled }
     static let datagrams = Self.plain.filter { !$0.isStream }
     static let streams = Self.plain.filter(\.isStream)
     static let encrypted = Self.all.filter { $0.isEncrypted && !$0.isLabelled }
     static let labelled = Self.all.filter(\.isLabelled)
-    /// Those with one of the outer layers at least.
+    /// The captures with encryption, a label or both.
     static let wrapped = Self.encrypted + Self.labelled
     static let sealedDatagrams = Self.wrapped.filter { !$0.isStream }
     static let sealedStreams = Self.wrapped.filter(\.isStream)

@@ -31,7 +31,7 @@ struct GoldenTests {
     }
 
     @Test(
-        "what we encode is what was captured",
+        "encoding a decoded datagram reproduces the capture",
         arguments: GoldenPacket.datagrams.filter { !$0.isCompressed }
     )
     func encodeDatagram(packet: GoldenPacket) throws {
@@ -41,11 +41,11 @@ struct GoldenTests {
     }
 
     @Test(
-        "a push/pull, ping, ack or error we write to a stream is what was captured",
+        "encoding a push/pull, ping, ack or error for a stream reproduces the capture",
         arguments: GoldenPacket.streams.filter { $0.bytes[0] != 8 }
     )
     func encodeStream(packet: GoldenPacket) throws {
-        // A user message to one node over a stream is never sent by us, so there is nothing to compare.
+        // Dunlin never sends a user message over a stream, so there is nothing to compare.
         guard packet.innerHex.first?.hasPrefix("08") != true else { return }
         var decoder = StreamDecoder()
         let message = try #require(try decoder.receive(packet.bytes))
@@ -80,11 +80,11 @@ struct GoldenTests {
     }
 
     @Test(
-        "what we encrypt and label is what was captured",
+        "encrypting and labelling a capture's content reproduces its bytes",
         arguments: (GoldenPacket.sealedDatagrams + GoldenPacket.sealedStreams).filter { !$0.id.hasPrefix("enc0") }
     )
     func seal(packet: GoldenPacket) throws {
-        // Of what is labelled and not encrypted the capture does not give the content; it is what follows the label.
+        // A capture that is labelled but not encrypted lists no content. Its content is what follows the label.
         let prefix = packet.isLabelled ? packet.sealing.label.count + 2 : 0
         let content = packet.plainHex.map { [UInt8](hex: $0) } ?? Array(packet.bytes.dropFirst(prefix))
         var nonce = FixedBytes(packet.nonce)
@@ -95,9 +95,12 @@ struct GoldenTests {
         #expect(sealed.hex == packet.bytes.hex)
     }
 
-    @Test("a packet under a key or a label is refused by name where there is none", arguments: GoldenPacket.wrapped)
+    @Test(
+        "a node without a key or label refuses an encrypted or labelled packet with a specific error",
+        arguments: GoldenPacket.wrapped
+    )
     func refused(packet: GoldenPacket) {
-        // The answer to a labelled stream has no label of its own and reads like any other.
+        // The response to a labelled stream has no label of its own, and is read like any other.
         let expected: WireError = packet.isLabelled ? .labelled : .encrypted
         if packet.isStream {
             #expect(throws: expected) {

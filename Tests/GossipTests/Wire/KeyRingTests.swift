@@ -2,7 +2,7 @@ import Testing
 
 @testable import Gossip
 
-@Suite("The ring of keys")
+@Suite("The key ring")
 struct KeyRingTests {
     private static func key(_ byte: UInt8, count: Int = 32) throws -> KeyRing.Key {
         try #require(KeyRing.Key(bytes: [UInt8](repeating: byte, count: count)))
@@ -14,7 +14,7 @@ struct KeyRingTests {
         #expect((key != nil) == [16, 24, 32].contains(count))
     }
 
-    @Test("a key is added behind, made the first, and removed when it is not the first")
+    @Test("a key is appended, can be made primary, and can be removed unless it is primary")
     func rotation() throws {
         let (old, new) = (try Self.key(1), try Self.key(2))
         var ring = KeyRing(old)
@@ -30,7 +30,7 @@ struct KeyRingTests {
         #expect(throws: KeyRingError.unknownKey) { try ring.use(old) }
     }
 
-    @Test("there is a bound to the number of keys")
+    @Test("the number of keys is limited")
     func bound() throws {
         var ring = KeyRing(try Self.key(0))
         for byte in 1..<UInt8(KeyRing.countMax) { try ring.add(Self.key(byte)) }
@@ -38,7 +38,7 @@ struct KeyRingTests {
         #expect(ring.keys.count == KeyRing.countMax)
     }
 
-    @Test("the first encrypts, all of them decrypt")
+    @Test("the primary key encrypts, and every key decrypts")
     func sealing() throws {
         let (old, new, other) = (try Self.key(1), try Self.key(2, count: 16), try Self.key(3))
         var both = KeyRing(new)
@@ -53,7 +53,7 @@ struct KeyRingTests {
         #expect(both.open(KeyRing(other).seal(content, additional: [], nonce: nonce)[...], additional: []) == nil)
     }
 
-    @Test("a file has one key a line, or a JSON array of them; the first is the first")
+    @Test("a key file has one key per line or a JSON array, with the primary key first")
     func text() throws {
         let keys = [try Self.key(1), try Self.key(2, count: 24), try Self.key(3, count: 16)]
         let texts = keys.map(\.base64)
@@ -64,7 +64,7 @@ struct KeyRingTests {
     }
 
     @Test(
-        "what is wrong in a file is told by its place and not by its content",
+        "an error in a key file gives its position but not its content",
         arguments: [
             ("", .noKeys), ("# nothing\n", .noKeys), ("[]", .noKeys), ("# x\nsecret\n", .invalidLine(2)),
             ("AAAA", .invalidLine(1)), ("AAECAwQFBgcICQoLDA0ODw== AAECAwQFBgcICQoLDA0ODw==", .invalidLine(1)),
@@ -77,7 +77,7 @@ struct KeyRingTests {
         #expect(!"\(error)".contains("secret"))
     }
 
-    @Test("a new key has 32 bytes and is another each time")
+    @Test("a new key has 32 random bytes")
     func random() throws {
         let (first, second) = (KeyRing.Key.random(), KeyRing.Key.random())
         #expect(first != second)

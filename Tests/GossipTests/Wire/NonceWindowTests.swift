@@ -5,14 +5,14 @@ import Testing
 @Suite("Nonces that were seen")
 struct NonceWindowTests {
     private static func nonce(_ number: Int) -> ArraySlice<UInt8> {
-        // Of twelve bytes, with a difference in the first and the last one.
+        // The nonces have twelve bytes, and differ in the first and the last.
         var bytes = [UInt8](repeating: 9, count: 12)
         bytes[0] = UInt8(number >> 8 & 0xff)
         bytes[11] = UInt8(number & 0xff)
         return bytes[...]
     }
 
-    @Test("the latest ones are known, and never more than twice as many")
+    @Test("the window remembers the latest nonces, and never holds more than twice that number")
     func bound() {
         var window = NonceWindow(generationMax: 100)
         for number in 0..<1_000 {

@@ -9,7 +9,7 @@ struct SealingTests {
     private static let otherRing = KeyRing(KeyRing.Key(bytes: Array(1...32))!)
     private static let label = Array("ring.example".utf8)
 
-    /// All kinds there are: each refuses all the others.
+    /// Every combination of label and key. Each refuses the packets of all the others.
     static let kinds = [
         Sealing(), Sealing(ring: Self.ring), Sealing(ring: Self.otherRing), Sealing(label: Self.label),
         Sealing(label: Array("ring".utf8)), Sealing(label: Self.label, ring: Self.ring),
@@ -22,7 +22,10 @@ struct SealingTests {
         }
     }
 
-    @Test("what one kind writes only that kind reads, and the error says why", arguments: Self.kinds.indices)
+    @Test(
+        "a packet is read only with the same label and key, and the error names the mismatch",
+        arguments: Self.kinds.indices
+    )
     func foreign(index: Int) throws {
         var generator = SeededGenerator(seed: 1)
         let writer = Self.kinds[index]
@@ -51,7 +54,7 @@ struct SealingTests {
 
     @Test("any bit flipped in a packet is refused", arguments: GoldenPacket.sealedDatagrams.filter(\.isEncrypted))
     func flippedPacket(packet: GoldenPacket) {
-        // Which of the two versions it is the format does not protect.
+        // The format does not authenticate the bit that selects the encryption version.
         let version = packet.isLabelled ? packet.sealing.label.count + 2 : 0
         for index in packet.bytes.indices {
             for bit in 0..<8 where index != version || bit > 0 {
@@ -62,7 +65,7 @@ struct SealingTests {
         }
     }
 
-    @Test("any bit flipped in a stream is refused or waited for", arguments: GoldenPacket.sealedStreams)
+    @Test("a stream with any bit flipped yields no message", arguments: GoldenPacket.sealedStreams)
     func flippedStream(packet: GoldenPacket) {
         guard packet.isEncrypted || packet.sealing.ring != nil else { return }
         let version = (packet.isLabelled ? packet.sealing.label.count + 2 : 0) + Sealing.frameHeaderBytes
@@ -71,7 +74,7 @@ struct SealingTests {
                 var bytes = packet.bytes
                 bytes[index] ^= 1 << bit
                 var decoder = StreamDecoder(sealing: packet.sealing, isAnswer: packet.isAnswer)
-                // A length that was made larger is waited for, and the deadline of the stream ends that.
+                // With an enlarged length, the decoder waits for more bytes until the stream times out.
                 let message = try? decoder.receive(bytes)
                 #expect(message == nil, "byte \(index) bit \(bit)")
             }
@@ -79,7 +82,7 @@ struct SealingTests {
     }
 
     @Test(
-        "a plain content passed off as padded is refused unless it ends like a padding",
+        "unpadded content that is marked as padded is refused unless it ends in valid padding",
         arguments: [0, 1, 15, 16, 17]
     )
     func padding(count: Int) {
@@ -97,7 +100,7 @@ struct SealingTests {
         if content.count >= 16 { #expect(opened(content.dropLast(2) + [2, 2]) == content.dropLast(2)) }
     }
 
-    @Test("any content of any length comes back, and no two packets are alike")
+    @Test("content of any length survives a round trip, and no two packets are alike")
     func roundTrip() throws {
         var generator = SeededGenerator(seed: 4)
         var seen: Set<[UInt8]> = []
@@ -167,7 +170,7 @@ struct SealingTests {
         #expect(throws: WireError.self) { _ = try decoder.receive(half + ping[8...]) }
     }
 
-    @Test("a frame that claims more than a stream may have is refused before it comes")
+    @Test("a frame length above the stream limit is refused before the body arrives")
     func claim() {
         var decoder = StreamDecoder(sealing: Sealing(ring: Self.ring))
         #expect(throws: WireError.limitExceeded(.streamBytes)) {
@@ -175,7 +178,7 @@ struct SealingTests {
         }
     }
 
-    @Test("random bytes and mutations of captures are survived and never taken for authentic")
+    @Test("mutated captures cause no crash and are never accepted as authentic")
     func fuzz() {
         var generator = SeededGenerator(seed: 20_261_125)
         let captures = GoldenPacket.wrapped.filter { $0.sealing.ring != nil }
