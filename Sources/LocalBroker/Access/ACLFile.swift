@@ -173,8 +173,8 @@ public struct ACLFile: Sendable {
             guard !rest.isEmpty else { throw AccessFileError("'\(word)' requires a topic filter") }
             return Rule(right: right, filter: Array(rest))
         }
-        // A misspelt right must not become a part of the filter, and so allow what it should deny. Only these two
-        // blanks are looked for: others may belong to the filter.
+        // A misspelt permission must not become part of the filter, where it would allow what it should deny. Only
+        // spaces and tabs are checked, since other whitespace may belong to the filter.
         guard !text.contains(UInt8(ascii: " ")), !text.contains(UInt8(ascii: "\t")) else {
             throw AccessFileError(
                 """
@@ -188,8 +188,8 @@ public struct ACLFile: Sendable {
 
     /// Compiles the rules for one client.
     ///
-    /// - Parameter grant: rights that came with the client's credentials. They replace all rules that allow; rules that
-    ///   deny still count.
+    /// - Parameter grant: permissions that came with the client's credentials. They replace all allowing rules, but
+    ///   `deny` rules still apply.
     func rules(clientID: String, userName: String?, grant: TopicGrant?) -> TopicRules {
         var rules = TopicRules()
         let names = (client: Array(clientID.utf8), user: userName.map { Array($0.utf8) })

@@ -7,13 +7,13 @@ extension AccessControl {
     static let ignoredUsers: String =
         "this node's data or cluster has users, but it cannot authenticate them (setting: --users, or --anonymous)"
 
-    /// Whether the application is asked, or told, about each client that connects.
+    /// Whether the application authenticates or observes each connecting client, and so needs its details.
     var showsClients: Bool {
         self.configuration.authenticator != nil || !self.configuration.enhancedAuthenticators.isEmpty
             || self.keepsClientInfo.load(ordering: .relaxed)
     }
 
-    /// Authenticates a client if that takes no time; nil if `verdict` must be called.
+    /// Authenticates a client if that needs no waiting; nil if `verdict` must be called.
     func immediateVerdict(
         _ request: AuthenticationRequest,
         policy: BrokerConfiguration.AnonymousPolicy?,
@@ -27,8 +27,8 @@ extension AccessControl {
         return self.cachedVerdict(user: user, password: password, passwords)
     }
 
-    /// Nothing authenticates the listener's clients. So names and passwords are ignored, and no rule for a user
-    /// applies: anybody could claim to be that user.
+    /// Decides for a listener without authentication. User names and passwords are ignored, and no user's ACL rules
+    /// apply, since anyone could claim to be that user.
     private func openVerdict(
         _ request: AuthenticationRequest,
         _ policy: BrokerConfiguration.AnonymousPolicy?
@@ -125,7 +125,7 @@ extension AccessControl {
         }
     }
 
-    /// Adds what the embedder's authenticator has to say about a refusal. Only MQTT 5 can tell the client.
+    /// Adds the application's explanation to a refusal. Only MQTT 5 can send it to the client.
     private func explained(_ verdict: LoginVerdict, _ request: AuthenticationRequest) async -> LoginVerdict {
         guard request.version == .v5, case .refused(let reason, let text) = verdict,
             let explanation = await self.configuration.authenticator?.explanation(of: reason, for: request)

@@ -56,12 +56,13 @@ extension AccessControl {
             source: self.passwordPath(passwords)
         )
         guard !self.refusedPasswords.contains(attempt, for: hashes) else {
-            // Without hashing, only a wait can hide the microseconds that looking up a user takes. It fails if the client is gone.
+            // A cached refusal does no hashing, so a random delay must hide the timing of the user lookup. The sleep
+            // throws only if the client has disconnected.
             try? await Task.sleep(for: .microseconds(Int.random(in: 20_000...60_000)))
             return false
         }
         let isRight = await self.turns.run(for: origin) {
-            // This throws if the client is gone or the broker stops. Then nobody needs the answer.
+            // This throws if the client has disconnected or the broker is stopping. The result is then not needed.
             try? await pool.runIfActive {
                 if !hashes.isEmpty, hashes.allSatisfy({ $0.matches(password: password) }) { return true }
                 // A wrong password takes the same time whether the user exists or not, and whatever the number of

@@ -12,7 +12,7 @@ extension Broker {
     ///   - nowMilliseconds: the current time on the primary's clock for message expiry.
     ///   - willsHeldSeconds: how long wills may be postponed, since the primary may still be serving their clients.
     ///   - epoch: the primary's boot epoch.
-    ///   - freed: the packet identifiers that the replica saw being released.
+    ///   - freed: when the clients' QoS 2 packet identifiers became free, as seen by the replica.
     ///   - batch: the last batch in the replica.
     ///   - turn: how many of the primary's replica nodes come before this one.
     ///   - lastContact: when the replica last heard from the primary; nil if that is not known.

@@ -11,7 +11,7 @@ import Darwin
 /// What the shards of one broker share. All of it is safe to use from any loop. An ordinary message touches only the
 /// routing table, which is read without locks.
 final class BrokerShared: Sendable {
-    /// As of the start. The limits that can change are in `current`, and in each `Shard.configuration`.
+    /// The configuration at startup. The limits that can change are in `current`, and in each `Shard.configuration`.
     let configuration: BrokerConfiguration
     let current: Mutex<BrokerConfiguration>
     let mailboxes: [ShardMailbox]
@@ -21,13 +21,13 @@ final class BrokerShared: Sendable {
     let retained: RetainedStore
     /// This node's topics under `$SYS`. Peers do not get them.
     let systemRetained = RetainedStore(limits: RetainedLimits(countMax: 1000, bytesMax: 1024 * 1024))
-    /// Adds to `$SYS` what is not of the broker alone.
+    /// Sources of `$SYS` topics from outside the broker.
     let systemTopics = Mutex<[@Sendable () async -> [(name: String, value: String)]]>([])
     let startedAt = NIODeadline.now()
     let directory = SessionDirectory()
     let stragglers = Stragglers()
     let bridges: BridgeRegistry
-    /// The bridge sessions whose state is on its way to a new slot, by bridge name.
+    /// The bridge sessions whose state is being transferred to a new slot, by bridge name.
     let bridgeHandOvers: Mutex<[String: BridgeSessionStatus]> = Mutex([:])
     let reconciliation: ReconciliationState = ReconciliationState()
     let absence = AbsenceState()
@@ -35,9 +35,9 @@ final class BrokerShared: Sendable {
     let wills: WillRegistry = WillRegistry()
     /// The first shard's stream of message identities. Those of the other shards follow.
     let firstStream: UInt64
-    /// QoS 2 messages of peers, in case that their publishers send them again.
+    /// QoS 2 messages received from peers, remembered in case their publishers retransmit them.
     let takenMessages = Mutex(TakenMessages())
-    /// By which peers know this process; set with the copies.
+    /// The boot epoch by which peers know this process. It is set together with replication.
     let nodeEpoch = Atomic<UInt64>(0)
     /// How many peers are attached. Without peers a retained message needs no copy for them.
     let peerCount = Atomic<Int>(0)
@@ -57,15 +57,15 @@ final class BrokerShared: Sendable {
     /// Peers that get only the messages for their persistent sessions, because they have long stopped confirming any.
     let stalledPeers = PeerSet()
     let storageFault = StorageFault()
-    /// By which share groups are spread over the nodes.
+    /// The node hashes with which share groups distribute messages across nodes.
     let nodeHashes = Mutex(ShareChooser.NodeHashes())
-    /// Is told of route changes, once there are peers.
+    /// Receives route changes, once there are peers.
     let observer = Mutex<(any BrokerObserver)?>(nil)
-    /// Is told who comes and goes.
+    /// Receives client connections and disconnections.
     let clientChanges = Mutex<ClientChangeHandler?>(nil)
     /// Nil unless the node is one of a gateway pair.
     let virtualAddress: Mutex<VirtualAddressState?> = Mutex(nil)
-    /// Sessions are claimed also while there are no peers: this node may have them as copies.
+    /// Whether sessions are claimed even while there are no peers, because this node may hold them in a replica.
     let alwaysClaims = Atomic(false)
     /// Finds sessions at other nodes, once there are peers.
     let sessionClaims = Mutex<(any SessionClaims)?>(nil)
@@ -76,7 +76,7 @@ final class BrokerShared: Sendable {
     /// Who may connect and what they may do.
     let access: AccessControl
     let admission: Admission
-    /// Whether new clients are let in.
+    /// Whether new clients are accepted.
     let takesClients = Atomic(true)
     let events = EventReaders()
     let clientEvents: ClientEventPublisher = ClientEventPublisher()
@@ -87,7 +87,7 @@ final class BrokerShared: Sendable {
     let traces = ClientTraces()
     let discards = Mutex(DiscardLog())
     let writeRate = Mutex(WriteRate())
-    /// The memory limit in bytes, 0 for none; and how often it was exceeded.
+    /// The memory high-water mark in bytes (0 for none), and how often it was exceeded.
     let memoryMarkBytes = Atomic<Int>(0)
     let memoryAlarms = Atomic<UInt64>(0)
     /// Memory is so short that new clients are refused.
@@ -98,7 +98,7 @@ final class BrokerShared: Sendable {
     let clock: SteadyClock
     /// The wall clock, in milliseconds since the Unix epoch.
     let wallClock: @Sendable () -> UInt64
-    /// Names the machine's present boot; nil if the system does not tell.
+    /// Identifies the machine's current boot; nil if the system does not report it.
     let boot: String?
     private let stamps = Mutex(HybridClock(leadMax: ClockReading.differenceMax))
     /// Orders sessions. Its time may run ahead without a bound: it is only compared, never read as a time.

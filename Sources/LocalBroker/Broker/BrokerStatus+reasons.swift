@@ -20,7 +20,7 @@ extension BrokerStatus {
         ]
     }
 
-    /// Actions that clients were not allowed.
+    /// Client actions that were refused.
     package var refused: [(name: String, count: UInt64)] {
         [
             ("connect", self.statistics.connectionsRefused),

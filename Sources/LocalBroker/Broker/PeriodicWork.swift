@@ -1,10 +1,10 @@
 import Support
 import Synchronization
 
-/// What a broker does again and again until it stops.
+/// Work that a broker repeats until it stops.
 ///
-/// Unlike a repeated task of an event loop it can be waited for. What is still under way when the loops shut down would
-/// call loops that are gone.
+/// Unlike an event loop's repeated task, it can be awaited. That matters because work that is still running when the
+/// event loops shut down would submit tasks to stopped loops.
 final class PeriodicWork: Sendable {
     private let tasks = Mutex<[(task: Task<Void, Never>, mayHang: Bool)]>([])
     private let timers: Mutex<[AlignedTimer]> = Mutex([])
@@ -25,7 +25,7 @@ final class PeriodicWork: Sendable {
         self.tasks.withLock { $0.append((task, mayHang)) }
     }
 
-    /// Ends it all. Returns when nothing is under way any more but what may hang.
+    /// Cancels all work and waits for it to finish, except for work that may hang.
     func stop() async {
         for timer in self.timers.withLock({ exchange(&$0, with: []) }) { timer.cancel() }
         let tasks = self.tasks.withLock { tasks in

@@ -28,8 +28,8 @@ package final class AcceptPause: ChannelDuplexHandler {
         self.logger = logger
     }
 
-    /// Adds one to a listener that is about to be opened. It must be nearer to the socket than all handlers that ask
-    /// for connections.
+    /// Adds a pause handler to a listener that is about to be opened. It must be closer to the socket than any handler
+    /// that requests reads.
     package static func add(to listener: any Channel, logger: Logger) throws {
         try listener.pipeline.syncOperations.addHandler(AcceptPause(logger: logger))
     }
@@ -95,7 +95,7 @@ enum AcceptShortage: Equatable {
         }
     }
 
-    /// Notes a shortage of the process. Returns whether it is the first for a while.
+    /// Records a shortage. Returns whether it is the first one in a while.
     static func isNew(now: NIODeadline) -> Bool {
         self.last.withLock { last in
             defer { last = now }

@@ -3,12 +3,12 @@ import Synchronization
 
 /// Counts connections against their limits. Shared by all loops, and used when a connection opens or closes.
 package final class Admission: Sendable {
-    /// How many connections beyond the limit may wait for their CONNECT, to be told the reason. Further ones are closed
-    /// at once.
+    /// How many connections beyond the limit may wait to be refused with a CONNACK. Further ones are closed
+    /// immediately.
     static let answeredMax = 256
 
     private let connectionLimit: Atomic<Int> = Atomic(0)
-    /// As `answeredMax`, but less if the process may open only few files.
+    /// `answeredMax`, or less if the process's open file limit is low.
     private let answered: Int
     /// `Int.max` for no limit.
     private let perOriginMax: Atomic<Int> = Atomic(0)
@@ -32,7 +32,7 @@ package final class Admission: Sendable {
     /// Connections that are open.
     var count: Int { self.open.load(ordering: .relaxed) }
 
-    /// Counts a connection in any case; `leave` must follow.
+    /// Counts a connection, even one that exceeds a limit. `leave` must follow.
     ///
     /// - Returns: the limit that it exceeds, if any.
     func enter(_ listener: ListenerContext) -> Limit? {

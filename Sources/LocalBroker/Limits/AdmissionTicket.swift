@@ -1,6 +1,6 @@
 import NIOCore
 
-/// The places that one connection takes in the counts of `Admission`.
+/// Records what one connection has added to the counts of `Admission`.
 struct AdmissionTicket {
     /// The limit that the connection exceeds, if any.
     let limit: Limit?

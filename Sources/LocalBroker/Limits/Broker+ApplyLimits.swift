@@ -48,7 +48,8 @@ extension BrokerConfiguration {
             .retainedLimits(count: self.maximumRetainedMessages, bytes: self.maximumRetainedBytes)
     }
 
-    /// Packet sizes, Receive Maximum and topic aliases stay, because clients and peers have been told them.
+    /// Packet sizes, Receive Maximum and topic aliases do not change, because they have been announced to clients and
+    /// peers.
     fileprivate mutating func adoptLimits(of new: BrokerConfiguration) {
         self.connectTimeoutSeconds = new.connectTimeoutSeconds
         self.maximumConnections = new.maximumConnections

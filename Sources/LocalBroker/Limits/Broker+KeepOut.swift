@@ -4,8 +4,8 @@ import Support
 import Synchronization
 
 extension Broker {
-    /// Refuses a client identifier for a while, also after a restart if the broker has a storage. A connected client
-    /// stays connected: see `disconnect`.
+    /// Temporarily bans a client identifier. The ban survives a restart if the broker has storage. A connected client
+    /// stays connected; see `disconnect`.
     ///
     /// - Parameter seconds: 0 lifts the ban.
     /// - Returns: false if the storage failed. The change is then in force until the broker stops.

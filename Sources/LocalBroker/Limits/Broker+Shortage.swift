@@ -1,13 +1,13 @@
 package import NIOCore
 import Synchronization
 
-/// What a client that connects now would be refused for.
+/// The reason that a client connecting now would be refused.
 package enum Shortage: String, Sendable {
     case memory, connections
 }
 
 extension Broker {
-    /// Nil if a client would be let in. Safe on any thread.
+    /// Nil if a client would be accepted. Safe on any thread.
     package var shortage: Shortage? {
         if self.shared.refusesForMemory.load(ordering: .relaxed) { return .memory }
         let admission = self.shared.admission
@@ -22,6 +22,6 @@ extension Broker {
     /// The folders with data that was set aside, as of the start.
     package var retiredFolders: [String] { self.storage?.host.retiredFolders ?? [] }
 
-    /// Those that serve clients.
+    /// The event loops that serve clients.
     package var eventLoops: [any EventLoop] { self.shards.map(\.eventLoop) }
 }

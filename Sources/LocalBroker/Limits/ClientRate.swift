@@ -12,9 +12,9 @@ final class ClientRate {
         self.bytes = configuration.clientByteRate.map { TokenBucket($0, now: now) }
     }
 
-    /// Counts what a read brought.
+    /// Counts the messages and bytes of a read.
     ///
-    /// - Returns: how long to pause reading from the client; zero if it may go on.
+    /// - Returns: how long to pause reading from the client; zero for no pause.
     func spend(messages messageCount: Int, bytes byteCount: Int, now: NIODeadline) -> TimeAmount {
         self.messages?.spend(messageCount, now: now)
         self.bytes?.spend(byteCount, now: now)

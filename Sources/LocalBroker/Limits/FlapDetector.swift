@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Finds clients that connect again and again, and has them refused for a while.
+/// Detects clients that reconnect too often, and refuses them temporarily.
 ///
 /// A value without a clock. Its table is bounded: if it is full, further clients are not watched until others are
 /// forgotten.
@@ -8,8 +8,8 @@ struct FlapDetector: Sendable {
     /// Clients watched at a time.
     static let countMax = 10_000
 
-    /// A client by identifier and user. With the identifier alone, anybody could have another user's client refused by
-    /// connecting in its name.
+    /// A client, identified by both client ID and user name. With the client ID alone, anyone could get another user's
+    /// client banned by connecting with its ID.
     struct Client: Hashable {
         var id: ClientID
         var userName: UserName?

@@ -1,8 +1,8 @@
 import NIOCore
 
-/// Clients that are not let in for a while, as somebody has said so. A value without a clock.
+/// The client IDs that are temporarily banned on request. A value without a clock.
 struct KeptOutClients: Sendable {
-    /// If there are more, the one whose time is over first is let in again.
+    /// Beyond this limit, the ban that would end first is lifted.
     static let countMax = 10_000
 
     private var ends: [ClientID: NIODeadline] = [:]
@@ -21,7 +21,7 @@ struct KeptOutClients: Sendable {
         }
     }
 
-    /// - Parameter end: a time that has passed lets the client in again.
+    /// - Parameter end: when the ban ends; a time in the past lifts it.
     /// - Returns: the clients whose entries have been lifted, have expired or had to make room.
     @discardableResult
     mutating func keepOut(_ client: ClientID, until end: NIODeadline, now: NIODeadline) -> [ClientID] {

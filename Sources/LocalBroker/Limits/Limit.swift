@@ -2,7 +2,7 @@ import Protocol
 
 /// The limits that clients can reach, counted and logged in the same way.
 enum Limit: Int, CaseIterable {
-    /// Closed at once: too many connections beyond a limit wait already.
+    /// The connection was closed immediately, because too many others were already waiting to be refused.
     case accept
     case connections
     case listenerConnections

@@ -1,4 +1,4 @@
-/// The shares of the memory high-water mark that stored data may take, so that it never keeps clients out.
+/// The shares of the memory high-water mark that stored data may use, so that it never causes clients to be refused.
 struct MemoryBudget: Sendable {
     /// What a retained message takes besides its topic and record.
     private static let retainedOverheadBytes: Int = 150

@@ -1,24 +1,25 @@
 import NIOCore
 
-/// Decides how much less the broker takes in while the process uses too much memory.
+/// Decides how far the broker reduces its limits while the process uses too much memory.
 ///
-/// The limit must not be exceeded, so measures begin before it is reached: they take time, and memory grows meanwhile.
+/// The high-water mark must not be exceeded. Countermeasures begin below it, because they take time and memory keeps
+/// growing meanwhile.
 ///
-/// * Above 7/8 of the limit a *level* rises fast, with each sample that is no better than the last. Each level takes a
-///   sixth off what may wait for one client. So clients that hold the most are hit first, and those that keep up notice
-///   nothing.
-/// * Below 3/4 the level falls slowly. So memory settles in between, instead of filling and emptying in turn.
-/// * From 15/16 on, new clients are refused until memory is below 7/8.
+/// - Above 7/8 of the mark, the memory *level* rises quickly, with each sample that is no lower than the last. Each
+///   level reduces the per-client queue limit by a sixth. Clients with the largest backlogs are thus affected first,
+///   and those that keep up are not affected.
+/// - Below 3/4, the level falls slowly. Memory therefore settles in between instead of oscillating.
+/// - Above 15/16, new clients are refused until memory is below 7/8.
 ///
 /// A value without IO or clock.
 struct MemoryGovernor: Sendable {
-    /// At the highest level, 64 MiB have become 64 KiB.
+    /// At the highest level, a limit of 64 MiB is reduced to 64 KiB.
     static let levelMax = 40
     static let rise = 8
     static let fallInterval = TimeAmount.seconds(1)
     static let calmInterval = TimeAmount.seconds(1)
     static let watchfulInterval = TimeAmount.milliseconds(10)
-    /// How fast memory may grow. The next sample is taken before the limit for shedding can be reached.
+    /// The assumed maximum growth rate. The next sample is taken before memory can reach the shedding threshold.
     static let bytesPerMillisecond = 1024 * 1024
     /// How long the allocator may keep free memory.
     static let trimInterval = TimeAmount.seconds(10)
@@ -49,7 +50,7 @@ struct MemoryGovernor: Sendable {
     private var fallDue: NIODeadline?
     private var trimDue: NIODeadline?
 
-    /// Above this, less may wait.
+    /// Above this, queue limits are reduced.
     private var sheddingBytes: Int { self.markBytes - self.markBytes / 8 }
     /// Above this, clients are refused.
     private var refusalBytes: Int { self.markBytes - self.markBytes / 16 }

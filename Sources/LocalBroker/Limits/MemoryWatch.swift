@@ -3,7 +3,7 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// Samples the process's memory and tells the shards how much less to take in. Owned by the first shard's event loop.
+/// Samples the process's memory and sends the memory level to the shards. Owned by the first shard's event loop.
 final class MemoryWatch {
     private var trims: TrimSchedule = TrimSchedule()
     private var governor: MemoryGovernor
@@ -11,7 +11,7 @@ final class MemoryWatch {
     private let eventLoop: any EventLoop
     private let residentBytes: () -> Int?
 
-    /// Nil if the system does not tell the memory.
+    /// Nil if the system does not report resident memory, or for a promoted replica.
     init?(shared: BrokerShared, eventLoop: any EventLoop, residentBytes: @escaping () -> Int?) {
         guard residentBytes() != nil, shared.configuration.standsIn == nil else { return nil }
         shared.applyMemoryMark(shared.configuration.memoryMark)
@@ -21,7 +21,7 @@ final class MemoryWatch {
         self.residentBytes = residentBytes
     }
 
-    /// Without a limit, it is beyond any machine's memory.
+    /// The high-water mark in bytes. If there is none, a value beyond any machine's memory.
     private static func markBytes(_ shared: BrokerShared) -> Int {
         let mark: Int = shared.memoryMarkBytes.load(ordering: .relaxed)
         return mark > 0 ? mark : 1 << 50
@@ -62,7 +62,7 @@ final class MemoryWatch {
         }
         let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
         let now = self.eventLoop.now
-        // While nothing is short, the sample shares its wake-up with other work of every second.
+        // While memory is plentiful, the sample shares a wake-up with the other work that runs every second.
         let isCalm = directive.nextSample >= MemoryGovernor.calmInterval
         self.eventLoop.scheduleTask(deadline: isCalm ? now.nextSecond : now + directive.nextSample) {
             bound.value.sample()

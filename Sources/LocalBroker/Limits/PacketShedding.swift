@@ -1,12 +1,12 @@
 import NIOCore
 import Protocol
 
-/// Removes QoS 0 messages from the packets that wait for a client which does not keep up.
+/// Removes QoS 0 messages from the outbound buffer of a slow client.
 enum PacketShedding {
-    /// Removes a buffer's first QoS 0 messages until `keepBytes` are left, or no such message is.
+    /// Removes a buffer's oldest QoS 0 messages until at most `keepBytes` remain, or no such message is left.
     ///
-    /// The bytes after them do not move: these may be many, and a thousand buffers may be treated in a row. A message
-    /// that sets a topic alias stays, as later ones may use the alias.
+    /// The remaining bytes are not moved, since they may be many and a thousand buffers may be processed in a row. A
+    /// message that sets a topic alias stays, as later ones may use the alias.
     ///
     /// - Parameters:
     ///   - head: how many bytes at the beginning belong to a packet that was sent in part. They stay.

@@ -38,15 +38,15 @@ struct QueueSpace: Sendable {
     private var database: (size: Int, used: Int) = (0, 0)
     private var replicaUse: Int = 0
 
-    /// The free space, and that which this node's database and the replicas here take. If another program fills the disk
-    /// for a while, publishers should wait, rather than have their messages acknowledged and dropped.
+    /// The free space plus the space of this node's database and replicas, at its recent maximum. If another program
+    /// fills the disk temporarily, publishers should wait rather than have their messages acknowledged and dropped.
     var capacity: Int { self.capacities.highest }
 
-    /// Replicas count, because a failover moves their queues into the database. They do so only after a while, because
-    /// a queue that has just moved is in both.
+    /// Replicas count, because a failover moves their queues into the database. They count only after a delay, because
+    /// a queue that has just migrated is in both.
     private var used: Int { max(self.database.used, self.totalUse.lowest) }
 
-    /// - Parameter hasObsoleteQueues: `used` includes queues that have moved or ended, and are being deleted.
+    /// - Parameter hasObsoleteQueues: `used` includes queues that have migrated or ended, and are being deleted.
     mutating func onDatabase(size: Int, used: Int, free: Int, hasObsoleteQueues: Bool = false, now: NIODeadline) {
         self.database = (size, hasObsoleteQueues ? min(used, self.database.used) : used)
         self.note(capacity: free + size, now: now)

@@ -41,8 +41,8 @@ extension Shard {
         return isAllowed
     }
 
-    /// If there are too many sessions, a client without one is granted one that ends with its connection. That breaks
-    /// no promise, while ending another client's session would.
+    /// Above the session limit, a client without a session gets one that ends with its connection. That breaks no
+    /// guarantee, whereas ending another client's session would.
     func limitSessions(_ connection: Connection, _ request: inout SessionRequest) {
         guard !connection.isBridgeLink else { return }
         guard request.expirySeconds > 0, self.shared.directory.count > self.configuration.maximumSessions
@@ -66,7 +66,7 @@ extension Shard {
         if !isShedding { self.shedSome() }
     }
 
-    /// Sheds what waits in connections, some at a time, so that the loop is not blocked.
+    /// Sheds the backlogs of a few connections at a time, so that the loop is not blocked.
     private func shedSome() {
         self.beginTick()
         let end = self.turnEnd()

@@ -12,7 +12,7 @@ package struct FillingQueue: Sendable {
 
 /// The limits of a session's queue, and what happens when it reaches them.
 extension Shard {
-    /// So short a queue always has room on the disk, which spares most messages the calculation.
+    /// A queue this short always has room on the disk, so most messages skip the calculation.
     private static let shortQueueBytes: Int = 16 << 10
 
     private func isOnDisk(_ session: Session) -> Bool { self.limits.usesDisk && session.state.storedNumber != 0 }
@@ -29,14 +29,14 @@ extension Shard {
     /// The limit for `OutboundLog.byteCount`, unless memory is short.
     func bytesMax(of session: Session) -> Int {
         guard self.followsDisk(session) else { return self.configuration.maximumQueuedBytes }
-        // A queue that is moving takes its space twice for a while.
+        // A migrating queue temporarily takes twice its space.
         guard session.phase == .present, session.sink == nil, !session.isUniting else { return .max }
         guard session.connection != nil else { return self.diskBytesMax(of: session, isConnected: false) }
         return max(self.diskBytesMax(of: session, isConnected: true), self.configuration.maximumQueuedBytes)
     }
 
     private func diskBytesMax(of session: Session, isConnected: Bool) -> Int {
-        // The sessions of a promoted replica are about to move.
+        // The sessions of a promoted replica are about to migrate.
         guard let bytes: Int = self.shared.storage?.space?.queueBytesMax(isConnected: isConnected) else { return .max }
         return max(Self.shortQueueBytes, bytes - session.state.log.waitingCount * QueueSpace.rowBytes)
     }
@@ -58,8 +58,8 @@ extension Shard {
             && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
     }
 
-    /// Whether a connected client's queue is long enough for backpressure. The rest of the limit is for messages that are
-    /// already under way. Call it only if the queue exceeds a quarter of a configured limit.
+    /// Whether a connected client's queue is long enough for backpressure. The rest of the limit is for messages that
+    /// are already in flight. Call it only if the queue exceeds a quarter of a configured limit.
     func isNearLimit(_ session: Session) -> Bool {
         let bytes: Int =
             self.followsDisk(session)
@@ -90,7 +90,7 @@ extension Shard {
             // It is not the client's fault if memory is short.
             if self.limits.memoryLevel == 0 { session.connection?.condemn() }
         }
-        // A message that the client gets at once takes no memory for long.
+        // A message that the client receives immediately holds memory only briefly.
         if self.limits.memoryLevel > 0, session.state.log.waitingCount == 0, session.connection?.isTaking == true {
             return true
         }

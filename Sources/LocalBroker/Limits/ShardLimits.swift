@@ -4,29 +4,29 @@ import Support
 
 /// The limits that a shard checks for each message. Some change with the memory level.
 struct ShardLimits {
-    /// How many bytes may wait for a client that takes nothing, however short memory is.
+    /// The minimum per-client queue limit in bytes, however short memory is.
     static let floorBytes = 64 * 1024
     static let clientLinesMax = 100
 
     private var configuredBytes: Int = 0
-    /// A topic of at most so many bytes cannot exceed the limits.
+    /// A topic of at most this many bytes cannot exceed the limits.
     private(set) var uncheckedTopicBytes: Int = 0
-    /// Whether QoS 0 messages wait for absent clients.
+    /// Whether QoS 0 messages are queued for offline clients.
     private(set) var queuesAtMostOnce: Bool = false
     /// 0 while there is enough memory; see `MemoryGovernor`.
     private(set) var memoryLevel = 0
     /// Whether memory is so short that new clients are refused.
     private(set) var refusesClients = false
-    /// How many bytes may wait for a client in its session, and as many again in its connection.
+    /// The maximum bytes queued for a client in its session, and separately in its connection.
     private(set) var queuedBytesMax: Int = 0
     /// Whether stored queues are limited by the disk instead of by the default limits.
     private(set) var usesDisk: Bool = false
-    /// Log lines about each limit.
+    /// The rate limit for log lines about each limit.
     private var limitLines = [Allowance](repeating: Allowance(in: .seconds(10)), count: Limit.allCases.count)
-    /// Log lines about what clients do, however many they are.
+    /// The rate limit for log lines about clients, shared by all of them.
     var clientLines = Allowance(most: Self.clientLinesMax, in: .seconds(10))
-    /// Many clients connect again after a network failure. Their lines have a budget of their own, so that they hide no
-    /// others.
+    /// A separate rate limit for log lines about takeovers. Many clients reconnect after a network failure, and those
+    /// lines must not crowd out others.
     var takeoverLines = Allowance(most: Self.clientLinesMax, in: .seconds(10))
 
     var retainedQueueBudget = RetainedQueueBudget()
@@ -51,7 +51,7 @@ struct ShardLimits {
         )
     }
 
-    /// What is left of 64 after each of four levels. Every four levels halve it.
+    /// 64 × 2^(−n/4) for n = 0 to 3, so that the queue limit halves every four memory levels.
     private static let quarters = [64, 54, 45, 38]
 
     mutating func setMemory(level: Int, refusesClients: Bool) {
@@ -63,7 +63,8 @@ struct ShardLimits {
 
     /// A limit was reached.
     ///
-    /// - Returns: nil if no line is due; else how often it was reached since the last one, this time included.
+    /// - Returns: nil if no log line is due; otherwise how often the limit was reached since the last line, including
+    ///   now.
     mutating func takeLine(about limit: Limit, now: NIODeadline) -> Int? {
         self.limitLines[limit.rawValue].takeLine(now).map { $0 + 1 }
     }

@@ -5,7 +5,7 @@ struct StoredKeepOut: Equatable, Sendable {
     private static let prefix: String = "keep-out/"
 
     var client: ClientID
-    /// On the storage's steady clock.
+    /// On the storage's monotonic clock.
     var endMilliseconds: UInt64
 
     /// Base64 keeps identifiers apart that are equal as Swift strings but differ in their bytes.

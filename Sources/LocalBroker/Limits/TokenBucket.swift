@@ -2,8 +2,8 @@ import NIOCore
 
 /// Limits an average rate and lets bursts through.
 ///
-/// It counts what has already happened, as one read brings many messages. So the bucket may go below zero, and then
-/// tells how long to wait until it is not.
+/// It counts events after they have happened, since one read can bring many messages. The bucket may therefore go
+/// negative, and then reports how long to wait.
 struct TokenBucket: Sendable {
     private let perSecond: Double
     private let burst: Double

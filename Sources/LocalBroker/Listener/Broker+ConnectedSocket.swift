@@ -8,8 +8,8 @@ import Darwin
 #endif
 
 extension Broker {
-    /// Opens a connection to this broker within the process, for a client that has come in another way. It must begin with a PROXY
-    /// header that names the client, and a WebSocket request for `/mqtt`.
+    /// Opens an in-process connection to this broker, for a client that arrived through another server. The stream must
+    /// begin with a PROXY header that names the client, followed by a WebSocket request for `/mqtt`.
     ///
     /// - Returns: the client's end, which the caller owns; nil if there are no more sockets.
     package func connectWebSocket(forAdministrator: Bool = false) async -> CInt? {
@@ -27,7 +27,7 @@ extension Broker {
             acceptsProxyProtocol: true
         )
         let listener: BrokerConfiguration.Listener = self.shared.configuration.withListenerAccess(console)
-        // It reads files only for TLS.
+        // The context reads files only for TLS, so this neither blocks nor throws.
         guard
             let context = try? ListenerContext(
                 listener,
@@ -43,7 +43,7 @@ extension Broker {
             }
             .withConnectedSocket(ends[0]).get()
         guard connected == nil else { return ends[1] }
-        // NIO has closed the other one.
+        // NIO has closed the broker's end.
         close(ends[1])
         return nil
     }

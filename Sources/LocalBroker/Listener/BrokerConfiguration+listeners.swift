@@ -1,7 +1,7 @@
 public import Protocol
 
 extension BrokerConfiguration {
-    /// An address that MQTT clients connect to, and the settings for those who do.
+    /// An address that MQTT clients connect to, and the settings for those clients.
     ///
     /// `tls` and `webSocket` are independent of each other: each combination is possible.
     public struct Listener: Sendable {
@@ -18,7 +18,7 @@ extension BrokerConfiguration {
         public var host: String
         /// Restricts the listener to one IP version; nil for whichever `host` has.
         public var ipVersion: IPVersion?
-        /// 0 takes a free port.
+        /// The TCP port; 0 selects a free one.
         public var port: Int
         /// Which clients are served without credentials; nil for the default:
         /// * nobody, if `BrokerConfiguration.access` sets up authentication or any listener has a password file,
@@ -38,30 +38,30 @@ extension BrokerConfiguration {
         public var webSocket: WebSocketOptions?
         /// Whether every connection begins with a PROXY protocol header, version 1 or 2, that names the client's address.
         ///
-        /// A connection without one is closed. Only proxies may be able to reach the listener, as a header can claim
-        /// any address.
+        /// A connection without one is closed. Make sure that only proxies can reach the listener, as a header can
+        /// claim any address.
         public var acceptsProxyProtocol: Bool
         /// How many connections this listener may have. Beyond that CONNECT is answered with 0x89. Nil for no limit of
         /// its own.
         public var maximumConnections: Int?
         /// How fast connections are accepted. Others wait in the system's backlog. Nil for no limit.
         public var connectRate: Rate? = Rate(perSecond: 10_000)
-        /// How many connections may wait in the system's backlog until they are accepted. Beyond that clients have to try
-        /// again, which their systems do by themselves. The system may have a lower limit: `net.core.somaxconn` of Linux.
+        /// The maximum number of connections in the system's accept backlog. Beyond it, the clients' operating systems
+        /// retry automatically. The system may have a lower limit, such as `net.core.somaxconn` on Linux.
         public var backlog = 4096
-        /// The path of a Unix socket to listen on, in place of `host` and `port`. Its clients count as those of a private
-        /// address. Whoever may enter its folder can connect.
+        /// The path of a Unix socket to listen on, instead of `host` and `port`. Its clients count as having a private
+        /// address. Any user with access to the socket's directory can connect.
         public var socketPath: String?
-        /// Put in front of all topics and filters of the listener's clients, and taken from the topics that they get:
-        /// `hall2/`. Rules and hooks see the whole topic. It ends with a slash.
+        /// A prefix that ends with a slash, such as `hall2/`. It is added to the topics and filters of the listener's
+        /// clients, and removed from the topics that they receive. ACLs and hooks see the full topic.
         public var mountPoint: String?
-        /// Subscriptions are granted no higher QoS, and a client that publishes with a higher one is disconnected.
+        /// The maximum QoS granted to subscriptions. A client that publishes at a higher QoS is disconnected.
         public var maximumQoS = QoS.exactlyOnce
         /// The versions of MQTT that are served.
         public var protocolVersions = ProtocolVersion.allCases
-        /// Whether a client may leave its identifier to the broker.
+        /// Whether a client may connect with an empty identifier, so that the broker assigns one.
         public var allowsEmptyClientID = true
-        /// What the identifiers begin with that the broker assigns: up to 64 printable ASCII characters without spaces.
+        /// The prefix of assigned client identifiers: up to 64 printable ASCII characters without spaces.
         public var assignedClientIDPrefix = "dunlin-"
         /// Whether a client's user name replaces its identifier. Clients without one are refused.
         public var usesUserNameAsClientID = false
@@ -86,14 +86,15 @@ extension BrokerConfiguration {
 }
 
 extension BrokerConfiguration.Listener {
-    /// Certificates, and what clients' certificates must be like. The files are read at the start, and again when they
-    /// change or on `Broker.reload()`. If one is wrong then, that is logged and the earlier content stays in force.
+    /// The listener's certificate and the requirements for client certificates. The files are read at startup, and
+    /// again when they change or on `Broker.reload()`. If a reloaded file is invalid, the error is logged and the
+    /// previous content stays in use.
     public struct TLSOptions: Sendable {
         /// Whether clients need a certificate.
         public enum ClientCertificates: Sendable {
             /// No certificate is asked for.
             case none
-            /// A client may do without a certificate, but one that it shows must be valid.
+            /// A client need not present a certificate, but one that it presents must be valid.
             case optional
             /// A client without a valid certificate is refused in the handshake.
             case required
@@ -105,7 +106,7 @@ extension BrokerConfiguration.Listener {
             case v13
         }
 
-        /// The broker's certificate and the chain that leads to its authority, in PEM and in any order.
+        /// The broker's certificate and the chain that leads to its CA, in PEM and in any order.
         public var certificateFile: String
         /// The certificate's private key, in PEM, without a passphrase.
         public var privateKeyFile: String
@@ -144,13 +145,13 @@ extension BrokerConfiguration.Listener {
         }
     }
 
-    /// What a WebSocket client must ask for.
+    /// The requirements for a WebSocket client's request.
     public struct WebSocketOptions: Sendable {
         /// The path of the request, without a query. `/` is served as well.
         public var path: String
-        /// The origins that a browser's page or an app may have (`https://example.org`, `capacitor://localhost`); nil
-        /// for the default: any. On a listener that trusts clients for their private address alone, the default is
-        /// apps, and pages on `localhost` or private IP addresses.
+        /// The allowed origins of web pages and apps, such as `https://example.org` or `capacitor://localhost`.
+        /// Defaults to `nil`, which allows any. On a listener that trusts clients for their private address alone,
+        /// `nil` allows only apps, and pages on `localhost` or private IP addresses.
         ///
         /// A browser lets any page open a WebSocket to any address that it can reach, and the broker sees only the
         /// browser's address.

@@ -1,6 +1,6 @@
 import NIOCore
 
-/// The other protocol that somebody speaks to a listener, as far as its first bytes tell.
+/// A protocol that the listener does not expect, as recognised from a connection's first bytes.
 enum ForeignProtocol: Equatable {
     case tls
     case http
@@ -11,7 +11,7 @@ enum ForeignProtocol: Equatable {
     case plain
     /// The first word of another text protocol: AMQP, SMTP, Redis, … What follows it may be a secret, and is not kept.
     case text(String)
-    /// Another MQTT packet than CONNECT, or something unknown; with its first byte.
+    /// An MQTT packet other than CONNECT, or unknown data, with its first byte.
     case other(UInt8)
 
     private static let httpMethods = [
@@ -54,7 +54,7 @@ enum ForeignProtocol: Equatable {
         }
     }
 
-    /// For the log: what it looks like, and what to do about it.
+    /// A log message that names the protocol and the remedy.
     func advice(for listener: BrokerConfiguration.Listener) -> String {
         let isSecure = listener.tls != nil
         let isWeb = listener.webSocket != nil

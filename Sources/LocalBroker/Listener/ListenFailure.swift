@@ -10,7 +10,7 @@ import Darwin
 
 /// Why an address cannot be listened on, with advice.
 package enum ListenFailure {
-    /// Tries for a moment to listen on a port: the reason if that fails, else nil. Port 0 checks the host alone.
+    /// Briefly listens on a port, and returns the reason if that fails. Port 0 checks only the host.
     package static func reason(host: String, port: Int) async -> String? {
         do {
             // Without this option a port stays taken for a minute after its last connection.

@@ -8,12 +8,13 @@ final class ListenerContext: Sendable {
     let configuration: BrokerConfiguration.Listener
     /// The certificates in force; nil for a listener without TLS.
     let tls: TLSContext?
-    /// The pages whose browsers may open a WebSocket.
+    /// The web origins that may open a WebSocket.
     private let origins: WebSocketOrigins
     /// The largest payload of a WebSocket frame, in bytes.
     private let webSocketPayloadMax: Int
     let mountPoint: MountPoint?
-    /// Whether messages have a mount point, or may be of a kind that is not served.
+    /// Whether incoming messages need extra checks, because of a mount point, a restriction on QoS or retained
+    /// messages, or a bridge.
     let checksMessages: Bool
     /// Replaces `configuration.connectRate`, because it can change.
     let connectRate: Mutex<BrokerConfiguration.Rate?>
@@ -23,7 +24,7 @@ final class ListenerContext: Sendable {
     let isPaced: Bool
     /// The web console has authenticated this host's administrator, who needs no MQTT credentials.
     let isForAdministrator: Bool
-    /// Whether nothing is between the socket and `Connection`, so that this gets the socket's reads directly.
+    /// Whether no handler is between the socket and `Connection`, which then receives the socket's reads directly.
     let isBare: Bool
     /// Whether the socket sends exactly what `Connection` writes.
     let writesToSocket: Bool
@@ -69,7 +70,7 @@ final class ListenerContext: Sendable {
         let connection = Connection(shard: shard, listener: self)
         if let options = channel.syncOptions {
             try options.setOption(.maxMessagesPerRead, value: 1)
-            // Where `Connection` writes to the socket, NIO never has more waiting than it allows by itself.
+            // When `Connection` writes to the socket itself, NIO's buffer never exceeds the default water mark.
             if !self.writesToSocket {
                 try options.setOption(.writeBufferWaterMark, value: .init(low: 64 * 1024, high: 256 * 1024))
             }

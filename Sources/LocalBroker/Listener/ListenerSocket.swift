@@ -20,7 +20,7 @@ import Darwin
 package enum ListenerSocket {
     /// Checks that a socket could be made there. Changes nothing.
     ///
-    /// - Parameter mayBeInUse: whoever listens there will end before.
+    /// - Parameter mayBeInUse: whether the process that listens there now will have exited by the start.
     package static func check(_ path: String, mayBeInUse: Bool = false) async throws(BrokerError) {
         let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
         guard faccessat(AT_FDCWD, folder, W_OK | X_OK, AT_EACCESS) == 0 else {
@@ -36,7 +36,7 @@ package enum ListenerSocket {
             let client = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connectTimeout(.seconds(1))
             try await client.connect(unixDomainSocketPath: path).get().close(promise: nil)
         } catch let error as IOError where error.errnoCode == ECONNREFUSED {
-            // A process that was killed has left it.
+            // The socket file was left by a process that was killed.
             return
         } catch {
             throw Self.failure(path, "it may be in use: \(plainDescription(of: error))")
@@ -48,7 +48,7 @@ package enum ListenerSocket {
         try await Self.check(path)
         do {
             let channel = try await bootstrap.bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true).get()
-            // As a port on loopback it is open to all users of the host, unless its folder is not.
+            // Like a loopback port, the socket is open to all users of the host, unless its directory restricts access.
             chmod(path, 0o666)
             return channel
         } catch {

@@ -1,6 +1,6 @@
 import Protocol
 
-/// The branch of topics that is all that the clients of a listener see.
+/// The topic subtree to which a listener's clients are confined.
 package struct MountPoint: Sendable {
     package static let valid =
         "a topic prefix that ends with a slash, has no wildcards and does not start with $, such as hall2/"
@@ -16,13 +16,13 @@ package struct MountPoint: Sendable {
         }
     }
 
-    /// A client's filter as the broker has it.
+    /// Adds the mount point to a client's filter.
     func mounted(_ filter: [UInt8]) -> [UInt8] {
         let part = TopicRules.matchingPart(of: filter)
         return Array(filter[..<part.startIndex]) + self.bytes + part
     }
 
-    /// A topic as the client has it; nil if it is not in the branch.
+    /// Removes the mount point from a topic; nil if the topic is outside it.
     func unmounted(_ topic: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         guard topic.count > self.bytes.count, topic.starts(with: self.bytes) else { return nil }
         return UnsafeRawBufferPointer(rebasing: topic[self.bytes.count...])

@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Returns the shard's read buffer if TLS or WebSocket is in between, so that `Connection` never gets that buffer.
+/// Recycles the shard's read buffer on connections with TLS or WebSocket, where `Connection` never sees that buffer.
 ///
 /// Both have finished with the bytes when the call returns: BoringSSL keeps an incomplete record in its own memory, and
 /// WebSocket payloads are unmasked into another buffer.

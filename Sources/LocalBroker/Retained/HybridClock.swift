@@ -1,10 +1,12 @@
-/// Makes stamps that always rise, whatever the physical clock does, and that are above all stamps seen from peers.
+/// Creates timestamps that always increase, regardless of the physical clock, and that exceed all those seen from
+/// peers.
 ///
-/// It may run ahead of the physical clock, but only by a bounded time: otherwise one node with a wrong clock would push
-/// all others into the future for good. To get above such a node's stamp, take the next after that.
+/// It may run ahead of the physical clock, but only by a bounded time. Otherwise one node with a wrong clock would
+/// permanently push all others into the future. To supersede such a node's stamp, use the stamp that directly follows
+/// it.
 ///
-/// A value: the physical time is passed in. With more than 65,536 stamps in one millisecond the counter carries over,
-/// so the clock runs ahead for a moment instead of waiting.
+/// The type has no clock of its own; the caller passes the physical time. With more than 65,536 stamps in one
+/// millisecond, the counter carries over, so the clock briefly runs ahead instead of waiting.
 package struct HybridClock: Sendable {
     /// The highest stamp made or seen.
     package private(set) var last: HybridTimestamp

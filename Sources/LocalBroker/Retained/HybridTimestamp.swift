@@ -9,7 +9,7 @@ package struct HybridTimestamp: Comparable, Hashable, Sendable {
         self.rawValue = rawValue
     }
 
-    /// Milliseconds beyond 48 bits (the year 10889) are cut to the largest.
+    /// Milliseconds beyond 48 bits (the year 10889) are clamped.
     package init(milliseconds: UInt64, counter: UInt16 = 0) {
         self.rawValue = min(milliseconds, 1 << 48 - 1) << 16 | UInt64(counter)
     }
@@ -22,10 +22,11 @@ package struct HybridTimestamp: Comparable, Hashable, Sendable {
 
     var isDeletion: Bool { self.rawValue & 1 == 1 }
 
-    /// This one or the next, whichever is for such a change: deletions have odd counters, messages even ones.
+    /// This stamp or the next one, whichever has the right parity: deletions have odd counters, and messages even ones.
     ///
-    /// Two nodes may make the same stamp for a topic at the same moment. If one deleted a message and the other published
-    /// one, each would keep its own: a deletion with the stamp of a message only says that the message has expired.
+    /// Two nodes may create the same stamp for a topic at the same moment. Without the parity, if one deleted a message
+    /// and the other published one, each would keep its own result, because a deletion with a message's stamp only
+    /// means that the message has expired.
     func next(isDeletion: Bool) -> HybridTimestamp {
         self.isDeletion == isDeletion || self.rawValue == .max ? self : HybridTimestamp(rawValue: self.rawValue + 1)
     }

@@ -1,4 +1,5 @@
-/// Where an iteration in topic order goes on. Names a topic, not a place, so changes in between do no harm.
+/// Where an iteration in topic order continues. It names a topic rather than a position, so it stays valid across
+/// changes.
 package struct RetainedCursor: Sendable, Equatable {
     /// The first key that has not been looked at.
     package var key: [UInt8]
@@ -10,7 +11,7 @@ package struct RetainedCursor: Sendable, Equatable {
     package static let start = RetainedCursor(key: [])
 }
 
-/// Where an iteration through a digest bucket goes on.
+/// Where an iteration through a digest bucket continues.
 package struct RetainedBucketCursor: Sendable, Equatable {
     var topicHash: UInt64
     var topic: [UInt8]
@@ -20,11 +21,11 @@ package struct RetainedBucketCursor: Sendable, Equatable {
 
 /// A bounded part of an iteration.
 ///
-/// A topic that is in the store during the whole iteration is delivered exactly once, with the value it has when its
-/// chunk is made. One that comes or goes meanwhile is delivered once or not at all.
+/// A topic that is in the store during the whole iteration is delivered exactly once, with its value at the time of its
+/// chunk. A topic that is added or removed meanwhile is delivered at most once.
 package struct RetainedChunk<Cursor: Sendable>: Sendable {
     package var entries: [RetainedEntry]
-    /// `nil` at the end. A chunk may be empty and not be the last: the work for one is bounded as well.
+    /// `nil` at the end. A chunk may be empty without being the last, because the work per chunk is also bounded.
     package var next: Cursor?
 }
 

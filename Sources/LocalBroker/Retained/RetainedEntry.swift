@@ -12,7 +12,8 @@ package final class RetainedEntry: Sendable {
     let topicHash: UInt64
     /// What the entry adds to the digest of its bucket.
     let digest: UInt64
-    /// The connection that published the value; 0 unless it was to this process. It is neither stored nor sent to peers.
+    /// The epoch of the connection that published the value; 0 unless it was connected to this process. It is neither
+    /// stored nor sent to peers.
     private let writerEpoch: UInt64
     // The remaining properties share one word, so that an entry fits an allocation of 80 bytes.
     private let writerClient: UInt32
@@ -121,7 +122,7 @@ package final class RetainedEntry: Sendable {
         }
     }
 
-    /// The record as all nodes have it.
+    /// The record without its publisher, which is the same on all nodes.
     func withComparedRecord<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         self.withRecord { MessageRecord.withoutOrigin($0, body) }
     }

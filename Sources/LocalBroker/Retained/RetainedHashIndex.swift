@@ -1,8 +1,8 @@
 /// Entries' slots, ordered by topic hash and then by topic.
 ///
-/// This is the store's hash table, and also its digest buckets, as each bucket is a range. Hashes are stored beside the
-/// slots, so a lookup reads an entry only if its hash is equal. Topics with the same hash, which a client may cause on
-/// purpose, are found by binary search.
+/// This is the store's hash table, and also its digest buckets, as each bucket is a range. Hashes are stored next to
+/// the slots, so a lookup reads an entry only if its hash is equal. Topics with the same hash, which a client may cause
+/// on purpose, are found by binary search.
 struct RetainedHashIndex {
     /// A place in the order; valid until the next change.
     struct Position: Equatable {

@@ -8,15 +8,16 @@ package struct RetainedLevel: Sendable, Equatable {
 }
 
 extension RetainedStore {
-    /// How many topics are looked at for a part: one search leads to the next level, but cleared topics have to be passed.
+    /// The maximum number of topics examined per call. One search finds the next level, but cleared topics must be
+    /// skipped one by one.
     private static let levelSteps = 4096
 
-    /// The levels right below a topic, in order, a bounded number at a time. Those without a message on them or below are left
-    /// out.
+    /// The levels directly below a topic, in order, a bounded number at a time. Levels with no message at or below them
+    /// are omitted.
     ///
     /// - Parameters:
     ///   - parent: nil for the first levels of all topics.
-    ///   - cursor: `next` of the part before.
+    ///   - cursor: `next` from the previous call.
     package func levels(
         below parent: [UInt8]?,
         from cursor: RetainedCursor = .start,
@@ -47,7 +48,7 @@ extension RetainedStore {
                     }
                     position = state.byTopic.position(after: position)
                 }
-                // Thousands of cleared topics, and still no end: there may be something below.
+                // The step limit ran out among cleared topics, so there may still be messages below.
                 if steps == 0, Self.level(behind: base, state.entry(atTopicPosition: position)) == name {
                     level.hasLevels = true
                 }
@@ -57,7 +58,7 @@ extension RetainedStore {
         }
     }
 
-    /// The level of a topic that comes behind `base`; nil if the topic begins otherwise.
+    /// The level that follows `base` in an entry's topic; nil if the topic does not begin with `base`.
     private static func level(behind base: [UInt8], _ entry: RetainedEntry?) -> [UInt8]? {
         entry?.withTopic { topic in
             guard topic.starts(with: base) else { return nil }

@@ -1,12 +1,13 @@
 /// How much the retained store may hold, and how long it remembers cleared topics.
 package struct RetainedLimits: Sendable, Equatable {
-    /// How many messages. There may be as many tombstones too; beyond that the oldest are forgotten.
+    /// The maximum number of messages, and separately of tombstones. Beyond it, the oldest tombstones are dropped.
     package var countMax: Int
     /// How many bytes the topics and records of all entries may have. Each entry takes about 150 bytes more.
     package var bytesMax: Int
     /// How long a tombstone is kept while no member is absent.
     package var tombstoneMilliseconds: UInt64
-    /// The same for expired messages. It can be short, as they expire on all nodes at nearly the same time.
+    /// The tombstone lifetime for expired messages. It can be short, as they expire on all nodes at nearly the same
+    /// time.
     package static let expiredTombstoneMilliseconds: UInt64 = 60_000
     /// How many tombstones are kept beyond their lifetime for absent members.
     static let dormantMax: Int = 100_000
@@ -36,9 +37,9 @@ package enum RetainedOutcome: Sendable, Equatable {
 
 /// Where a retained message comes from.
 package enum RetainedOrigin: Sendable {
-    /// A client of this node. The limits hold.
+    /// A client of this node. The limits apply.
     case client
-    /// A peer that has already accepted it. Up to twice the limits are accepted, so that nodes become equal even if
-    /// they fill up at the same time.
+    /// A peer that has already accepted the message. Twice the limits apply, so that nodes converge even if they fill
+    /// up at the same time.
     case peer
 }

@@ -1,6 +1,6 @@
 import HeapModule
 
-/// A topic that is removed completely, as its tombstone is over.
+/// A topic that was removed completely because its tombstone expired.
 struct RetainedRemoval: Sendable, Equatable {
     var topic: [UInt8]
     var stamp: HybridTimestamp
@@ -37,7 +37,7 @@ struct RetainedState {
     private(set) var tombstoneCount = 0
     private(set) var bytes = 0
     private var expiringCount = 0
-    /// Topics that were removed completely, each with its last stamp; nil if nobody asks for them.
+    /// The topics that were removed completely, each with its last stamp; nil if removals are not recorded.
     private var removals: [RetainedRemoval]?
 
     init(limits: RetainedLimits, notesRemovals: Bool) {
@@ -103,7 +103,7 @@ struct RetainedState {
     /// A tombstone with a message's own stamp says that the message has expired elsewhere. It counts only if the
     /// message has expired here too, because the other node's clock may be wrong.
     ///
-    /// - Parameter isCorrection: it is the present entry with an earlier expiry.
+    /// - Parameter isCorrection: whether the new entry is the current one with an earlier expiry.
     mutating func apply(
         _ new: RetainedEntry,
         origin: RetainedOrigin,
@@ -252,7 +252,7 @@ struct RetainedState {
         self.dropStaleDeadlines()
     }
 
-    /// Whether the entry's version that the item was made for is still there.
+    /// Whether the entry version that the deadline refers to is still in the store.
     private static func isCurrent(
         _ item: RetainedDeadline,
         in slots: [RetainedEntry?],
@@ -312,7 +312,8 @@ struct RetainedState {
         self.replace(slot, with: dormant)
     }
 
-    /// At the limit, the oldest are kept: their topics are the most likely to have had a value when the member left.
+    /// Makes a dormant tombstone, if one should be kept. At the limit, the existing ones are kept instead, because
+    /// their topics are the most likely to have had a value when the member left.
     private mutating func makeDormant(_ entry: RetainedEntry) -> RetainedEntry? {
         guard self.keepsTombstones else { return nil }
         let isKept: Bool = entry.withTopic { self.entry($0)?.isDormant == true }

@@ -1,12 +1,13 @@
 import Synchronization
 
-/// The retained messages of all topics, as this node knows them. Nodes that have heard the same have equal stores.
+/// This node's view of the retained messages of all topics. Nodes that have received the same changes have equal
+/// stores.
 ///
 /// One lock makes it thread-safe. Only retained publishes, subscribes and synchronisation take it, each for a bounded
 /// time: one to ten microseconds for a change, a quarter of a millisecond for a chunk of 256.
 ///
 /// The highest stamp wins a topic. Cleared topics leave a tombstone for a while, so that a node that missed the change
-/// cannot bring the value back. `digests` tells in 2 KiB whether two nodes have the same.
+/// cannot bring the value back. `digests` lets two nodes compare their stores with 2 KiB of data.
 package final class RetainedStore: Sendable {
     /// How many topics are checked for one chunk, for each entry that it may have.
     private static let stepsPerEntry = 2
@@ -23,7 +24,7 @@ package final class RetainedStore: Sendable {
     /// How many messages there are, without tombstones.
     package var count: Int { self.state.withLock { $0.count } }
 
-    /// Whether there is no message to be found at all.
+    /// Whether the store has no messages.
     var isEmpty: Bool { self.count == 0 }
 
     package var tombstoneCount: Int { self.state.withLock { $0.tombstoneCount } }
@@ -43,7 +44,7 @@ package final class RetainedStore: Sendable {
         self.state.withLock { $0.keepsTombstones = keeps }
     }
 
-    /// Whether a limit has prevented that since the last call.
+    /// Whether a limit has forced such tombstones to be dropped since the last call.
     func takeHasDroppedTombstones() -> Bool {
         self.state.withLock { exchange(&$0.hasDroppedTombstones, with: false) }
     }
@@ -51,7 +52,7 @@ package final class RetainedStore: Sendable {
     /// Stores a retained message.
     ///
     /// - Parameters:
-    ///   - record: the message record without its expiry. It is copied and handed out again unread.
+    ///   - record: the message record without its expiry. The store keeps a copy and returns it unchanged.
     ///   - expiryMilliseconds: when the message expires, by the broker's clock; `nil` for never. For a tombstone: when
     ///     to forget it, if that is before its normal time.
     ///   - isTombstone: the message has an empty payload. It clears the topic [MQTT-3.3.1-6] and is not kept
@@ -129,7 +130,7 @@ package final class RetainedStore: Sendable {
         self.state.withLock { $0.takeRemovals() }
     }
 
-    // MARK: Looking
+    // MARK: Reading
 
     /// The message of a topic; nil if there is none or it has expired.
     package func message(topic: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> RetainedEntry? {
@@ -207,7 +208,8 @@ package final class RetainedStore: Sendable {
         }
     }
 
-    /// Checks the next topic first: that is often the one, while a search takes twenty comparisons.
+    /// Finds the first topic at or after a key. The next topic is checked first, because it often qualifies, whereas a
+    /// search takes twenty comparisons.
     private static func seek(
         _ state: borrowing RetainedState,
         from position: RetainedIndex.Position,
@@ -236,7 +238,8 @@ package final class RetainedStore: Sendable {
 
     /// All entries of a bucket, with tombstones, ordered by topic hash.
     ///
-    /// A peer needs only the topic and the stamp of a tombstone. Its record is empty, and must be made of these.
+    /// A peer needs only the topic and stamp of a tombstone. The tombstone's record is empty, so the caller must build
+    /// one from them.
     package func entries(
         inBucket bucket: Int,
         from cursor: RetainedBucketCursor = .start,

@@ -6,13 +6,14 @@ import Musl
 import Darwin
 #endif
 
-/// The literal children of all nodes, but those that are alone: one open-addressed table keyed by (parent, segment hash).
+/// An open-addressed hash table with the literal children of all nodes, keyed by parent and segment hash. An only child
+/// is normally stored in its parent instead (`LiteralChildren`).
 ///
-/// A slot is eight bytes, a 32-bit tag of the key and the child's index; the child itself holds parent and segment, and
-/// is what a hit is verified against. The home of a tag is its *top* bits: deletion shifts back without hashing again,
-/// and growing streams through both tables in order. Load stays at or below 5/8. Growing is one pass at about 24 ns an
-/// edge, most of it fresh pages: 15 ms from 655,000 edges, 31 ms from 1.3 million, once per doubling and copy, while
-/// nobody reads that copy.
+/// A slot has eight bytes: a 32-bit tag derived from the key, and the child's index. A hit is verified against the
+/// child, which holds its parent and segment. A tag's home slot is given by its *top* bits, so deletion shifts entries
+/// back without rehashing, and growth reads and writes both tables in order. The load factor stays at or below 5/8.
+/// Growth is one pass at about 24 ns per edge, mostly spent on fresh pages: 15 ms from 655,000 edges and 31 ms from 1.3
+/// million. It happens once per doubling in each copy, while that copy has no readers.
 ///
 /// Owned by one `RouteTrie`; memory is freed by `destroy()`.
 struct EdgeTable {
@@ -56,7 +57,7 @@ struct EdgeTable {
             precondition(self.slots[hole] != 0, "The edge to node \(child) is not in the table")
             hole = (hole + 1) & mask
         }
-        // Shift back what follows, unless it would pass before its home.
+        // Shift the following entries back, unless that would move one before its home slot.
         var next = (hole + 1) & mask
         while self.slots[next] != 0 {
             let home = Int(UInt32(truncatingIfNeeded: self.slots[next] >> 32) >> self.shift)

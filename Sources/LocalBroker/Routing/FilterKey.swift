@@ -6,7 +6,7 @@ import Musl
 import Darwin
 #endif
 
-/// A topic filter as a dictionary key: hashed and compared in one go, which an array is not.
+/// A topic filter as a dictionary key. Unlike an array, it is hashed and compared as one block of memory.
 struct FilterKey: Hashable, Sendable {
     var bytes: [UInt8]
 

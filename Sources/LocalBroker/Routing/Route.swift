@@ -13,7 +13,7 @@ package struct SubscriptionOptions: Hashable, Sendable {
         self.rawValue = qos & 0b11 | (noLocal ? 0b100 : 0) | (retainAsPublished ? 0b1000 : 0)
     }
 
-    /// Of a peer's route.
+    /// The options of a peer's route.
     init(_ interest: RouteInterest) {
         self.init(qos: min(interest.qos, 2))
         self.isKept = interest.isKept
@@ -46,9 +46,9 @@ package struct SubscriptionOptions: Hashable, Sendable {
         set { self.rawValue = self.rawValue & ~0b100_0000 | (newValue ? 0b100_0000 : 0) }
     }
 
-    /// What a publisher has sent to an earlier process, and sends again, may be missing in the session: it has come from
-    /// another node since, or has begun because its client's old one could not be found. Who keeps no session may have got
-    /// it over an earlier connection.
+    /// Whether the session may lack a message that a publisher sent to an earlier process and now retransmits. A
+    /// persistent session may have migrated here since, or may be new because its client's old session could not be
+    /// found. A client without a persistent session may have received the message over an earlier connection.
     var mayMissRepeated: Bool { self.isKept && !self.needsNoRepeated }
 }
 
@@ -88,11 +88,11 @@ package struct Route: Hashable, Sendable {
         )
     }
 
-    /// Of a peer in a share group.
+    /// For a peer in a share group: the number of its connected members.
     var online: UInt32 { self.subscriptionIdentifier }
     var offline: OfflineMembers { OfflineMembers(rawValue: UInt8(truncatingIfNeeded: self.share)) ?? .none }
 
-    /// The same route while the peer cannot be reached.
+    /// This route as it applies while the peer is unreachable.
     var unreachable: Route {
         guard self.offline != .departed else { return self }
         var route = self

@@ -1,8 +1,8 @@
-/// What a topic matched: one run of routes for each matching filter.
+/// The result of matching a topic: one run of routes for each matching filter.
 ///
-/// Kept by the shard and used again for every publish; allocates only while it grows to what the topics need. The runs
-/// are memory of the table: valid until the reader leaves. A subscriber with several matching filters occurs in several
-/// runs, never twice in one.
+/// The shard reuses it for every publish, so it allocates only while it grows. The runs point into the routing table,
+/// and are valid until the reader leaves. A subscriber with several matching filters occurs in several runs, but never
+/// twice in one.
 ///
 /// Owned by one event loop.
 package struct RouteMatches: ~Copyable {
@@ -53,9 +53,9 @@ package struct RouteMatches: ~Copyable {
 
     /// Finds all filters that match the topic [MQTT-4.7.3-4].
     ///
-    /// Depth first: at each node the literal child is followed and the `+` child put aside. A level of the topic is
-    /// read and hashed when the walk first gets there, so a topic nobody wants costs what is common with somebody's
-    /// filter.
+    /// The walk is depth first: at each node, it follows the literal child and defers the `+` child. A topic level is
+    /// read and hashed only when the walk first reaches it, so a topic without subscribers costs only the prefix that
+    /// it shares with some filter.
     ///
     /// Precondition: `count` > 0 and the topic has no wildcards.
     mutating func collect(_ view: RouteTrieView, topic: UnsafeRawPointer, count: Int) {
@@ -86,7 +86,7 @@ package struct RouteMatches: ~Copyable {
                     levelsKnown &+= 1
                 }
                 if pointer.pointee.singleLevel != 0 {
-                    // At most one is put aside for each level of the path, so `pending` is never longer than `levels`.
+                    // At most one is deferred for each level of the path, so `pending` is never longer than `levels`.
                     (self.pending + pendingCount).initialize(
                         to: Pending(node: pointer.pointee.singleLevel, level: UInt32(truncatingIfNeeded: level &+ 1))
                     )

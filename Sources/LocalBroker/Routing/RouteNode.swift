@@ -29,25 +29,25 @@ struct RouteRun {
     var isIndexed: Bool { self.sizeClass >= UnitPool.indexedClass }
 }
 
-/// The literal children of a node: none, a single one named here, or several in the edge table.
+/// The literal children of a node: none, a single one stored here, or several in the edge table.
 ///
-/// Most nodes of a deep tree have one child at most; it is found without the table, which is memory that is rarely in a
-/// cache. The first child of several may be alone again later and stays in the table then.
+/// Most nodes of a deep tree have at most one child. It is found without the edge table, which is rarely in the CPU
+/// cache. A child that has been moved to the table stays there, even if its siblings are removed.
 struct LiteralChildren {
     private var packed: UInt32 = 0
 
     private static let singleMark: UInt32 = 1 << 31
-    /// Nodes beyond this cannot be named.
+    /// The highest node index that can be stored.
     static let nodeMax = Self.singleMark - 1
 
     @inline(__always)
     var isEmpty: Bool { self.packed == 0 }
 
-    /// The child that is in no table; 0 if there is no such child.
+    /// The only child, if it is stored here instead of in the edge table; otherwise 0.
     @inline(__always)
     var single: UInt32 { self.packed & Self.singleMark != 0 ? self.packed & Self.nodeMax : 0 }
 
-    /// The children in the edge table; 0 if there is a single one.
+    /// The number of children in the edge table; 0 if the child is stored here.
     var tabled: UInt32 { self.packed & Self.singleMark != 0 ? 0 : self.packed }
 
     init() {}
@@ -73,7 +73,8 @@ struct RouteNode {
     /// 0 for the roots, `freeParent` for free nodes.
     var parent: UInt32
     var segmentLength: UInt32
-    /// Up to sixteen bytes of segment; longer ones: the first eight, and the unit offset of the whole.
+    /// A segment of up to sixteen bytes. For a longer one, its first eight bytes and the unit offset of the full
+    /// segment.
     var word0: UInt64
     var word1: UInt64
 
@@ -81,7 +82,7 @@ struct RouteNode {
 
     var hasLongSegment: Bool { self.segmentLength > UInt32(TopicSegment.inlineBytesMax) }
 
-    /// Nothing depends on the node any more.
+    /// Whether the node has neither routes nor children.
     var isBare: Bool {
         self.exact.isEmpty && self.multiLevel.isEmpty && self.singleLevel == 0 && self.literals.isEmpty
     }

@@ -1,19 +1,19 @@
-/// Members of a share group on another node whose clients are not connected.
+/// The state of a share group's offline members on another node.
 package enum OfflineMembers: UInt8, Sendable {
     case none = 0
     case waiting = 1
-    /// Their node is gone too, and may come back.
+    /// Their node is unreachable too, and may return.
     case unreachable = 2
-    /// They have left that node, which may know where they are now.
+    /// Their sessions have migrated from that node, which may know where they are now.
     case departed = 3
 }
 
-/// What all sessions of one node together want from a filter.
+/// The combined interest of one node's sessions in a filter.
 package struct RouteInterest: Hashable, Sendable {
     /// The highest QoS that one of them wants.
     package var qos: UInt8
-    /// One of the sessions that want QoS 1 or 2 outlives its connection. It must get every message whose publisher was
-    /// told that it is safe.
+    /// Whether a persistent session subscribes at QoS 1 or 2. It must receive every message that was acknowledged to
+    /// its publisher.
     package var isKept: Bool
     /// For a share group: about how many members have connected clients.
     package var online: UInt32
@@ -26,8 +26,8 @@ package struct RouteInterest: Hashable, Sendable {
         self.offline = offline
     }
 
-    /// The number of members as peers are told: exact up to 15, above that rounded to four binary digits. So peers need
-    /// not be told of every client that comes or goes in a large group.
+    /// The member count that is announced to peers: exact up to 15, and above that rounded down to four significant
+    /// bits. Peers therefore need no update for every client that connects or disconnects in a large group.
     static func told(_ count: Int) -> UInt32 {
         guard count > 15 else { return UInt32(count) }
         let cut = Int.bitWidth - count.leadingZeroBitCount - 4
@@ -35,7 +35,7 @@ package struct RouteInterest: Hashable, Sendable {
     }
 }
 
-/// A change of what this node's sessions together subscribe to. Peers' routes do not count.
+/// A change in the combined subscriptions of this node's sessions. Peers' routes do not count.
 package struct RouteChange: Sendable, Equatable {
     /// An ordinary filter, or the whole one of a share group, `$share/…` included.
     package var filter: [UInt8]
@@ -65,12 +65,12 @@ package enum RouteOperation: Sendable {
     case unsubscribe(filter: [UInt8], SubscriberID)
     /// A session has moved to another shard: the route changes its subscriber and keeps its options.
     case retarget(filter: [UInt8], from: SubscriberID, to: SubscriberID)
-    /// A member of a shared subscription has lost its client while its session goes on, or has it back.
+    /// A member of a shared subscription has gone offline, or has reconnected.
     case setAway(filter: [UInt8], SubscriberID, Bool)
     /// Some of a peer's filters have changed.
     case updatePeer(SubscriberID, [RouteChange])
-    /// The peer's whole set, in one step: readers see the old set or the new one, or while slices of it are applied to a table
-    /// in one copy some of both.
+    /// Replaces all of the peer's routes. Readers see either the old or the new set, except in a single-copy table,
+    /// where they may see a mixture while the slices are applied.
     case replacePeer(SubscriberID, [RouteChange])
     /// Removes every route of the peer.
     case removePeer(SubscriberID)

@@ -3,21 +3,21 @@ struct RouteCursor {
     var operation = 0
     /// Changes of the current operation already made.
     var item = 0
-    /// Next node of the sweep that ends the replacement or removal of a peer, and next share group.
+    /// The next node and the next share group of the sweep that completes the replacement or removal of a peer.
     var node: UInt32 = 0
     var group: UInt32 = 0
 }
 
 /// Applying batches, in slices.
 extension RouteTrie {
-    /// Nodes that a sweep passes for the price of one change.
+    /// The number of swept nodes that count as one change against the budget.
     private static let sweptNodesPerUnit = 16
 
     /// Applies operations from the cursor on until the budget (in changes of one route) is used up.
     ///
     /// Both copies go through the same operations in the same order, so they are equal after each batch.
     ///
-    /// - Parameter changes: where own-filter changes are noted; `nil` when the batch is replayed.
+    /// - Parameter changes: collects the changes to this node's own filters; `nil` when the batch is replayed.
     /// - Returns: whether the batch is finished.
     func apply(
         _ batch: [RouteOperation],
@@ -126,7 +126,7 @@ extension RouteTrie {
         }
     }
 
-    /// Makes a change and notes it if what this node's sessions want at the filter is something else after it.
+    /// Applies a change, and records it if it alters the interest of this node's sessions in the filter.
     func noting(_ filter: [UInt8], at place: Place, in changes: inout [RouteChange]?, _ change: () -> Void) {
         guard changes != nil else {
             change()
@@ -172,10 +172,10 @@ extension RouteTrie {
         return true
     }
 
-    /// Removes the peer's routes that are not marked, and takes the marks away.
+    /// Removes the peer's unmarked routes, and clears the marks of the others.
     ///
-    /// Passes over all nodes and routes, so costs time in proportion to the table: a peer dies or resynchronises
-    /// rarely, and a list of each peer's filters would be paid for at every change.
+    /// This visits every node, so its cost is proportional to the table. Peers rarely fail or resynchronise, whereas a
+    /// list of each peer's filters would add cost to every change.
     private func sweep(
         _ peer: SubscriberID,
         cursor: inout RouteCursor,
@@ -220,7 +220,7 @@ extension RouteTrie {
 
     // MARK: Snapshot
 
-    /// What this node's own sessions subscribe to. Time in proportion to the table.
+    /// The subscriptions of this node's own sessions. Takes time proportional to the table.
     func ownRoutes() -> [RouteChange] {
         var own: [RouteChange] = []
         for node in 0..<self.nodeCount where self.nodes[Int(node)].parent != RouteNode.freeParent {

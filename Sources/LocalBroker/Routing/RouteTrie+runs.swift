@@ -1,12 +1,14 @@
-/// Runs: the receivers of one filter, contiguous, in no order.
+/// Runs. A run holds the receivers of one filter, contiguously and in no particular order.
 ///
-/// Adding is amortised O(1), removing swaps the last route into the hole. Finding a subscriber is a search of at most
-/// 63 routes in small runs; blocks of 64 and more carry an index behind the routes, so it is O(1) at any size, and 100
-/// 000 receivers of one filter can leave one after another in linear time. Layout of an indexed block of class k:
+/// Adding is amortised O(1), and removing swaps the last route into the hole. Small runs are searched linearly. Blocks
+/// of 64 or more routes have an index after the routes, so finding a subscriber is O(1) at any size, and 100,000
+/// receivers of one filter can unsubscribe in linear time. An indexed block of class k has this layout:
 ///
-///     2^k routes | one unit: sessions at QoS 0, 1, 2, kept ones, as UInt32 | 2^(k+1) positions + 1 as UInt32, open-addressed
+///     2^k routes
+///     one unit of four UInt32: the sessions at QoS 0, 1 and 2, and the persistent ones above QoS 0
+///     2^(k+1) UInt32, open-addressed: position + 1
 ///
-/// The index costs 8 bytes a route of capacity.
+/// The index costs 8 bytes per route of capacity.
 extension RouteTrie {
     typealias RunPointer = UnsafeMutablePointer<RouteRun>
 
@@ -37,7 +39,7 @@ extension RouteTrie {
         return index.slot(of: subscriber).map { Int(index.positions[$0]) - 1 }
     }
 
-    /// What the sessions in the run want: a look at four counters, or at fewer than 64 routes.
+    /// The combined interest of the run's sessions. Reads four counters, or fewer than 64 routes.
     func interest(in run: RouteRun) -> RouteInterest? {
         if run.isEmpty {
             return nil
@@ -92,7 +94,7 @@ extension RouteTrie {
         }
     }
 
-    /// Removes the route at the position; the last one takes its place. The node stays, even if it is bare now.
+    /// Removes the route at the position and moves the last route there. The node stays, even if it is now empty.
     func remove(position: Int, at place: Place) {
         let run = self.run(at: place)
         let last = run.pointee.count - 1
@@ -114,14 +116,14 @@ extension RouteTrie {
             run.pointee = RouteRun()
             if place.isFilter { self.filterCount -= 1 }
         } else if last * 4 <= run.pointee.capacity {
-            // A quarter, not a half: a run at a border must not move at every change.
+            // Shrinking at a quarter rather than a half keeps a run near a size boundary from moving at every change.
             self.move(run, toClass: run.pointee.sizeClass - 1)
         }
     }
 
     private func move(_ run: RunPointer, toClass sizeClass: Int) {
         let offset = self.allocateBlock(class: sizeClass)
-        // Read only now: the allocation may have moved the old block.
+        // The run is read only now, because the allocation may have moved its block.
         let old = run.pointee
         let oldRoutes = self.routes(of: old)
         run.pointee.offset = offset

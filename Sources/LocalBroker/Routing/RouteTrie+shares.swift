@@ -2,8 +2,8 @@ import Protocol
 
 /// Shared subscriptions: a filter that begins with `$share/` names a group, and its routes are the group's members.
 ///
-/// To the rest of the table a group is one receiver of its filter; which member gets a message is chosen by the reader for
-/// each message. A peer with members is one more member, which stands for all of its own.
+/// To the rest of the table, a group is one receiver of its filter. The reader chooses a member for each message. A
+/// peer counts as one member, which represents all the members on that node.
 extension RouteTrie {
     /// Whether a filter is that of a share group.
     static func isShared(_ filter: [UInt8]) -> Bool {
@@ -20,7 +20,7 @@ extension RouteTrie {
         return Array(filter[(slash + 1)...])
     }
 
-    /// Adds a member, connected, or replaces its route wherever it is.
+    /// Adds a connected member, or replaces its existing route.
     func join(_ filter: [UInt8], of topicFilter: [UInt8], _ route: Route, changes: inout [RouteChange]?) {
         guard let place = self.place(of: topicFilter, making: true) else {
             assertionFailure("A shared subscription without a filter is not valid [MQTT-4.8.2-2]")
@@ -44,7 +44,7 @@ extension RouteTrie {
         SubscriberID(shard: 0, slot: group, kind: .group)
     }
 
-    /// Removes a member, present or away, or a peer.
+    /// Removes a connected or offline member, or a peer.
     func leave(_ filter: [UInt8], of topicFilter: [UInt8], _ subscriber: SubscriberID, changes: inout [RouteChange]?) {
         guard let group = self.groups.number(of: filter) else { return }
         self.noting(filter, at: Place(kind: .present, node: group), in: &changes) {
@@ -58,7 +58,7 @@ extension RouteTrie {
         self.endGroupIfEmpty(group, filter)
     }
 
-    /// A member's client is gone while its session waits for it, or is back.
+    /// Records that a member has gone offline or has reconnected.
     func setAway(_ filter: [UInt8], _ subscriber: SubscriberID, isAway: Bool, changes: inout [RouteChange]?) {
         guard let group = self.groups.number(of: filter) else { return }
         let from = Place(kind: isAway ? .present : .away, node: group)
@@ -98,14 +98,14 @@ extension RouteTrie {
         self.removeIfBare(place.node)
     }
 
-    /// Removes a peer that is not marked, and takes the mark away.
+    /// Removes a peer from a group if its route is unmarked, and otherwise clears the mark.
     func sweepGroup(_ group: UInt32, _ peer: SubscriberID) {
         guard let filter = self.groups.filter(of: group) else { return }
         self.sweep(peer, at: Place(kind: .peers, node: group))
         self.endGroupIfEmpty(group, filter)
     }
 
-    /// What this node's own members want.
+    /// The combined interest of this node's own members.
     func interest(ofGroup group: UInt32) -> RouteInterest? {
         let members = self.groups.base[Int(group)]
         let interests = [members.present, members.away].compactMap { self.interest(in: $0) }

@@ -8,16 +8,17 @@ import Darwin
 
 /// One copy of the routing table: a trie of topic levels in flat arrays.
 ///
-/// Nodes are an array indexed by `UInt32`; literal children that are not alone stand in one hash table over all nodes
-/// (`EdgeTable`); the routes of a filter are one contiguous run in a pool (`UnitPool`). Matching costs one probe and one
-/// node for each level and branch, whatever the number of filters; `+` and `#` are fields. Topics and filters that begin
-/// with `$` have a root of their own, so that wildcards in the first level never match them [MQTT-4.7.2-1].
+/// Nodes form an array indexed by `UInt32`. Literal children with siblings are in one hash table for all nodes
+/// (`EdgeTable`). The routes of a filter are one contiguous run in a pool (`UnitPool`). Matching costs one probe and
+/// one node for each level and branch, regardless of the number of filters; `+` and `#` are fields of a node. Topics
+/// and filters that begin with `$` have their own root, so that wildcards in the first level never match them
+/// [MQTT-4.7.2-1].
 ///
 /// Nodes and blocks are reused through free lists, and the pool is compacted when it would otherwise grow over holes,
 /// so memory follows the largest number of filters held at one time, not the number of changes. (The node array keeps
 /// its peak until the table is empty.)
 ///
-/// Not thread-safe: `RoutingTable` sees to it that a copy is either read or written.
+/// Not thread-safe. `RoutingTable` ensures that a copy is never read and written at the same time.
 final class RouteTrie {
     static let root: UInt32 = 1
     static let dollarRoot: UInt32 = 2
@@ -80,12 +81,12 @@ final class RouteTrie {
         enum Kind {
             case exact
             case multiLevel
-            /// Members of a share group, whose number stands in for the node.
+            /// Members of a share group. `node` then holds the group's number.
             case present
             case away
             case peers
 
-            /// Of the run, in a node or a group.
+            /// The index of the run within its node or group.
             var offset: Int {
                 switch self {
                 case .exact, .present: 0
@@ -102,7 +103,7 @@ final class RouteTrie {
         var isFilter: Bool { self.kind == .exact || self.kind == .multiLevel }
     }
 
-    /// Walks to the filter's place, making the nodes that are missing if told so.
+    /// Finds the filter's place, and creates missing nodes if `making` is true.
     func place(of filter: [UInt8], making: Bool) -> Place? {
         filter.withUnsafeBytes { bytes in
             guard let base = bytes.baseAddress, !bytes.isEmpty else {
@@ -132,7 +133,7 @@ final class RouteTrie {
         }
     }
 
-    /// Makes the nodes of a filter's levels from `start` on: below a new node nothing needs to be looked for.
+    /// Creates the nodes for a filter's levels from `start` on. No lookups are needed below a new node.
     private func extend(_ last: UInt32, by base: UnsafeRawPointer, from start: Int, count: Int) -> Place {
         var node = last
         var start = start
@@ -262,7 +263,7 @@ final class RouteTrie {
         self.nodes[Int(parent)].literals = LiteralChildren(tabled: literals.tabled - 1)
     }
 
-    /// Frees the node and those above it that nothing depends on.
+    /// Frees the node and its ancestors, as long as they have neither routes nor children.
     func removeIfBare(_ node: UInt32) {
         var node = node
         while node > Self.dollarRoot, self.nodes[Int(node)].isBare {
@@ -305,7 +306,7 @@ final class RouteTrie {
         UnitPool.sizeClass(forUnits: (bytes + UnitPool.unitBytes - 1) / UnitPool.unitBytes)
     }
 
-    /// May move every block: offsets read before are stale after.
+    /// Allocates a block. This may move every other block, which invalidates offsets that were read earlier.
     func allocateBlock(class sizeClass: Int) -> UInt32 {
         if !self.pool.hasRoom(forClass: sizeClass) {
             let size = UnitPool.size(ofClass: sizeClass)

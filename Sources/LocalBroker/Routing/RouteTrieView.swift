@@ -48,7 +48,7 @@ struct RouteTrieView {
         }
     }
 
-    /// The tag may lie; parent and bytes do not.
+    /// Verifies a candidate by its parent and bytes, since tags can collide.
     @inline(__always)
     private func isChild(
         _ child: UInt32,

@@ -1,6 +1,7 @@
 import Synchronization
 
-/// Where a reader is, on cache lines of its own: every reader writes it twice a tick, and only the writer reads it.
+/// Records which copy a reader is in. It has its own cache lines, because the reader writes it twice per tick and only
+/// the writer reads it.
 final class ReaderState: Sendable {
     // 128 bytes on both sides: processors fetch lines in pairs.
     private let before: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)
@@ -11,7 +12,7 @@ final class ReaderState: Sendable {
     private let after2: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)
 }
 
-/// One event loop's way into the routing table.
+/// One event loop's access to the routing table.
 ///
 /// Entered once for each read or tick, so its two atomic stores are shared by all publishes of it. Between `enter` and
 /// `leave` the table does not change for this reader.
@@ -31,7 +32,7 @@ package final class RoutingReader {
     /// Enters the published copy. Not to be nested.
     package func enter() {
         precondition(self.view == nil, "The reader is inside already")
-        // The store must be seen by every writer that we do not see: see `RoutingTable` for the proof.
+        // Either the writer sees this store, or the reader sees the writer's switch. `RoutingTable` has the proof.
         var copy = self.table.published()
         while true {
             self.state.inside.store(copy + 1, ordering: .sequentiallyConsistent)
@@ -45,8 +46,8 @@ package final class RoutingReader {
         self.copy = copy
     }
 
-    /// Leaves; pointers from `match` are dead. Goes on with the writer's work if that waits for readers, so callbacks
-    /// of `apply` may be called from here.
+    /// Leaves the table, which invalidates the pointers from `match`. If the writer is waiting for readers, this
+    /// continues its work, so callbacks of `apply` may run here.
     package func leave() {
         precondition(self.view != nil, "The reader is not inside")
         self.view = nil

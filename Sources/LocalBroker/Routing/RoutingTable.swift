@@ -1,30 +1,31 @@
 import Synchronization
 
-/// Which filters lead to which receivers: this node's sessions and its peers.
+/// Maps filters to their receivers: this node's sessions and its peers.
 ///
 /// Two equal copies ("left-right"). Readers walk the published copy without locks; the writer applies a batch of
 /// changes to the other one, publishes it, waits until nobody is inside the old one, and replays the batch there.
 ///
-/// **The writer has no thread.** `apply` queues a batch; whoever finds the writer idle is the writer until the queue is
-/// empty. It never blocks on readers: if one is still inside the old copy, the work is left where it is, and the
-/// reader's `leave` (or the next `apply` or `poll`) goes on with it. Batches that arrive meanwhile are merged into the
-/// next one.
+/// **The writer has no thread.** `apply` queues a batch, and a caller that finds the writer idle acts as the writer
+/// until the queue is empty. It never blocks on readers. If one is still inside the old copy, the work is suspended,
+/// and the reader's `leave` (or the next `apply` or `poll`) resumes it. Batches that arrive meanwhile are merged into
+/// the next one.
 ///
 /// **Why this is safe** (`@unchecked Sendable`). All state but the copies is `Atomic` or behind a `Mutex`. For a copy:
-/// - A reader stores "inside c", then loads `active` and goes on only if it is c; the writer stores "active is d", then
-///   loads every reader's state. All four are sequentially consistent, hence in one total order. If the writer does not
-///   see the reader's store, that comes after the writer's load, so after the writer's store; then the reader's load
-///   comes still later, sees d, and the reader tries again without having touched c. So the writer changes c only when no
-///   reader is inside, or ever gets in before c is published again.
-/// - What the writer wrote to d happens before the reader's walk through d: the store of `active` releases, the load
-///   acquires. What a reader read in c happens before the writer's changes of it: the same with the reader's state.
-/// - Two writers exclude each other by `writer`; `requests` is what makes sure that no request is forgotten.
+/// - A reader stores "inside c", then loads `active` and continues only if it is c. The writer stores "active is d",
+///   then loads every reader's state. All four operations are sequentially consistent, so they have one total order. If
+///   the writer does not see the reader's store, that store follows the writer's load, and therefore the writer's
+///   store. The reader's load comes later still and sees d, so the reader retries without having touched c. The writer
+///   therefore changes c only while no reader is inside it, and none can enter until c is published again.
+/// - The writer's changes to d happen before a reader's walk through d, because the store of `active` releases and the
+///   load acquires. Likewise, a reader's reads of c happen before the writer's changes to c, through the reader's
+///   state.
+/// - The `writer` lock excludes a second writer, and `requests` ensures that no request is missed.
 ///
-/// **With one reader** whose thread is known there is one copy, which that thread both reads and changes, never at the
-/// same time: half the work and half the memory. Calls from elsewhere leave their batch to it. A batch that is applied in
-/// several slices can then be seen in part before it is `published`.
+/// **With one reader** on a known thread, there is only one copy, which halves the work and the memory. That thread
+/// both reads and changes it, never at the same time, and calls from other threads leave their batches to it. A batch
+/// that is applied in several slices can then be partly visible before it is `published`.
 package final class RoutingTable: @unchecked Sendable {
-    /// A copy for each index; one for both where one thread reads and writes. Changed only as told above.
+    /// The copies with index 0 and 1. They are the same object in a single-copy table.
     private let left: RouteTrie
     private let right: RouteTrie
     private let onlyReader: OnlyReader?
@@ -34,11 +35,12 @@ package final class RoutingTable: @unchecked Sendable {
     /// For each copy, how many of its batches have changed routes to sessions. Written only before the copy is published.
     private let leftGeneration: Atomic<UInt64> = Atomic(0)
     private let rightGeneration: Atomic<UInt64> = Atomic(0)
-    /// The writer waits for readers: who leaves shall go on with its work.
+    /// Whether the writer is waiting for readers. A reader that leaves must then resume its work.
     private let isWaiting = Atomic<Bool>(false)
-    /// Calls that want the writer to run since it last came to rest. Who raises it from 0 is the writer.
+    /// The number of requests to run the writer since it was last idle. The caller that raises it from 0 becomes the
+    /// writer.
     private let requests = Atomic<Int>(0)
-    /// Batches handed in and not yet in both copies.
+    /// The number of submitted batches that are not yet in both copies.
     private let outstanding = Atomic<Int>(0)
     private let queue = Mutex<[RouteBatch]>([])
     private let writer = Mutex(RoutingWriter())
@@ -57,7 +59,7 @@ package final class RoutingTable: @unchecked Sendable {
     package struct OnlyReader: Sendable {
         /// Whether the caller is that thread.
         var isCurrent: @Sendable () -> Bool
-        /// Must bring about a `poll()` on that thread.
+        /// Must cause a call of `poll()` on that thread.
         var wake: @Sendable (RoutingTable) -> Void
 
         package init(isCurrent: @escaping @Sendable () -> Bool, wake: @escaping @Sendable (RoutingTable) -> Void) {
@@ -81,9 +83,9 @@ package final class RoutingTable: @unchecked Sendable {
     /// Bounds the time one call spends on other callers' batches.
     ///
     /// - Parameters:
-    ///   - changesMax: changes of single routes that one `apply`, `poll` or `leave` makes at most (a change costs about
-    ///     half a microsecond a copy).
-    ///   - onMore: called when the limit was met; must bring about a `poll()` soon, on any loop.
+    ///   - changesMax: the maximum number of route changes that one `apply`, `poll` or `leave` makes. A change costs
+    ///     about half a microsecond per copy.
+    ///   - onMore: called when the limit is reached; must soon cause a call of `poll()`, on any loop.
     package func limitSteps(changesMax: Int, onMore: @escaping @Sendable () -> Void) {
         precondition(changesMax > 0)
         self.writer.withLock {
@@ -100,14 +102,15 @@ package final class RoutingTable: @unchecked Sendable {
         }
     }
 
-    /// The way in for one event loop. Precondition: each index is used by one thread only.
+    /// Creates the reader for one event loop. Precondition: each index is used by one thread only.
     package func reader(_ index: Int) -> RoutingReader {
         RoutingReader(table: self, state: self.readers[index])
     }
 
     // MARK: Changing
 
-    /// Hands in a batch, from any thread. It becomes visible as a whole, but for slices in a table of one copy.
+    /// Submits a batch, from any thread. It becomes visible atomically, unless it is applied in slices to a single-copy
+    /// table.
     ///
     /// - Parameters:
     ///   - published: called when every publish that enters from now on sees the batch.
@@ -138,7 +141,7 @@ package final class RoutingTable: @unchecked Sendable {
         return self.writer.withLockIfAvailable { $0.applyWhole(operations, to: self.left) } == true
     }
 
-    /// Goes on with work that waits. Cheap when there is none.
+    /// Resumes pending work. Cheap when there is none.
     ///
     /// - Returns: whether nothing is pending: every batch is in both copies.
     @discardableResult
@@ -150,23 +153,23 @@ package final class RoutingTable: @unchecked Sendable {
         return self.outstanding.load(ordering: .sequentiallyConsistent) == 0
     }
 
-    // MARK: Looking
+    // MARK: Inspection
 
-    /// Tells of changes of this node's own routes from now on, in order. Each change is told when its batch is
-    /// published, and before that batch's `published` is called. Without an observer, changes cost nothing.
+    /// Reports all further changes to this node's own routes, in order. Each change is reported when its batch is
+    /// published, before that batch's `published` callback. Without an observer, no changes are recorded.
     ///
     /// Takes time in proportion to the table. The writer waits for it, but no reader does, and no caller of `apply`.
     ///
     /// - Parameter onChange: called under the writer's lock, so it must only post somewhere, and must not call the
     ///   table.
-    /// - Returns: the own routes so far, which `onChange` is not told of.
+    /// - Returns: this node's existing routes, which are not reported to `onChange`.
     package func observe(_ onChange: @escaping @Sendable ([RouteChange]) -> Void) -> [RouteChange] {
         let routes = self.writer.withLock { writer in
             let active = self.active.load(ordering: .sequentiallyConsistent)
             let isApplying = writer.observe(onChange)
             return self.copy(isApplying ? 1 - active : active).ownRoutes()
         }
-        // If the writer met the lock, it has left its work.
+        // A writer that found the lock taken has left its work unfinished.
         self.poll()
         return routes
     }
@@ -229,7 +232,7 @@ package final class RoutingTable: @unchecked Sendable {
 
     // MARK: The writer
 
-    /// Does what can be done now, or makes sure that the thread that is at it does.
+    /// Does as much of the writer's work as possible, or ensures that the thread currently acting as the writer does.
     private func advance() {
         if let onlyReader, !onlyReader.isCurrent() {
             onlyReader.wake(self)
@@ -242,7 +245,7 @@ package final class RoutingTable: @unchecked Sendable {
         var budget: Int?
         while true {
             var outcome = RoutingWriter.Outcome()
-            // Not available: somebody takes a snapshot, and polls afterwards.
+            // If the lock is unavailable, another thread is taking a snapshot and will poll afterwards.
             _ = self.writer.withLockIfAvailable { writer in
                 var remaining = budget ?? writer.changesMax
                 self.run(&writer, budget: &remaining, outcome: &outcome)
@@ -255,12 +258,12 @@ package final class RoutingTable: @unchecked Sendable {
                 self.outstanding.wrappingSubtract(outcome.finishedCount, ordering: .sequentiallyConsistent)
             }
             if let onMore = outcome.onMore {
-                // The poll that this brings about serves all requests until now.
+                // The resulting poll serves all requests made so far.
                 self.requests.store(0, ordering: .sequentiallyConsistent)
                 onMore()
                 return
             }
-            // Requests that came while we were at it may have been too late for us: look again.
+            // Requests that arrived during the run may have been missed, so they cause another run.
             let (isExchanged, current) = self.requests.compareExchange(
                 expected: seen,
                 desired: 0,

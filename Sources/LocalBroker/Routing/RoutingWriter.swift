@@ -1,11 +1,11 @@
-/// Operations that become visible together, and who wants to know.
+/// Operations that become visible together, with their callbacks.
 struct RouteBatch: Sendable {
     var operations: [RouteOperation]
     var published: (@Sendable () -> Void)?
     var quiesced: (@Sendable () -> Void)?
 }
 
-/// Where the writer of the routing table is. Changed under the writer's lock only; `RoutingTable` decides when.
+/// The state of the routing table's writer. `RoutingTable` changes it, and only under the writer's lock.
 struct RoutingWriter {
     enum Phase {
         /// The copies are equal.
@@ -37,9 +37,9 @@ struct RoutingWriter {
     private var cursor = RouteCursor()
     private var changes: [RouteChange]?
 
-    /// Notes changes from now on, those that are left of a batch under way included.
+    /// Starts recording changes, including the remaining ones of a batch in progress.
     ///
-    /// - Returns: whether a batch is under way, and in part in the copy that is not published.
+    /// - Returns: whether a batch is partly applied to the unpublished copy.
     mutating func observe(_ onChange: @escaping @Sendable ([RouteChange]) -> Void) -> Bool {
         self.onChange = onChange
         guard self.phase == .applying else { return false }
@@ -47,7 +47,7 @@ struct RoutingWriter {
         return true
     }
 
-    /// Returns false if there is nothing to begin with.
+    /// Starts applying the batches. Returns false if there are none.
     mutating func begin(_ batches: [RouteBatch]) -> Bool {
         if batches.isEmpty {
             return false
@@ -70,7 +70,7 @@ struct RoutingWriter {
         }
     }
 
-    /// Returns whether the batch is in the copy as a whole.
+    /// Applies the next slice. Returns whether the whole batch is now in the copy.
     mutating func apply(to copy: RouteTrie, budget: inout Int) -> Bool {
         copy.apply(self.operations, cursor: &self.cursor, budget: &budget, changes: &self.changes)
     }

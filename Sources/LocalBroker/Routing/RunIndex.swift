@@ -1,9 +1,10 @@
-/// The index at the end of a large run's block: subscriber → position, and the sessions at each QoS and those that are kept.
+/// The index at the end of a large run's block. It maps subscribers to positions, and counts the sessions at each QoS
+/// and the persistent ones.
 ///
 /// A view of memory in the unit pool; see `RouteTrie+runs` for the layout.
 struct RunIndex {
     let routes: UnsafeMutablePointer<Route>
-    /// Number of session routes at QoS 0, 1 and 2, and of those above 0 whose session is kept.
+    /// The number of session routes at QoS 0, 1 and 2, and the number of persistent ones above QoS 0.
     let sessions: UnsafeMutablePointer<UInt32>
     /// Position + 1; 0 is empty. Twice as many slots as routes, so a probe is short.
     let positions: UnsafeMutablePointer<UInt32>

@@ -8,7 +8,7 @@ import Darwin
 
 /// Chooses the member of a share group that gets a message.
 ///
-/// A peer stands for all of its members, and then chooses one of them itself.
+/// A peer represents all of its members, and chooses among them when it receives the message.
 ///
 /// Owned by one event loop.
 struct ShareChooser {
@@ -33,11 +33,11 @@ struct ShareChooser {
     private static let candidatesMax = 4
 
     let strategy: BrokerConfiguration.ShareStrategy
-    /// Loops begin with different members, so that they do not all use the same one at a time.
+    /// The first turn. It differs between loops, so that they do not all choose the same member at once.
     private let start: UInt32
     /// The next turn of each group, by the group's number.
     private var turns: [UInt32] = []
-    /// Who got the last message, by the group's number.
+    /// The member that received the last message, by the group's number.
     private var last: [UInt32: SubscriberID] = [:]
     private var generator = SystemRandomNumberGenerator()
 
@@ -50,7 +50,7 @@ struct ShareChooser {
     var hasAffinity: Bool { [.sticky, .hashClient, .hashTopic].contains(self.strategy) }
 
     /// - Parameters:
-    ///   - keepsUp: whether a member takes its messages in time, as far as is known.
+    ///   - keepsUp: whether a member is consuming its messages fast enough, as far as is known.
     ///   - hashes: called only if needed.
     mutating func choose(
         _ members: ShareMembers,
@@ -85,8 +85,7 @@ struct ShareChooser {
         }
     }
 
-    /// The usual case, inlined for brokers without peers: the next own member in turn. Nil if the choice is not so
-    /// simple.
+    /// The common case, inlined for brokers without peers: the next local member in turn. Nil if another rule applies.
     @inline(__always)
     mutating func chooseOwn(
         _ present: UnsafeBufferPointer<Route>,
@@ -111,8 +110,8 @@ struct ShareChooser {
         return choice[place]
     }
 
-    /// Chooses if no member's client is connected: first among own members, then those of nodes that can be reached,
-    /// then those of nodes that are gone.
+    /// Chooses a member when none is connected. Local members come first, then those of reachable nodes, then those of
+    /// unreachable nodes.
     private mutating func chooseOffline(
         _ away: UnsafeBufferPointer<Route>,
         _ peers: UnsafeBufferPointer<Route>,
@@ -140,7 +139,7 @@ struct ShareChooser {
         Int((UInt64(turn &* 0x9E37_79B1) &* UInt64(count)) >> 32)
     }
 
-    /// Members with connected clients: each own one has one place, and a peer has as many places as it has members.
+    /// The connected members as numbered positions: one for each local member, and one for each member of each peer.
     private struct Choice {
         var present: UnsafeBufferPointer<Route>
         var peers: UnsafeBufferPointer<Route>
@@ -158,7 +157,7 @@ struct ShareChooser {
             preconditionFailure("place \(place) of \(self.count)")
         }
 
-        /// The first place from here on whose member keeps up; this place if none of the next does.
+        /// The first position from `place` on whose member keeps up; `place` itself if none of the next few does.
         func keepingUp(from place: Int, _ keepsUp: (Route) -> Bool) -> Int {
             for step in 0..<min(self.count, ShareChooser.candidatesMax) {
                 let candidate = (place + step) % self.count

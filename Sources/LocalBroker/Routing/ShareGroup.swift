@@ -4,9 +4,9 @@
 struct ShareGroup {
     /// Members whose client is connected.
     var present = RouteRun()
-    /// Members whose session waits for its client. They are chosen only when nobody is present.
+    /// Offline members. They are chosen only when no member is connected.
     var away = RouteRun()
-    /// The peers that have members, one route for all that a peer has.
+    /// The peers that have members, with one route per peer.
     var peers = RouteRun()
     /// The node of the filter; in a free group the number of the next free one.
     var node: UInt32
@@ -16,7 +16,8 @@ struct ShareGroup {
     var isEmpty: Bool { self.present.isEmpty && self.away.isEmpty && self.peers.isEmpty }
 }
 
-/// The members of a group as a reader sees them: memory of the table, valid until the reader leaves.
+/// The members of a group as a reader sees them. They point into the routing table, and are valid until the reader
+/// leaves.
 package struct ShareMembers {
     package var present: UnsafeBufferPointer<Route>
     package var away: UnsafeBufferPointer<Route>
@@ -31,7 +32,7 @@ package struct ShareMembers {
 struct ShareGroups {
     private(set) var base: UnsafeMutablePointer<ShareGroup>
     private var capacity = 0
-    /// Numbers ever given.
+    /// The number of group numbers ever assigned.
     private(set) var count: UInt32 = 0
     private var freeGroup = UInt32.max
     private var numbers: [FilterKey: UInt32] = [:]
@@ -47,7 +48,7 @@ struct ShareGroups {
         UnitPool.release(self.base)
     }
 
-    /// Names are counted with what a dictionary keeps of them.
+    /// The memory in use, including an estimate of the dictionary's overhead for each name.
     var bytes: Int {
         self.capacity * (MemoryLayout<ShareGroup>.stride + MemoryLayout<FilterKey?>.stride)
             + self.numbers.keys.reduce(0) { $0 + $1.bytes.count + 48 }

@@ -1,4 +1,4 @@
-/// Who receives what a route matches: a session slot of a shard, the outlet of a peer node, or a share group.
+/// The receiver of a route: a session slot of a shard, the outlet of a peer, or a share group.
 ///
 /// Packed into one word so that a run of routes is compared and deduplicated by integer.
 package struct SubscriberID: Hashable, Sendable {

@@ -1,13 +1,13 @@
 /// One level of a topic or filter: where it is, and its first sixteen bytes, zero-padded.
 ///
-/// Finding the separator and loading the bytes for comparison and hash are one pass of eight bytes a turn.
+/// One pass, eight bytes at a time, both finds the separator and loads the bytes for comparison and hashing.
 struct TopicSegment {
     var start: Int
     /// Offset of the separator, or the end of the topic.
     var end: Int
     var word0: UInt64
     var word1: UInt64
-    /// The folded words of a segment that is longer than the two; else nothing.
+    /// The folded words of a segment longer than sixteen bytes; otherwise unused.
     private var folded: UInt64
 
     /// Segments up to this length are compared as two words, without touching other memory.
@@ -56,10 +56,10 @@ struct TopicSegment {
         self.folded = folded
     }
 
-    /// A folded multiply seeded per process: filters are chosen by clients, and a client that cannot know the seed cannot
-    /// aim many of them at one slot. Made only where it is needed, which is not for a child that is alone.
+    /// A folded multiply with a per-process seed. Clients choose the filters, but without the seed they cannot make
+    /// many of them collide. The hash is computed on demand, since an only child does not need it.
     ///
-    /// - Parameter seed: as the segment was read with.
+    /// - Parameter seed: the seed with which the segment was read.
     @inline(__always)
     func hash(seed: UInt64) -> UInt64 {
         if self.count > Self.inlineBytesMax { return Self.finish(self.folded, count: self.count) }

@@ -10,7 +10,7 @@ import Darwin
 ///
 /// Holds the runs of routes and the segments too long for a node. Offsets are `UInt32` units, so that no reference is
 /// counted and no pointer is stored. A class `k` block holds 2^k units; from `indexedClass` on it has room for an index
-/// behind them (see `RouteTrie+runs`). The owner compacts when free lists hold too much.
+/// after them (see `RouteTrie+runs`). The owner compacts when free lists hold too much.
 ///
 /// Owned by one `RouteTrie`; memory is freed by `destroy()`.
 struct UnitPool {
@@ -55,7 +55,7 @@ struct UnitPool {
         units <= 1 ? 0 : Int.bitWidth - (units - 1).leadingZeroBitCount
     }
 
-    /// Whether a block of the class is to be had without growing.
+    /// Whether a block of the class is available without growing.
     func hasRoom(forClass sizeClass: Int) -> Bool {
         self.heads[sizeClass] != 0 || self.used + Self.size(ofClass: sizeClass) <= self.capacity
     }
@@ -104,7 +104,7 @@ struct UnitPool {
         self.base + Int(offset) &* Self.unitBytes
     }
 
-    /// Memory that only this file hands out and takes back; grows in place where the allocator can.
+    /// Allocates or resizes memory, in place if the allocator can. It must be freed with `release`.
     static func resize(_ pointer: UnsafeMutableRawPointer?, units: Int) -> UnsafeMutableRawPointer {
         guard let memory = realloc(pointer, units * Self.unitBytes) else {
             preconditionFailure("No memory for a routing table of \(units * Self.unitBytes) bytes")

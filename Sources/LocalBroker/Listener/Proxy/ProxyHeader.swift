@@ -39,7 +39,7 @@ struct ProxyHeader: Equatable {
         bytes.byteCount >= start.count && Self.isPrefix(bytes, start)
     }
 
-    /// Whether the two are equal as far as both go.
+    /// Whether the shorter of the two is a prefix of the other.
     private static func isPrefix(_ bytes: RawSpan, _ start: [UInt8]) -> Bool {
         for index in 0..<min(bytes.byteCount, start.count) where bytes[index] != start[index] { return false }
         return true

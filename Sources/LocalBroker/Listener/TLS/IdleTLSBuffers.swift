@@ -4,8 +4,8 @@ import NIOCore
 /// direction, as large as it has ever been. After a 200 kB message in each direction, a connection keeps 55 kB with this
 /// type and 317 kB without it (the workload of `test_tls_memory.py`).
 ///
-/// They are known only by what the handler hands on. A buffer that is held here would be copied when the handler uses it
-/// again, so each is let go before that. Owned by the shard's event loop.
+/// The buffers are private to the handler, so they are captured from its output. A buffer that is referenced here would
+/// be copied when the handler reuses it, so each reference is dropped before that. Owned by the shard's event loop.
 final class IdleTLSBuffers {
     /// Less than this touches too few pages to be worth a timer.
     private static let burstBytes = 8 * 1024
@@ -37,8 +37,9 @@ final class IdleTLSBuffers {
             }
             guard !self.hasHadBurst, unsent == 0 else { return self.releaseWhenIdle(channel) }
             self.isTimerArmed = false
-            // This changes storage that the handler shares. Nobody reads it any more: the socket has taken the ciphertext,
-            // and who gets plaintext copies what it keeps. Had the handler written since, it would have made a copy.
+            // This modifies storage that is shared with the handler, but is no longer read. The socket has taken the
+            // ciphertext, and receivers of plaintext copy what they keep. Had the handler written since, it would have
+            // made a copy.
             for case let buffer? in [self.plaintext.take(), self.ciphertext.take()] {
                 buffer.withVeryUnsafeBytes { ProcessMemory.release(UnsafeMutableRawBufferPointer(mutating: $0)) }
             }

@@ -80,7 +80,8 @@ final class TLSContext: Sendable {
         )
     }
 
-    /// The size that a connection's outbound buffer may keep between writes. Without a limit it would keep its largest.
+    /// The capacity that a connection's outbound buffer may keep between writes. Without a limit, it would keep its
+    /// peak size.
     private static let outboundCapacityMax = 16 * 1024
 
     /// Makes the handler for a new connection.
@@ -116,7 +117,7 @@ final class TLSContext: Sendable {
         )
         configuration.minimumTLSVersion = options.minimumVersion == .v13 ? .tlsv13 : .tlsv12
         configuration.applicationProtocols = [isWebSocket ? "http/1.1" : "mqtt"]
-        // As long as a connection without TLS may stay half-closed.
+        // The same time for which a connection without TLS may stay half-closed.
         configuration.shutdownTimeout = .seconds(2)
         if options.clientCertificates != .none {
             guard !authorities.isEmpty else {

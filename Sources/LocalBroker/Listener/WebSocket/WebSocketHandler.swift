@@ -15,15 +15,15 @@ final class WebSocketHandler: ChannelDuplexHandler {
         /// A `WebSocketRequestReader` in front of this handler consumes all input.
         case opening
         case open
-        /// The close frame or a refusal has been sent. With `isTimed` this handler ends the connection itself if the
-        /// client does not.
+        /// The close frame or a refusal has been sent. If `isTimed`, this handler closes the connection after a
+        /// timeout.
         case closing(isTimed: Bool)
         case closed
     }
 
-    /// How long the client may take to read why it is closed, and to close too.
+    /// How long the client has to read the close frame or refusal, and to close its side.
     private static let closeTime = TimeAmount.seconds(2)
-    /// Payloads up to this size, in bytes, are copied behind their frame's header and sent together with it.
+    /// Payloads up to this size, in bytes, are copied after their frame's header and sent together with it.
     private static let copiedPayloadMax = 16 * 1024
 
     private let path: String
@@ -32,7 +32,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     private var decoder: WebSocketDecoder
     private var phase = Phase.opening
     private var closeCode = WebSocketCloseCode.normal
-    /// The last ping that came while the socket took no more. [RFC 6455, 5.5.3]
+    /// The last ping that arrived while the socket was not writable. [RFC 6455, 5.5.3]
     private var owedPong: ByteBuffer?
     private var context: ChannelHandlerContext?
 
@@ -78,7 +78,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
         }
     }
 
-    /// While memory is short, little is kept for a client that has not connected yet.
+    /// While memory is short, only a little input is buffered for a client that has not connected yet.
     private func mayBuffer(_ bytes: Int) -> Bool {
         guard bytes > Connection.maximumStrangerBytes, self.shard.limits.refusesClients else { return true }
         self.shard.beginTick()
@@ -116,7 +116,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             context.writeAndFlush(self.wrapOutboundOut(frame), promise: nil)
             context.close(promise: nil)
         case (.close, .closing):
-            // `Connection` has closed because of the payload. This is the client's answer, or its own close.
+            // `Connection` has closed because of the payload. This frame is the client's response, or its own close.
             context.close(promise: nil)
         case (.violation(let code, let error), .open):
             self.closeCode = code
@@ -130,7 +130,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
         case violation(WebSocketCloseCode, WebSocketError)
     }
 
-    /// Takes the payloads out of a read and answers pings. Returns why nothing more will come, if so.
+    /// Extracts the payloads from a read and responds to pings. Returns the reason if the input has ended.
     private func decode(_ buffer: ByteBuffer, into payload: inout ByteBuffer, _ context: ChannelHandlerContext) -> End?
     {
         buffer.withUnsafeReadableBytes { bytes in

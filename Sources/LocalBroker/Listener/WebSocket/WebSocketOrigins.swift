@@ -3,8 +3,8 @@ import Support
 
 /// Which web pages may open a WebSocket here.
 ///
-/// A browser lets any page open one to any address that the browser can reach. If clients are trusted because they are
-/// in one's own network, any page that somebody there visits would be let in too.
+/// A browser lets any page open a WebSocket to any address that it can reach. If clients are trusted because they are
+/// on the local network, any page that a user on that network visits would be trusted too.
 enum WebSocketOrigins: Equatable {
     case any
     /// Pages on this host, on a private address, or under a name that exists only in local networks; and apps. Any
@@ -21,7 +21,7 @@ enum WebSocketOrigins: Equatable {
         }
     }
 
-    /// Whether a page with this origin may (RFC 6454, section 7).
+    /// Whether a page with this origin may connect (RFC 6454, section 7).
     func allow(_ origin: String) -> Bool {
         let origin = Self.normal(origin)
         switch self {
@@ -54,7 +54,7 @@ enum WebSocketOrigins: Equatable {
         return (origin[..<end], origin[end...].dropFirst(3))
     }
 
-    /// Schemes under which browsers show strangers' pages, or files that strangers have sent.
+    /// Schemes under which browsers show untrusted pages or files.
     private static let pageSchemes: Set<Substring> = [
         "http", "https", "ws", "wss", "ftp", "file", "content", "filesystem", "blob", "data", "ipfs", "ipns",
     ]

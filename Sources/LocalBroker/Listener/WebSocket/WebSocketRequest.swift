@@ -40,7 +40,7 @@ struct WebSocketRequest {
         return rest.prefix { $0 != "?" }
     }
 
-    // MARK: Judging
+    // MARK: Validation
 
     /// Whether the request asks for the configured path or for the root, where some libraries look by default. A slash
     /// at the end does not matter.
@@ -94,7 +94,7 @@ struct WebSocketRequest {
         return bytes[..<22].allSatisfy(Self.base64Digits.contains)
     }
 
-    // MARK: Answering
+    // MARK: Responses
 
     /// [MQTT-6.0.0-4]
     private static func acceptance(key: String, subprotocol: Substring) -> String {
