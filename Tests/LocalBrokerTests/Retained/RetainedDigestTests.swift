@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Retained store: synchronising")
 struct RetainedDigestTests {
-    @Test("the hash is the one that other nodes compute")
+    @Test("the topic hash is stable, so that all nodes compute the same one")
     func goldenHash() {
         let hashes = ["", "a", "sport/tennis", "12345678", "a topic of more than sixteen bytes"].map { text in
             octets(text).withUnsafeBytes { StableHash.hash($0) }
@@ -19,7 +19,7 @@ struct RetainedDigestTests {
         )
     }
 
-    @Test("digests depend on what is held, not on how it came")
+    @Test("digests depend on the contents, not on the order of updates")
     func orderDoesNotMatter() {
         var generator = SplitMix64(seed: 4)
         var updates: [(topic: String, payload: String, stamp: UInt64)] = []
@@ -102,7 +102,7 @@ struct RetainedDigestTests {
         #expect(left.digests(nowMilliseconds: 0) == right.digests(nowMilliseconds: 0))
     }
 
-    @Test("many threads leave what one would")
+    @Test("concurrent updates give the same contents as sequential ones")
     func threads() {
         let shared = RetainedStore()
         let single = RetainedStore()

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Retained store: levels")
 struct RetainedLevelTests {
-    /// The levels below a topic, read in parts: `+` marks a message, `/` further levels.
+    /// The levels below a topic, read in chunks. `+` marks a level with a message, and `/` one with child levels.
     private func levels(_ store: RetainedStore, _ parent: String?, limit: Int) -> [String] {
         var found: [String] = []
         var cursor: RetainedCursor? = .start
@@ -20,7 +20,7 @@ struct RetainedLevelTests {
         return found
     }
 
-    @Test("each level is there once, with what is on it and below", arguments: [1, 2, 100])
+    @Test("each child level is listed once, with whether it has a message and child levels", arguments: [1, 2, 100])
     func levels(limit: Int) {
         let store = RetainedStore()
         for (index, topic) in ["a", "a/b", "a/b/c", "a/d/e", "a-b", "/x", "b/", "c/d/e/f"].enumerated() {
@@ -34,7 +34,7 @@ struct RetainedLevelTests {
         #expect(self.levels(store, "z", limit: limit).isEmpty)
     }
 
-    @Test("what was deleted is no level, however much there was")
+    @Test("levels with only tombstones are omitted, and many tombstones do not hide a later level")
     func deleted() {
         let store = RetainedStore()
         for index in 1...10_000 { store.set("gone/\(index)", "", stamp: UInt64(index)) }

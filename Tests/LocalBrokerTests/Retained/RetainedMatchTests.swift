@@ -25,7 +25,7 @@ struct RetainedMatchTests {
         return store
     }
 
-    @Test("filters find the topics that section 4.7 says", arguments: filters)
+    @Test("filters match retained topics as specified in section 4.7", arguments: filters)
     func matches(_ filter: String) {
         let expected = Self.topics.filter { naiveMatch(filter: filter, topic: $0) }
         let store = self.filled()
@@ -36,7 +36,7 @@ struct RetainedMatchTests {
         #expect(store.topics(filter, chunk: 100) == found)
     }
 
-    @Test("topics come in order, a node before what is below it")
+    @Test("topics are returned in level order, each before its descendants")
     func order() {
         let store = RetainedStore()
         for topic in ["a-b", "a/b", "a", "a/b/c", "ab", "a/!"] {
@@ -46,14 +46,14 @@ struct RetainedMatchTests {
     }
 
     @Test(
-        "a walk through two stores finds each topic once, however far each of them gets at a time",
+        "iterating over two stores finds each topic once, even if they advance at different rates",
         arguments: [1, 2, 5, 100]
     )
     func twoStores(limit: Int) {
         let (left, right) = (RetainedStore(), RetainedStore())
         let topics = (0..<40).map { "t/\($0)" } + (0..<20).map { "u/\($0)/v" }
         for (index, topic) in topics.enumerated() { (index < 30 ? left : right).set(topic, "x", stamp: 1) }
-        // Where many do not match, one store takes more parts than the other.
+        // With many topics that do not match, one store needs more chunks than the other.
         for index in 0..<300 { left.set("u/\(index)/w", "x", stamp: 1) }
         for filter in ["#", "+/+/v", "t/#", "u/3/v"] {
             var found: [String] = []
@@ -70,7 +70,9 @@ struct RetainedMatchTests {
         }
     }
 
-    @Test("random topics and filters agree with the letter of the specification", arguments: [1, 2, 3] as [UInt64])
+    @Test(
+        "matching random topics and filters agrees with a naive reference implementation",
+        arguments: [1, 2, 3] as [UInt64])
     func random(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         let store = RetainedStore()
@@ -96,10 +98,12 @@ struct RetainedMatchTests {
         }
     }
 
-    @Test("a walk that finds little looks at little", arguments: ["x/+/temperature", "+/500/temperature", "x/#"])
+    @Test(
+        "a selective filter skips subtrees that cannot match",
+        arguments: ["x/+/temperature", "+/500/temperature", "x/#"])
     func skips(filter: String) {
         let store = RetainedStore()
-        // A crowd that does not match, before, between and after what does.
+        // Many topics that do not match, before, between and after those that do.
         for index in 0..<5000 {
             store.set("noise/\(index)", "x", stamp: 1)
             store.set("zoo/\(index)", "x", stamp: 1)
@@ -115,7 +119,7 @@ struct RetainedMatchTests {
         #expect(found.entries.count == 5 || found.next == nil)
     }
 
-    @Test("what is there all the time is delivered exactly once, whatever changes meanwhile")
+    @Test("a topic that exists throughout an iteration is returned exactly once, despite other changes")
     func cursorSurvivesChanges() {
         var generator = SplitMix64(seed: 99)
         let store = RetainedStore()

@@ -14,7 +14,7 @@ struct RetainedPublisherTests {
     }
 
     @Test(
-        "it and the origin of a QoS 2 message are both read back",
+        "the publisher and a QoS 2 origin in the same field can both be read",
         arguments: [nil, MessageOrigin(node: 1, publisher: 2, packetID: 3, batch: 4)]
     )
     func both(origin: MessageOrigin?) {
@@ -26,7 +26,7 @@ struct RetainedPublisherTests {
         }
     }
 
-    @Test("one that is cut short anywhere is none")
+    @Test("a truncated publisher field is treated as absent")
     func cut() {
         let bytes = Self.bytes()
         for count in bytes.indices {
@@ -34,7 +34,7 @@ struct RetainedPublisherTests {
         }
     }
 
-    @Test("a node that does not know it has the same digests")
+    @Test("the publisher does not affect an entry's digest")
     func digests() {
         let entries = [Self.bytes(), []].map { origin in
             Array("a".utf8).withUnsafeBytes { text in

@@ -6,7 +6,7 @@ import Testing
 struct RetainedStoreTests {
     let store = RetainedStore()
 
-    @Test("the last value of a topic is held")
+    @Test("the store holds the latest value of a topic")
     func holds() {
         #expect(self.store.set("a/b", "one", stamp: 1) == .stored)
         #expect(self.store.set("a/b", "two", stamp: 2) == .stored)
@@ -16,7 +16,7 @@ struct RetainedStoreTests {
         #expect(self.store.bytes == 6)
     }
 
-    @Test("an earlier stamp loses, the same message is known already")
+    @Test("an earlier timestamp and a repeated message are both superseded")
     func earlierLoses() {
         self.store.set("a", "new", stamp: 10)
         #expect(self.store.set("a", "old", stamp: 9) == .superseded)
@@ -24,7 +24,7 @@ struct RetainedStoreTests {
         #expect(self.store.get("a") == "new")
     }
 
-    @Test("at equal stamps the greater record wins, in either order")
+    @Test("at equal timestamps the greater record wins, in either order")
     func tieBreak() {
         let other = RetainedStore()
         self.store.set("a", "x", stamp: 5)
@@ -36,7 +36,7 @@ struct RetainedStoreTests {
         #expect(self.store.digests(nowMilliseconds: 0) == other.digests(nowMilliseconds: 0))
     }
 
-    @Test("at equal stamps the tombstone wins, in either order")
+    @Test("at equal timestamps the tombstone wins, in either order")
     func tombstoneWinsTies() {
         let other = RetainedStore()
         self.store.set("a", "x", stamp: 5)
@@ -47,7 +47,7 @@ struct RetainedStoreTests {
         #expect(self.store.digests(nowMilliseconds: 0) == other.digests(nowMilliseconds: 0))
     }
 
-    @Test("a cleared topic is not handed out and does not come back with an earlier stamp")
+    @Test("a cleared topic is not returned, and a message with an earlier timestamp does not restore it")
     func tombstone() {
         self.store.set("a", "x", stamp: 5)
         #expect(self.store.set("a", "", stamp: 6) == .stored)
@@ -93,7 +93,7 @@ struct RetainedLimitTests {
         #expect(store.bytes == 10)
     }
 
-    @Test("what a peer has accepted is taken up to twice the limits")
+    @Test("messages from peers are accepted up to twice the limits")
     func peersOverLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 1))
         store.set("a", "1", stamp: 1)
@@ -101,7 +101,7 @@ struct RetainedLimitTests {
         #expect(store.set("c", "1", stamp: 1, origin: .peer) == .countLimit)
     }
 
-    @Test("tombstones are limited as well: the oldest are forgotten")
+    @Test("tombstones are limited too, and the oldest are evicted")
     func tombstoneLimit() {
         let store = RetainedStore(limits: RetainedLimits(countMax: 3))
         for stamp in [4, 1, 5, 2, 3] as [UInt64] {
@@ -127,7 +127,7 @@ struct RetainedExpiryTests {
         HybridTimestamp(milliseconds: milliseconds)
     }
 
-    @Test("an expired message is not handed out, even before it is removed")
+    @Test("an expired message is not returned, even before it is purged")
     func expires() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1), expiry: 100)
         #expect(self.store.get("a", now: 99) == "x")
@@ -148,7 +148,7 @@ struct RetainedExpiryTests {
         #expect(self.store.bytes == 0)
     }
 
-    @Test("purging removes the message and keeps its stamp for a while")
+    @Test("purging replaces an expired message with a temporary tombstone")
     func purgesExpired() {
         self.store.set(octets("a"), "a long value", stamp: self.stamp(1), expiry: 100)
         #expect(self.store.purge(nowMilliseconds: 99))
@@ -164,7 +164,7 @@ struct RetainedExpiryTests {
         #expect(self.store.bytes == 0)
     }
 
-    @Test("a message that is expired when it comes is a tombstone")
+    @Test("a message that has already expired on arrival becomes a tombstone")
     func expiredOnArrival() {
         self.store.set(octets("a"), "live", stamp: self.stamp(1))
         #expect(self.store.set(octets("a"), "dead", stamp: self.stamp(2), expiry: 5, now: 5) == .stored)
@@ -172,7 +172,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 1)
     }
 
-    @Test("a message that was replaced does not expire its successor")
+    @Test("the expiry of a replaced message does not affect its replacement")
     func replacedDoesNotExpire() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1), expiry: 100)
         self.store.set(octets("a"), "y", stamp: self.stamp(2))
@@ -180,7 +180,7 @@ struct RetainedExpiryTests {
         #expect(self.store.get("a", now: 200) == "y")
     }
 
-    @Test("tombstones are forgotten when their time is over, and not taken in again")
+    @Test("an expired tombstone is purged and is not accepted again")
     func purgesTombstones() {
         self.store.set(octets("a"), "", stamp: self.stamp(1), now: 100)
         self.store.set(octets("b"), "", stamp: self.stamp(1), now: 101)
@@ -190,7 +190,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 1)
     }
 
-    @Test("a tombstone is kept from when the topic was cleared, whatever the clock that made its stamp showed")
+    @Test("a tombstone's lifetime starts when the topic is cleared, regardless of its timestamp")
     func tombstonesOfWrongClocks() {
         for (topic, stamp) in [("behind", 1), ("ahead", 1_000_000_000)] as [(String, UInt64)] {
             self.store.set(octets(topic), "", stamp: self.stamp(stamp), now: 50_000)
@@ -202,7 +202,7 @@ struct RetainedExpiryTests {
     }
 
     @Test(
-        "a tombstone that was made elsewhere is kept as long as there, at the longest as long as one that is made now"
+        "a peer's tombstone keeps its expiry, capped at the lifetime of a new local one"
     )
     func tombstonesOfPeers() {
         self.store.set(octets("short"), "", stamp: self.stamp(1), expiry: 5_100, origin: .peer, now: 5_000)
@@ -213,14 +213,14 @@ struct RetainedExpiryTests {
         #expect(self.store.dump == [])
     }
 
-    @Test("a tombstone that comes too late still clears the topic")
+    @Test("a tombstone that has already expired on arrival still clears the topic")
     func lateTombstoneClears() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1))
         #expect(self.store.set(octets("a"), "", stamp: self.stamp(2), expiry: 4_000, now: 5_000) == .stored)
         #expect(self.store.dump == [])
     }
 
-    @Test("a message that has expired at a node whose clock is ahead stays where it has not")
+    @Test("a message is not removed because it has expired on a peer whose clock is ahead")
     func prematureTombstone() {
         self.store.set(octets("a"), "x", stamp: self.stamp(1), expiry: 10_000)
         #expect(self.store.set(octets("a"), "", stamp: self.stamp(1), origin: .peer, now: 5_000) == .superseded)
@@ -239,7 +239,7 @@ struct RetainedExpiryTests {
         #expect(self.store.tombstoneCount == 0)
     }
 
-    @Test("a topic that is set again and again does not pile up deadlines, and still expires")
+    @Test("a topic that is updated many times expires at its latest deadline")
     func manyDeadlines() {
         for index in 1...5000 as ClosedRange<UInt64> {
             self.store.set(octets("a"), "x", stamp: self.stamp(index), expiry: 1_000_000 + index)

@@ -4,7 +4,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// What a table told its observer, in order.
+/// Records the changes that a table reports to its observer, in order.
 final class ChangeLog: Sendable {
     private let changes = Mutex<[RouteChange]>([])
 
@@ -29,7 +29,7 @@ struct RoutingChangeTests {
         self.log.listen(to: self.table)
     }
 
-    @Test("only the first and the last session of a filter make a change")
+    @Test("only a filter's first and last session cause a route change")
     func firstAndLast() {
         self.table.apply([.add("a", sessionID(1))])
         #expect(self.log.take() == [RouteChange("a", 0)])
@@ -40,7 +40,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", nil)])
     }
 
-    @Test("a change of the highest QoS is told, any other is not")
+    @Test("a QoS change is reported only if it changes the filter's highest QoS")
     func highestQoS() {
         self.table.apply([.add("a/#", sessionID(1), qos: 1)])
         self.table.apply([.add("a/#", sessionID(2), qos: 0)])
@@ -52,7 +52,9 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a/#", 0)])
     }
 
-    @Test("the first and the last kept session at QoS 1 or 2 make a change, also among many", arguments: [1, 100])
+    @Test(
+        "the first and last persistent session at QoS 1 or 2 cause a route change, even among many sessions",
+        arguments: [1, 100])
     func kept(others: UInt32) {
         func kept(_ number: UInt32, qos: UInt8) -> RouteOperation {
             var route = Route(subscriber: sessionID(number), options: SubscriptionOptions(qos: qos))
@@ -80,7 +82,7 @@ struct RoutingChangeTests {
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a/#", 0), RouteChange("a", nil)])
     }
 
-    @Test("peers' routes are not told, nor do they hide the sessions'")
+    @Test("routes of peers are not reported, and do not mask those of sessions")
     func peersDoNotCount() {
         self.table.apply([.add("a", peerID(1), qos: 2)])
         #expect(self.log.take() == [])
@@ -91,7 +93,7 @@ struct RoutingChangeTests {
         #expect(self.table.reader(0).subscribers("a") == [peerID(1)])
     }
 
-    @Test("QoS is told rightly for filters with thousands of sessions")
+    @Test("the highest QoS is reported correctly for a filter with thousands of sessions")
     func highestQoSInLargeRuns() {
         self.table.apply((0..<3000).map { .add("a", sessionID($0), qos: $0 == 1500 ? 2 : $0 == 7 ? 1 : 0) })
         #expect(self.log.take() == [RouteChange("a", 0), RouteChange("a", 1), RouteChange("a", 2)])
@@ -109,7 +111,7 @@ struct RoutingChangeTests {
         #expect(self.table.statistics().routeCount == 1)
     }
 
-    @Test("unsubscribing what is not there changes nothing")
+    @Test("removing a subscription that does not exist changes nothing")
     func unsubscribeMissing() {
         self.table.apply([.add("a/b", sessionID(1))])
         _ = self.log.take()
@@ -118,7 +120,7 @@ struct RoutingChangeTests {
         #expect(self.table.reader(0).subscribers("a/b") == [sessionID(1)])
     }
 
-    @Test("a retargeted route keeps its options and makes no change")
+    @Test("a retargeted route keeps its options and causes no route change")
     func retarget() {
         let route = Route(
             subscriber: sessionID(1),
@@ -158,7 +160,7 @@ struct RoutingChangeTests {
         #expect(reader.subscribers("c/x/d") == [])
         #expect(reader.subscribers("e") == [peerID(1)])
         #expect(reader.subscribers("f") == [])
-        // And once more: what survived is not taken for new.
+        // Replace the set again, to check that routes which survived the first replacement can still be removed.
         self.table.apply([.replacePeer(peerID(1), [RouteChange("e", 1)])])
         #expect(reader.subscribers("b") == [])
         #expect(reader.look("e").map(\.options.qos) == [1])
@@ -178,7 +180,7 @@ struct RoutingChangeTests {
         #expect(self.table.reader(0).subscribers("x/7") == [peerID(2)])
     }
 
-    @Test("the snapshot is what the changes add up to")
+    @Test("the snapshot lists exactly the current filters of local sessions")
     func snapshot() {
         let long = "a-level-that-does-not-fit-into-a-node/+/another-level-that-does-not-fit"
         let filters = ["a", "a/#", "#", "+", "+/+/x", "/", "//#", "$SYS/+", "$SYS", long, long + "/#"]

@@ -17,7 +17,7 @@ final class EventLog: Sendable {
 
 @Suite("Routing table: publication")
 struct RoutingPublicationTests {
-    @Test("without readers inside, a batch is published and quiesced at once, in this order")
+    @Test("without active readers, a batch is reported, published and quiesced at once, in that order")
     func immediate() {
         let table = RoutingTable(readers: 2, seed: 1)
         let log = EventLog()
@@ -27,7 +27,7 @@ struct RoutingPublicationTests {
         #expect(table.poll())
     }
 
-    @Test("a reader inside keeps its view, one that enters later sees the batch")
+    @Test("an active reader keeps its view, and one that enters later sees the batch")
     func readersViews() {
         let table = RoutingTable(readers: 2, seed: 1)
         let early = table.reader(0)
@@ -41,7 +41,7 @@ struct RoutingPublicationTests {
         #expect(early.subscribers("a") == [sessionID(1)])
     }
 
-    @Test("the last reader to leave the old copy finishes the work")
+    @Test("a batch is quiesced when the last reader leaves the old copy")
     func leaveFinishes() {
         let table = RoutingTable(readers: 2, seed: 1)
         let readers = [table.reader(0), table.reader(1)]
@@ -61,7 +61,7 @@ struct RoutingPublicationTests {
         readers[0].leave()
     }
 
-    @Test("batches that meet a busy copy wait, and are published together")
+    @Test("batches wait while a reader uses the old copy, and are then published together")
     func batchesMerge() {
         let table = RoutingTable(readers: 1, seed: 1)
         let reader = table.reader(0)
@@ -76,7 +76,7 @@ struct RoutingPublicationTests {
         #expect(reader.subscribers("c") == [sessionID(1)])
     }
 
-    @Test("a callback may hand in the next batch")
+    @Test("a callback may submit the next batch")
     func callbackApplies() {
         let table = RoutingTable(readers: 1, seed: 1)
         let log = EventLog()
@@ -91,7 +91,7 @@ struct RoutingPublicationTests {
         #expect(table.reader(0).subscribers("b") == [sessionID(2)])
     }
 
-    @Test("a large batch is done in slices and becomes visible as a whole")
+    @Test("a large batch is applied in slices and becomes visible atomically")
     func slices() {
         let table = RoutingTable(readers: 1, seed: 1)
         let reader = table.reader(0)
@@ -114,7 +114,7 @@ struct RoutingPublicationTests {
         #expect(log.all.count { $0 == "published" } == 1)
     }
 
-    @Test("an observer that comes amid a batch misses nothing", arguments: [false, true])
+    @Test("an observer that is added during a batch misses no change", arguments: [false, true])
     func observesAmidBatch(isOneCopy: Bool) {
         let table = isOneCopy ? RoutingTable.onlyReader(seed: 1) : RoutingTable(readers: 1, seed: 1)
         table.limitSteps(changesMax: 10) {}
@@ -197,12 +197,12 @@ struct RoutingThreadTests {
     }
 
     @Test(
-        "after published a publish sees the route; after quiesced nobody uses what was removed",
+        "a route is visible once its batch is published, and a removed one is unused once it is quiesced",
         .timeLimit(.minutes(10))
     )
     func callbacksAreTrue() async {
         let table = RoutingTable(readers: 2, seed: 10)
-        // Generation up to which the route is known to be visible, or to be used by nobody.
+        // The latest generation whose route is known to be visible, and the latest whose route is known to be unused.
         let visible = Atomic<UInt64>(0)
         let dead = Atomic<UInt64>(0)
         let done = Atomic<Bool>(false)
@@ -246,7 +246,7 @@ struct RoutingThreadTests {
         #expect(table.reader(0).subscribers("a/b") == [sessionID(4000)])
     }
 
-    @Test("no request is forgotten when readers leave while batches come", .timeLimit(.minutes(10)))
+    @Test("no batch is lost when readers leave while batches are submitted", .timeLimit(.minutes(10)))
     func nothingIsForgotten() async {
         let table = RoutingTable(readers: 2, seed: 12)
         let quiesced = Atomic<Int>(0)
@@ -268,7 +268,7 @@ struct RoutingThreadTests {
             }
         }
         await Self.race(bodies)
-        // Nobody polls: the last leave has done the last work.
+        // No poll is needed, because the last reader to leave has finished the work.
         #expect(quiesced.load(ordering: .relaxed) == 10_000)
         #expect(table.ownRoutes().count == 50)
     }

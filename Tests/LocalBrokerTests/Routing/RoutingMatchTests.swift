@@ -50,7 +50,7 @@ struct RoutingMatchTests {
         no("x/a-segment-of-more-than-thirty-two-bytes/y", "x/a-segment-of-more-than-thirty-two-bytez/y"),
     ]
 
-    @Test("filters match as section 4.7 says", arguments: cases)
+    @Test("filters match as specified in section 4.7", arguments: cases)
     func matchesAsSpecified(_ example: Case) {
         let table = RoutingTable(readers: 1, seed: 7)
         let reader = table.reader(0)
@@ -59,7 +59,7 @@ struct RoutingMatchTests {
         #expect(naiveMatch(filter: example.filter, topic: example.topic) == example.matches)
     }
 
-    @Test("filters match the same when many others are there", arguments: cases)
+    @Test("filters match the same topics in a table with many other filters", arguments: cases)
     func matchesAmongOthers(_ example: Case) {
         let table = RoutingTable(readers: 1, seed: 8)
         let reader = table.reader(0)
@@ -104,7 +104,7 @@ struct RoutingMatchTests {
         #expect(reader.subscribers(deep + "/x") == [sessionID(3)])
     }
 
-    @Test("more matching filters than fit at first are all found")
+    @Test("all matching filters are found even if they exceed the initial capacity of the result")
     func manyRuns() {
         let table = RoutingTable(readers: 1, seed: 7)
         let filters = (0..<64).map { mask in
@@ -114,7 +114,7 @@ struct RoutingMatchTests {
         #expect(table.reader(0).subscribers("x/x/x/x/x/x") == (0..<64).map { sessionID($0) })
     }
 
-    @Test("the options of a route come out as they went in")
+    @Test("a route's options are returned unchanged")
     func options() {
         let table = RoutingTable(readers: 1, seed: 7)
         let route = Route(

@@ -7,7 +7,7 @@ import Testing
 @testable import LocalBroker
 
 extension RoutingTable {
-    /// A table in one copy, for tests that do all on one thread.
+    /// A table with a single copy, for single-threaded tests.
     static func onlyReader(seed: UInt64) -> RoutingTable {
         RoutingTable(onlyReader: OnlyReader(isCurrent: { true }, wake: { _ in }), seed: seed)
     }
@@ -15,7 +15,7 @@ extension RoutingTable {
 
 @Suite("Routing table: one reader, one copy")
 struct RoutingOnlyReaderTests {
-    @Test("a batch waits while the reader is inside, and is done when it leaves")
+    @Test("a batch waits while the reader is active, and is applied when it leaves")
     func waits() {
         let table = RoutingTable.onlyReader(seed: 1)
         let reader = table.reader(0)
@@ -32,7 +32,7 @@ struct RoutingOnlyReaderTests {
         #expect(table.poll())
     }
 
-    @Test("a batch is applied at once only if it is short, overtakes none, and the reader is outside")
+    @Test("a batch is applied at once only if it is short, none is pending, and the reader is inactive")
     func atOnce() {
         let table = RoutingTable.onlyReader(seed: 1)
         let reader = table.reader(0)
@@ -51,7 +51,7 @@ struct RoutingOnlyReaderTests {
         #expect(!RoutingTable(readers: 1, seed: 1).applyAtOnce(short))
     }
 
-    @Test("it takes half the memory of a table in two copies")
+    @Test("a single-copy table uses half the memory of a table with two copies")
     func memory() {
         let two = RoutingTable(readers: 1, seed: 1)
         let one = RoutingTable.onlyReader(seed: 1)
@@ -66,7 +66,7 @@ struct RoutingOnlyReaderTests {
         let elsewhere = Atomic<Int>(0)
     }
 
-    @Test("batches from other threads are done on the reader's, none forgotten", .timeLimit(.minutes(10)))
+    @Test("all batches from other threads are applied on the reader's thread", .timeLimit(.minutes(10)))
     func otherThreads() async throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let table = RoutingTable(

@@ -3,7 +3,7 @@ import Testing
 
 @testable import LocalBroker
 
-/// The table beside a list of filters that is searched by the letter of the specification.
+/// A reference model of the routing table: a list of filters, matched naively as the specification describes.
 struct RoutingModel {
     struct Entry {
         var levels: [[UInt8]]
@@ -107,7 +107,7 @@ struct RoutingRandomTests {
     }
 
     @Test(
-        "thousands of operations leave what a list would hold",
+        "after thousands of random operations, the table agrees with the reference model",
         arguments: TestEnvironment.scaled([1], full: [1, 2, 3, 4] as [UInt64])
     )
     func comparesWithModel(seed: UInt64) {
@@ -116,7 +116,7 @@ struct RoutingRandomTests {
         let table = seed <= 2 ? RoutingTable(readers: 1, seed: tableSeed) : .onlyReader(seed: tableSeed)
         let reader = table.reader(0)
         var model = RoutingModel()
-        // In one copy on the later seeds, sliced on odd ones: the result must be the same.
+        // Seeds above 2 use a single copy, and odd seeds apply batches in slices. The result must be the same.
         if seed % 2 == 1 {
             table.limitSteps(changesMax: 3) {}
         }
@@ -162,7 +162,7 @@ struct RoutingRandomTests {
                 serial += 1
                 let length = Int.random(in: 1...60, using: &generator)
                 let filter = "site/\(serial)/" + String(repeating: "x", count: length)
-                // Some filters with many receivers, so that blocks of all classes come and go.
+                // Some filters have many receivers, so that blocks of all size classes are allocated and freed.
                 let receivers = serial % 50 == 0 ? UInt32.random(in: 1...200, using: &generator) : 1
                 table.apply((0..<receivers).map { .add(filter, sessionID($0)) })
                 present.append((filter, receivers))
@@ -180,7 +180,7 @@ struct RoutingRandomTests {
         #expect(table.statistics().routeCount == 0)
     }
 
-    @Test("a table that was large gives its memory back when it is empty")
+    @Test("a large table releases its memory when it becomes empty")
     func shrinks() {
         let table = RoutingTable(readers: 1, seed: 2)
         let filters = (0..<5000).map { "site/\($0)/a segment that is too long for a node/#" }

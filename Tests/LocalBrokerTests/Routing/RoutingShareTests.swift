@@ -21,7 +21,7 @@ struct RoutingShareTests {
         RouteChange(filter: octets(filter), interest: RouteInterest(qos: qos, online: online, offline: offline))
     }
 
-    @Test("a group is one receiver of its filter, and no part of what is told of the ordinary one")
+    @Test("a share group is a single receiver, and is reported separately from ordinary filters")
     func oneReceiver() throws {
         let table = self.table()
         table.apply([
@@ -46,7 +46,7 @@ struct RoutingShareTests {
         #expect(table.statistics().routeCount == 4)
     }
 
-    @Test("the last member's leaving ends the group and its filter")
+    @Test("the group and its filter are removed when the last member leaves")
     func last() {
         let table = self.table()
         table.apply([.add("$share/g/a/#", sessionID(1)), .add("$share/g/a/#", sessionID(2))])
@@ -59,7 +59,7 @@ struct RoutingShareTests {
         #expect(table.statistics().routeCount == 0)
     }
 
-    @Test("a member whose client is away is kept apart, and its route moves with its session")
+    @Test("an offline member is listed separately, and stays offline when its route is retargeted")
     func away() {
         let table = self.table()
         table.apply([.add("$share/g/t", sessionID(1)), .add("$share/g/t", sessionID(2))])
@@ -69,12 +69,12 @@ struct RoutingShareTests {
         #expect(self.members(table, "t")?.away.map(\.subscriber) == [sessionID(9)])
         table.apply([.setAway(filter: octets("$share/g/t"), sessionID(9), false)])
         #expect(Set(self.members(table, "t")?.present.map(\.subscriber) ?? []) == [sessionID(2), sessionID(9)])
-        // Who is not a member is not made one.
+        // Marking a non-member as offline does not add it to the group.
         table.apply([.setAway(filter: octets("$share/g/t"), sessionID(5), true)])
         #expect(self.members(table, "t")?.away.isEmpty == true)
     }
 
-    @Test("random changes leave what a plain list says", arguments: 0..<8)
+    @Test("after random changes, the groups agree with a reference model", arguments: 0..<8)
     func random(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         let table = self.table()
@@ -125,7 +125,7 @@ struct RoutingShareTests {
         #expect(table.ownRoutes().sorted(by: order) == groups.sorted(by: order))
     }
 
-    @Test("what is told of a group: its members' number, in steps where they are many, and whether some are away")
+    @Test("a group reports its member count, rounded when large, and whether any member is offline")
     func told() {
         let table = self.table()
         let log = ChangeLog()
@@ -143,7 +143,7 @@ struct RoutingShareTests {
         #expect([0, 15, 16, 17, 18, 255, 1000].map { RouteInterest.told($0) } == [0, 15, 16, 16, 18, 240, 960])
     }
 
-    @Test("a peer's members are one member of the group, of which nothing is told", arguments: [false, true])
+    @Test("a peer's members form one entry in the group, and cause no route change", arguments: [false, true])
     func peers(isReplaced: Bool) {
         let table = self.table()
         let log = ChangeLog()
@@ -172,7 +172,7 @@ struct RoutingShareTests {
         #expect(log.take() == [])
     }
 
-    /// The peers with members of the one group of the topic "t/x", and their numbers.
+    /// The peers that have members in the only group matching "t/x", with their online member counts.
     private func peers(_ table: RoutingTable) -> [SubscriberID: UInt32]? {
         let reader = table.reader(0)
         reader.enter()

@@ -29,7 +29,8 @@ extension RouteChange {
 }
 
 extension RoutingReader {
-    /// The routes for the topic, one entry for each matching filter, in a stable order. Precondition: inside.
+    /// The routes for the topic, one for each matching filter, in a stable order. The reader must have entered the
+    /// table.
     func routes(_ topic: String) -> [Route] {
         var matches = RouteMatches()
         octets(topic).withUnsafeBytes { self.match(topic: $0, into: &matches) }
@@ -43,7 +44,7 @@ extension RoutingReader {
         }
     }
 
-    /// Enters, looks and leaves.
+    /// Enters the table, matches the topic, and leaves.
     func look(_ topic: String) -> [Route] {
         self.enter()
         defer { self.leave() }
@@ -55,7 +56,7 @@ extension RoutingReader {
     }
 }
 
-/// Matching by the letter of section 4.7, for comparison.
+/// A naive implementation of section 4.7, for comparison.
 func naiveMatch(filter: String, topic: String) -> Bool {
     naiveMatch(filter: naiveLevels(filter), topic: naiveLevels(topic))
 }

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Choosing a member of a share group")
 struct ShareChooserTests {
-    /// A group as one node sees it: own members, and peers with so many connected ones and others that wait.
+    /// A group as one node sees it: its local members, and each peer's online member count and offline members.
     private struct Group {
         var present: [Route] = []
         var away: [Route] = []
@@ -60,7 +60,7 @@ struct ShareChooserTests {
     typealias Strategy = BrokerConfiguration.ShareStrategy
 
     @Test(
-        "whatever the group and the strategy, one is chosen who can have the message, and nobody only if there is nobody",
+        "every strategy chooses from the best available members, and fails only if there are none",
         arguments: Strategy.allCases
     )
     func always(strategy: Strategy) {
@@ -97,7 +97,7 @@ struct ShareChooserTests {
         }
     }
 
-    @Test("local: own members share all of it; without any, peers in proportion, none long after the other")
+    @Test("local: messages go to local members, or else are interleaved across peers in proportion")
     func local() {
         let own = Group(present: 3, peers: [(9, .none)]).chosen(.local, times: 300)
         #expect(own == [sessionID(0): 100, sessionID(1): 100, sessionID(2): 100])
@@ -111,7 +111,7 @@ struct ShareChooserTests {
         #expect((3...5).contains(count))
     }
 
-    @Test("round-robin and random: every member of every node gets as much")
+    @Test("round-robin and random: every member on every node gets an equal share")
     func evenly() {
         let group = Group(present: 2, peers: [(3, .none), (5, .waiting)])
         #expect(
@@ -125,7 +125,7 @@ struct ShareChooserTests {
         }
     }
 
-    @Test("sticky: the same one until it is gone")
+    @Test("sticky: the same member is chosen until it leaves")
     func sticky() {
         var group = Group(present: 2, peers: [(3, .none)])
         var chooser = ShareChooser(strategy: .sticky, start: 1)
@@ -138,7 +138,7 @@ struct ShareChooserTests {
     }
 
     @Test(
-        "hash: every node comes to the same node for a key, each has its share, and a node that leaves moves only its own keys"
+        "hash: all nodes agree on a key's node, shares are proportional, and only a leaving node's keys move"
     )
     func hash() {
         let members: [UInt32] = [2, 4, 10]
@@ -164,7 +164,7 @@ struct ShareChooserTests {
         for (count, share) in zip(counts, members) { #expect(abs(count - Int(share) * 250) < 200) }
     }
 
-    @Test("when nobody is connected, one who waits gets it: an own member, else one of a node that can be reached")
+    @Test("with no member online, a local offline member is preferred, then one on a reachable peer")
     func offline() {
         #expect(
             Group(present: 0, away: 2, peers: [(0, .waiting)]).chosen(.local, times: 10) == [

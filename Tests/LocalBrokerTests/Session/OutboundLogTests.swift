@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("What is on its way to one client")
+@Suite("A session's outbound queue")
 struct OutboundLogTests {
     private func log(_ payloads: [String], qos: QoS = .atLeastOnce) -> OutboundLog {
         var log = OutboundLog()
@@ -53,7 +53,7 @@ struct OutboundLogTests {
         #expect(log.isEmpty && log.byteCount == 0)
     }
 
-    @Test("an acknowledgement is found behind a QoS 0 message, and in front of messages that wait")
+    @Test("an acknowledgement finds its message between a QoS 0 message and queued ones")
     func acknowledgedBehindAtMostOnce() {
         var log = self.log(["1"])
         for (payload, qos) in [("2", QoS.atMostOnce), ("3", .exactlyOnce), ("4", .exactlyOnce)] {
@@ -67,7 +67,7 @@ struct OutboundLogTests {
         #expect(log.waitingCount == 1 && log.unfinishedCount == 0)
     }
 
-    @Test("no more than the window are unfinished")
+    @Test("messages in flight never exceed the window")
     func window() {
         var log = self.log(["1", "2", "3"])
         #expect(self.send(&log, window: 2).count == 2)
@@ -76,7 +76,7 @@ struct OutboundLogTests {
         #expect(self.send(&log, window: 2).map(\.payload) == ["3"])
     }
 
-    @Test("a stored QoS 2 message waits until it is stored, and those behind it")
+    @Test("a persistent QoS 2 message and those after it are not sent until it is stored")
     func storedThrough() {
         var log = OutboundLog()
         for (number, qos) in [(UInt64(10), QoS.atLeastOnce), (20, .exactlyOnce), (30, .atLeastOnce)] {
@@ -90,7 +90,7 @@ struct OutboundLogTests {
         #expect(log.lastMessage == 30)
     }
 
-    @Test("what becomes of stored messages is told once")
+    @Test("each state change of a stored message is reported once")
     func changes() {
         var log = OutboundLog()
         for (number, qos) in [(UInt64(10), QoS.atLeastOnce), (20, .exactlyOnce), (30, .atLeastOnce)] {
@@ -116,7 +116,7 @@ struct OutboundLogTests {
     }
 
     @Test(
-        "an identifier that came round because others were dropped is not used while it is in flight",
+        "an identifier that wraps around after many drops is not reused while it is in flight",
         .enabled(if: TestEnvironment.isFull)
     )
     func gaps() {
@@ -138,7 +138,7 @@ struct OutboundLogTests {
         }
     }
 
-    @Test("acknowledgements out of order free the window, and the log once its head is done")
+    @Test("out-of-order acknowledgements free the window at once, and the memory when the oldest is finished")
     func outOfOrder() {
         var log = self.log(["1", "2", "3"])
         _ = self.send(&log)
@@ -151,7 +151,7 @@ struct OutboundLogTests {
         #expect(log.byteCount == 0)
     }
 
-    @Test("an acknowledgement of nothing, or of the wrong kind, is refused")
+    @Test("an acknowledgement for an unknown identifier or of the wrong type is refused")
     func wrongAcknowledgement() {
         var log = self.log(["1"])
         #expect(log.onAck(1) == false)
@@ -163,7 +163,7 @@ struct OutboundLogTests {
         #expect(log.onAck(1) == false)
     }
 
-    @Test("what is due is known for a message that got the wrong kind of acknowledgement, and for no other")
+    @Test("the expected acknowledgement type is reported only for a message that got the wrong one")
     func kindDue() {
         var log = self.log(["1"])
         for payload in ["2", "3", "4"] {
@@ -182,7 +182,7 @@ struct OutboundLogTests {
         #expect(kinds.map { log.kindDue(insteadOf: $0, 3) } == [nil, nil, nil], "it is finished")
     }
 
-    @Test("a message that is yet to be sent again waits for no acknowledgement")
+    @Test("a message that still awaits retransmission expects no acknowledgement")
     func kindDueAfterReconnect() {
         var log = self.log(["1", "2"])
         _ = self.send(&log)
@@ -206,7 +206,7 @@ struct OutboundLogTests {
         #expect(log.isEmpty)
     }
 
-    @Test("after a reconnect all that is unfinished is handed out again in order, with its state")
+    @Test("after a reconnect, all unfinished messages are retransmitted in order, with their state")
     func redelivery() {
         var log = self.log(["1", "2", "3", "4"], qos: .exactlyOnce)
         _ = self.send(&log, window: 3)
@@ -234,7 +234,7 @@ struct OutboundLogTests {
         return again
     }
 
-    @Test("a client that comes back with a smaller window is sent no more than that again, and nothing new before")
+    @Test("retransmissions respect a smaller window after a reconnect, and precede new messages")
     func smallerWindow() {
         var log = self.log(["1", "2", "3", "4", "5"])
         _ = self.send(&log, window: 4)
@@ -249,7 +249,7 @@ struct OutboundLogTests {
         #expect(log.unfinishedCount == 2)
     }
 
-    @Test("what cannot be sent again is finished")
+    @Test("a message that cannot be retransmitted is finished")
     func unsendable() {
         var log = self.log(["1", "2"])
         _ = self.send(&log)
@@ -260,7 +260,7 @@ struct OutboundLogTests {
         #expect(log.unfinishedCount == 1)
     }
 
-    @Test("a message that is not to be sent any more leaves no trace")
+    @Test("a message that is skipped instead of sent is not counted as in flight")
     func skipped() {
         var log = self.log(["1", "2"])
         log.sendNext { _, _ in false }
@@ -268,7 +268,7 @@ struct OutboundLogTests {
         #expect(self.send(&log).map(\.payload) == ["2"])
     }
 
-    @Test("a client that never acknowledges its first message holds a bounded number of others")
+    @Test("sending stops after a bounded number of messages if the first one is never acknowledged")
     func stuckHead() {
         var log = self.log((0..<5000).map { "\($0)" })
         _ = self.send(&log, window: 10)
@@ -285,7 +285,7 @@ struct OutboundLogTests {
         #expect(self.send(&log, window: 10).isEmpty == false)
     }
 
-    @Test("identifiers wrap from 65535 to 1 and stay unique among the unfinished")
+    @Test("identifiers wrap from 65535 to 1 and stay unique among messages in flight")
     func wrap() {
         var log = OutboundLog()
         var last: UInt16 = 0
@@ -300,7 +300,7 @@ struct OutboundLogTests {
         #expect(log.isEmpty)
     }
 
-    @Test("a log that another shard kept goes before what arrived meanwhile")
+    @Test("a queue from another shard precedes the messages that arrived during the transfer")
     func joining() {
         var old = self.log(["1", "2"])
         _ = self.send(&old, window: 1)
@@ -309,7 +309,7 @@ struct OutboundLogTests {
         #expect(self.send(&old).map(\.payload) == ["2", "3"])
     }
 
-    @Test("dropping the oldest leaves what is in flight, and what is sent next is the next that is left")
+    @Test("dropping the oldest messages spares those in flight, and sending continues with the next one")
     func dropOldest() {
         var log = self.log(["1", "2", "3", "4", "5"])
         #expect(self.send(&log, window: 1).map(\.payload) == ["1"])
@@ -327,7 +327,7 @@ struct OutboundLogTests {
         #expect(log.dropOldestWaiting() == false)
     }
 
-    @Test("a queue that drops its oldest without end behind a message in flight takes no more memory")
+    @Test("memory stays bounded when messages are dropped endlessly behind one in flight")
     func dropWithoutEnd() {
         var log = self.log(["first"])
         _ = self.send(&log)
@@ -342,7 +342,7 @@ struct OutboundLogTests {
         #expect(log.onAck(1) == true)
     }
 
-    @Test("random use: what comes out is what went in, in order, and memory is given back")
+    @Test("under random operations, messages are sent in order and memory is released")
     func random() {
         var generator = SplitMix64(seed: 7)
         var log = OutboundLog()

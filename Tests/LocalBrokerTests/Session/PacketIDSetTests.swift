@@ -4,7 +4,7 @@ import Testing
 
 @Suite("A set of packet identifiers")
 struct PacketIDSetTests {
-    @Test("holds exactly what was put in, over the whole range")
+    @Test("the set holds exactly the inserted identifiers, over the whole range")
     func members() {
         var set = PacketIDSet()
         #expect(!set.contains(1))

@@ -5,7 +5,7 @@ import Testing
 
 @testable import LocalBroker
 
-@Suite("Messages that are sent as they come")
+@Suite("Messages that are sent without queueing")
 struct SentAtOnceTests {
     private static func send(_ payload: String, _ log: inout OutboundLog, keepsRecord: Bool) -> UInt16 {
         withMessage(payload: payload) {
@@ -23,7 +23,7 @@ struct SentAtOnceTests {
         withMessage(payload: payload) { log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0) }
     }
 
-    @Test("none overtakes a message that waits or must be sent again, or goes beyond the window")
+    @Test("a message is sent at once only within the window, and with nothing queued or awaiting retransmission")
     func waits() {
         var log = OutboundLog()
         #expect(log.canSendAtOnce(window: 1) == true)
@@ -37,7 +37,9 @@ struct SentAtOnceTests {
         #expect(log.canSendAtOnce(window: 9) == false)
     }
 
-    @Test("those with and without records mix with those that have waited", arguments: 1...20 as ClosedRange<UInt64>)
+    @Test(
+        "messages sent at once, with or without records, mix correctly with queued ones",
+        arguments: 1...20 as ClosedRange<UInt64>)
     func mixed(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         var log = OutboundLog()
@@ -76,7 +78,7 @@ struct SentAtOnceTests {
     }
 
     @Test(
-        "one in flight takes memory only where it may be needed again, and counts against the limits everywhere",
+        "a message in flight is kept in memory only if it may be resent, but always counts against limits",
         arguments: [(false, "t", false), (true, "t", true), (false, "$share/g/t", true)]
     )
     func memory(keeps: Bool, filter: String, isHeld: Bool) async throws {

@@ -8,7 +8,7 @@ import Testing
 @Suite("Sessions")
 struct SessionTests {
     @Test(
-        "what a client has not acknowledged is sent again with DUP when it comes back, on another shard",
+        "unacknowledged messages are retransmitted with DUP when the client reconnects on another shard",
         arguments: [ProtocolVersion.v31, .v311, .v5]
     )
     func redelivery(version: ProtocolVersion) async throws {
@@ -48,7 +48,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a client that comes back with a smaller receive maximum is sent no more than that again")
+    @Test("retransmissions respect a smaller receive maximum after a reconnect")
     func smallerWindow() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -71,7 +71,7 @@ struct SessionTests {
         }
     }
 
-    @Test("what a client took before and can no longer take counts as delivered")
+    @Test("a retransmission that exceeds the new maximum packet size is skipped as if delivered")
     func smallerPacketSize() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -110,7 +110,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a session that was not to be kept is gone, also when it is taken over")
+    @Test("a non-persistent session ends when it is taken over")
     func notKept() async throws {
         try await TestBroker.run { broker in
             let first = try await broker.connect("a")
@@ -123,7 +123,7 @@ struct SessionTests {
         }
     }
 
-    @Test("the earlier connection is told 0x8E, and the session goes on at the new one")
+    @Test("a takeover disconnects the old connection with 0x8E, and the session continues on the new one")
     func takeover() async throws {
         try await TestBroker.run { broker in
             let first = try await broker.connect("a", keeps: true)
@@ -138,7 +138,7 @@ struct SessionTests {
         }
     }
 
-    @Test("of many that connect at once with one identifier exactly one remains", arguments: [false, true])
+    @Test("of many concurrent connections with one client ID, exactly one remains", arguments: [false, true])
     func manyAtOnce(keeps: Bool) async throws {
         try await TestBroker.run { broker in
             let clients = try await withThrowingTaskGroup(of: TestClient.self) { group in
@@ -151,7 +151,7 @@ struct SessionTests {
                 }
                 return try await group.reduce(into: []) { $0.append($1) }
             }
-            // All but one are closed; that one answers until it is the last.
+            // All but one connection are closed. The survivor keeps responding to pings.
             let survivors = try await withThrowingTaskGroup(of: Int.self) { group in
                 for client in clients {
                     group.addTask {
@@ -160,7 +160,7 @@ struct SessionTests {
                         repeat {
                             // Only a response after the last takeover identifies the survivor.
                             isSettled = try await broker.isSettled(opened: 60)
-                            // It fails where the broker has closed the connection meanwhile.
+                            // The write fails if the broker has closed the connection meanwhile.
                             try? await client.send(.pingReq)
                             guard try await client.next() == .pingResp else { return 0 }
                         } while !isSettled
@@ -174,7 +174,7 @@ struct SessionTests {
         }
     }
 
-    @Test("what is published while a session moves from shard to shard is neither lost nor doubled nor reordered")
+    @Test("messages are not lost, duplicated or reordered while a session changes shards")
     func moving() async throws {
         try await TestBroker.run { broker in
             var client = try await broker.connect("a", .v311, keeps: true)
@@ -187,7 +187,7 @@ struct SessionTests {
             while next < count {
                 let message = try await client.nextMessage()
                 let number = try #require(Int(message.text))
-                // Only what was sent before and not acknowledged may come again.
+                // Only messages that were sent but not acknowledged may be repeated.
                 #expect(number == next || (message.dup && number < next))
                 if number == next { next += 1 }
                 try await client.send(.ack(Ack(.pubAck, packetID: message.packetID)))
@@ -226,7 +226,7 @@ struct SessionTests {
         }
     }
 
-    @Test("DISCONNECT can change the expiry, but not make a session kept that was not to be")
+    @Test("DISCONNECT can change the session expiry, but cannot raise it from 0")
     func expiryAtDisconnect() async throws {
         try await TestBroker.run { broker in
             let kept = try await broker.connect("a", keeps: true)
@@ -257,7 +257,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a message whose expiry passes while its client is away is not sent")
+    @Test("a message that expires while its client is offline is not sent")
     func messageExpiry() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
@@ -275,7 +275,7 @@ struct SessionTests {
         }
     }
 
-    @Test("sessions that come and go leave no slots, routes or timers behind that grow")
+    @Test("short-lived sessions leak no slots, routes or connections")
     func churn() async throws {
         try await TestBroker.run { broker in
             for index in 0..<60 {
@@ -302,7 +302,7 @@ struct SessionTests {
 }
 
 extension TestBroker {
-    /// Whether that many connections have been made and one is left.
+    /// Whether `opened` connections have been accepted and exactly one is still open.
     func isSettled(opened: UInt64) async throws -> Bool {
         guard await self.statistics.connectionsOpened == opened else { return false }
         var count = 0

@@ -6,13 +6,13 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// What is due, in virtual time: not a millisecond before, and no more than a quarter of a second after.
-@Suite("The time of wills, sessions and connections")
+/// Checks in virtual time that no timer fires early, or more than 250 ms late.
+@Suite("Timers of wills, sessions and connections")
 struct SessionTimeTests {
-    /// The parts of a second in which a test begins, in milliseconds.
+    /// The offsets within a second at which each test starts, in milliseconds.
     private static let offsets = stride(from: Int64(0), to: 1000, by: 90)
 
-    /// Lets time pass until something is due, and looks before and after.
+    /// Expects `isDone` to be false 1 ms before `time` has passed, and true 250 ms after.
     private func expect(
         _ broker: VirtualBroker,
         after time: TimeAmount,
@@ -74,7 +74,7 @@ struct SessionTimeTests {
         }
     }
 
-    @Test("a session that was stored, and its will, are due when they were before the broker was started")
+    @Test("a restored session and its will keep their deadlines across a restart")
     func stored() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test(), shardCount: 1)
@@ -102,7 +102,7 @@ struct SessionTimeTests {
         }
     }
 
-    @Test("a session that another node gives away, and its will, are due when they were there")
+    @Test("a migrated session and its will keep the deadlines that they had on the source")
     func moved() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test(), shardCount: 1)
@@ -122,7 +122,7 @@ struct SessionTimeTests {
             shard.migration.keepAway(session)
             broker.pass(.milliseconds(500))
             shard.beginTick()
-            // What it would take along if it moved on.
+            // These are the deadlines that a further migration would transfer.
             let absence = shard.migration.absence(of: session)
             let endsAt = try #require(absence.endsAt)
             #expect((1_800...1_801).contains(endsAt - shard.nowMilliseconds))
@@ -134,7 +134,7 @@ struct SessionTimeTests {
         }
     }
 
-    @Test("a retained message is given to new subscribers until its expiry has passed, and not after")
+    @Test("new subscribers receive a retained message only until it expires")
     func retained() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test(), shardCount: 1)
@@ -151,7 +151,7 @@ struct SessionTimeTests {
 
     // MARK: Connections
 
-    @Test("a client has all of its time for CONNECT, whenever it comes")
+    @Test("a client gets the full connect timeout, whenever it connects")
     func connect() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test { $0.connectTimeoutSeconds = 1 }, shardCount: 1)
@@ -162,7 +162,7 @@ struct SessionTimeTests {
     }
 
     @Test(
-        "a client may be silent for one and a half keep-alives, whenever it was heard",
+        "a client is disconnected 1.5 keep-alive intervals after its last packet, whenever that came",
         arguments: [1, 3, 60] as [UInt16]
     )
     func silence(keepAlive: UInt16) throws {
@@ -177,18 +177,18 @@ struct SessionTimeTests {
         }
     }
 
-    @Test("a client whose packet has come and could not be read in time is not taken for silent")
+    @Test("a client does not time out if its packet has arrived but the broker reads it late")
     func heldUp() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let client = try broker.connect("client", keepAlive: 2)
-        // Its time is over, and the timer comes before the socket is read.
+        // The keep-alive limit is reached, and the timer fires before the socket is read.
         broker.pass(.milliseconds(3000))
         #expect(client.isOpen)
         try client.send([.pingReq])
         self.expect(broker, after: .milliseconds(3000), "heard late") { !client.isOpen }
     }
 
-    @Test("a client is disconnected when its credentials expire, also if the wall clock is set meanwhile")
+    @Test("a client is disconnected when its credentials expire, even if the wall clock is stepped meanwhile")
     func credentials() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test { $0.access.authenticator = Undecided() }, shardCount: 1)
@@ -205,7 +205,7 @@ struct SessionTimeTests {
         }
     }
 
-    /// Leaves the verdict to the test.
+    /// Never returns, so that the test can supply the result.
     private struct Undecided: Authenticator {
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
             await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }

@@ -5,7 +5,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Sessions and subscriptions that a later broker has.
+/// Tests the sessions and subscriptions that survive a restart.
 @Suite("Stored sessions")
 struct StoredSessionTests {
     private func configuration(
@@ -19,7 +19,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("a session is there again with its subscriptions", arguments: [ProtocolVersion.v311, .v5])
+    @Test("a session and its subscriptions survive a restart", arguments: [ProtocolVersion.v311, .v5])
     func subscriptions(version: ProtocolVersion) async throws {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test { $0.storage = .directory(directory) }
@@ -45,7 +45,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("all options of a subscription come back")
+    @Test("all options of a subscription survive a restart")
     func options() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -77,7 +77,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("a member of a share group is one again")
+    @Test("membership of a share group survives a restart")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -85,7 +85,7 @@ struct StoredSessionTests {
             try await broker.connect("b", keeps: true).subscribe("$share/g/t")
         }
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            // The one that is connected gets all.
+            // The connected member gets all messages.
             let client = try await broker.reconnect("b")
             try await broker.settle()
             let publisher = try await broker.connect("p")
@@ -100,7 +100,7 @@ struct StoredSessionTests {
 
     enum End: CaseIterable { case cleanStart, expiryZero, noExpiry, expired, expiredWhileStopped }
 
-    @Test("an ended session does not come back", arguments: End.allCases)
+    @Test("an ended session is not restored", arguments: End.allCases)
     func ended(end: End) async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -134,7 +134,7 @@ struct StoredSessionTests {
         #expect(try await storage.all(.subscriptions).isEmpty)
     }
 
-    @Test("the time until a session ends goes on while nobody runs")
+    @Test("the session expiry keeps running while the broker is stopped")
     func expiry() async throws {
         let storage = MemoryStorage()
         let now = BrokerShared.wallClock()
@@ -152,7 +152,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("after a crash the time of a session runs from the first start on")
+    @Test("after a crash, the session expiry runs from the next start")
     func expiryAfterCrash() async throws {
         let storage = MemoryStorage()
         let session = Stored.Session(
@@ -172,7 +172,7 @@ struct StoredSessionTests {
         #expect(stored.disconnectedAt >= start)
     }
 
-    @Test("numbers are not used again")
+    @Test("session numbers are not reused after a restart")
     func freshNumbers() async throws {
         let storage = MemoryStorage()
         for id in ["a", "b"] {
@@ -185,7 +185,7 @@ struct StoredSessionTests {
         #expect(try await storage.all(.subscriptions).count == 2)
     }
 
-    @Test("what is left of a damaged database is put in order")
+    @Test("duplicate sessions and invalid or orphaned subscriptions are removed at startup")
     func damaged() async throws {
         let storage = MemoryStorage()
         let sessions = [1, 2].map {
@@ -212,7 +212,7 @@ struct StoredSessionTests {
         }
     }
 
-    // MARK: Answers
+    // MARK: Acknowledgements
 
     @Test("SUBACK and UNSUBACK wait for the storage")
     func acknowledgements() async throws {
@@ -232,7 +232,7 @@ struct StoredSessionTests {
             storage.hold()
             try await client.send(.unsubscribe(Unsubscribe(packetID: 2, filters: ["t"])))
             #expect(try await eventually { storage.heldCount == 1 })
-            // Nothing is there any more, which is not stored yet.
+            // The subscription is already gone, but its removal is not stored yet, so this UNSUBACK must wait too.
             try await client.send(.unsubscribe(Unsubscribe(packetID: 3, filters: ["t"])))
             try await client.expectNothing()
             storage.letGo()
@@ -242,7 +242,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("SUBACK comes when the storage works again")
+    @Test("SUBACK is sent once a failing storage recovers")
     func storageBack() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -259,7 +259,9 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("who is told that nothing is there waits until it is forgotten", arguments: [End.cleanStart, .expiryZero])
+    @Test(
+        "a CONNACK without Session Present waits until the old session is deleted from storage",
+        arguments: [End.cleanStart, .expiryZero])
     func cleanStart(end: End) async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -280,7 +282,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("who starts anew is not kept waiting by a full disk")
+    @Test("a clean start is not blocked by a full disk")
     func fullDisk() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -293,7 +295,7 @@ struct StoredSessionTests {
         }
     }
 
-    @Test("a session that ends with its connection does not wait")
+    @Test("a clean session does not wait for storage")
     func withoutSession() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

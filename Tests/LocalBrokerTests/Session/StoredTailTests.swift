@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Messages that wait for a client in the storage only.
+/// Tests the tail of a queue: the messages that are only in storage.
 @Suite("Queues that are longer than the memory")
 struct StoredTailTests {
     /// About twenty of these tests' messages wait in memory.
@@ -24,7 +24,7 @@ struct StoredTailTests {
         }
     }
 
-    /// A client that is away, and messages for it with rising numbers.
+    /// Creates an offline session, and queues messages with these numbers for it.
     private func fill(
         _ broker: TestBroker,
         _ numbers: Range<Int>,
@@ -52,7 +52,7 @@ struct StoredTailTests {
 
     // MARK: The order
 
-    @Test("what waits beyond the memory is in the storage only, and comes in order")
+    @Test("messages beyond the memory limit are kept only in storage, and are delivered in order")
     func order() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -62,7 +62,7 @@ struct StoredTailTests {
             #expect(log.heldWaitingCount < 40)
             #expect(try await storage.all(.deliveries).count == 200)
             let client = try await broker.reconnect("c")
-            // What is published now comes behind.
+            // New messages are queued after the stored ones.
             try await self.publish(broker, 200..<210)
             #expect(try await client.take(210) == self.texts(0..<210))
             try await client.expectNothing()
@@ -71,7 +71,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a later broker has them, and does not take all into memory")
+    @Test("a long queue survives a restart without being loaded into memory completely")
     func nextBroker() async throws {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test {
@@ -95,7 +95,7 @@ struct StoredTailTests {
     }
 
     @Test(
-        "queues that are too long to be read at a start are summed up, and a message stays until both have had it",
+        "queues too long to read at startup are summarized, and a message is kept until both have delivered it",
         .enabled(if: TestEnvironment.isFull, "needs the optimized build")
     )
     func summedUp() async throws {
@@ -129,7 +129,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("what a client had received beyond the memory is not sent to it again")
+    @Test("after a restart, a received message beyond the memory limit is not sent again")
     func received() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -138,7 +138,7 @@ struct StoredTailTests {
             let publisher = try await broker.connect("p")
             for number in 0..<100 { try await publisher.publish("t", "\(number)", .exactlyOnce) }
             for _ in 0..<60 { _ = try await client.nextMessage() }
-            // The last one of them only: all before it has been sent too.
+            // Send PUBREC only for the last one. It implies that all earlier messages were sent too.
             let last = try await client.nextMessage()
             try await client.send(.ack(Ack(.pubRec, packetID: last.packetID)))
             while try await client.next() != .ack(Ack(.pubRel, packetID: last.packetID)) {}
@@ -152,7 +152,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("more waits in memory for a client that is connected until it goes")
+    @Test("a connected client's queue may use more memory, and shrinks when it disconnects")
     func connected() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage) { $0.queueMemoryBytes = 64 }) { broker async throws in
@@ -174,14 +174,15 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a page that is read while the client goes is not put behind what left the memory")
+    @Test("order is preserved if the queue is moved to storage while a page is being read")
     func lateRead() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.fill(broker, 0..<200)
             let log = try await broker.log(of: "c")
             storage.hold()
-            // Half of the memory is in flight, so the next page is asked for; then the rest of it goes too.
+            // Half of the messages in memory are in flight, so the next page is requested. Then the rest moves to
+            // storage.
             let client = try await broker.reconnect("c") { $0.receiveMaximum = 12 }
             #expect(try await eventually { try await broker.log(of: "c").inFlight == 12 })
             #expect(try await broker.log(of: "c").entries.count == log.entries.count)
@@ -191,7 +192,7 @@ struct StoredTailTests {
         }
     }
 
-    /// As if the client went away, whatever waits in memory goes to the storage.
+    /// Moves all queued messages from memory to the tail, as if the client had gone offline.
     private func shrinkQueue(_ broker: TestBroker) async throws {
         for shard in broker.broker.shards {
             try await shard.eventLoop.submit {
@@ -200,7 +201,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a client that moves while its messages are read gets them in order")
+    @Test("order is preserved if the session changes shards while its tail is being read")
     func moving() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -216,8 +217,11 @@ struct StoredTailTests {
         }
     }
 
-    /// A client comes, takes some, goes or is taken over, messages come meanwhile, and the broker is started again.
-    @Test("nothing is lost or doubled, whatever happens", arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...6))
+    /// A client repeatedly connects, receives some messages, and disconnects or is taken over. Meanwhile, messages are
+    /// published and the broker restarts.
+    @Test(
+        "random reconnects and restarts lose and duplicate no message",
+        arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...6))
     func anything(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
         let storage = MemoryStorage()
@@ -252,7 +256,7 @@ struct StoredTailTests {
         }
     }
 
-    // MARK: The end
+    // MARK: Ending a session
 
     enum End: CaseIterable { case cleanStart, expiryZero, anotherLife }
 
@@ -261,7 +265,7 @@ struct StoredTailTests {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.fill(broker, 0..<200)
-            // A message that another session has too stays.
+            // Messages that are also queued for another session must stay.
             let other = try await broker.connect("d", keeps: true)
             try await other.subscribe("t")
             try await other.disconnect()
@@ -280,7 +284,7 @@ struct StoredTailTests {
             #expect(try await eventually { try await storage.all(.messages).count == 10 })
         }
         if end == .anotherLife {
-            // As if the process had ended before all was found.
+            // Simulate a crash after the session was deleted, but before its messages were.
             let key = try #require(try await storage.all(.sessions).first?.key)
             try await storage.write([.delete(key)], isDurable: true)
         }
@@ -293,7 +297,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a client whose session ends with its connection is sent all first")
+    @Test("a client that resumes with a session expiry of 0 still receives its whole stored queue")
     func withoutSession() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -322,7 +326,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("what expires in the storage is not sent")
+    @Test("messages that expire in the tail are not sent")
     func expired() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -343,7 +347,7 @@ struct StoredTailTests {
 
     // MARK: Limits
 
-    @Test("what waits in the storage counts for the limits", arguments: [false, true])
+    @Test("messages in the tail count against the queue's message limit", arguments: [false, true])
     func messageLimit(dropsOldest: Bool) async throws {
         let storage = MemoryStorage()
         let configuration = self.configuration(storage) {
@@ -361,7 +365,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("bytes in the storage count for the limits")
+    @Test("messages in the tail count against the queue's byte limit")
     func byteLimit() async throws {
         let configuration = self.configuration(MemoryStorage()) { $0.maximumQueuedBytes = 10_000 }
         try await TestBroker.run(configuration) { broker async throws in
@@ -377,7 +381,7 @@ struct StoredTailTests {
 
     // MARK: Faults
 
-    @Test("what cannot be read is tried again")
+    @Test("a failed read of the tail is retried")
     func failedRead() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -387,7 +391,7 @@ struct StoredTailTests {
             let held = try await broker.log(of: "c").entries.count
             #expect(try await client.take(held) == self.texts(0..<held))
             #expect(try await eventually { storage.failedReads > 1 })
-            // All else goes on.
+            // Publishing still works.
             try await self.publish(broker, 200..<210)
             try await client.expectNothing()
             storage.readError = nil
@@ -396,7 +400,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("what is stored can be read while nothing can be written")
+    @Test("the tail can be delivered while the disk is full")
     func fullDisk() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage) { $0.queueMemoryBytes = 2048 }) { broker async throws in
@@ -409,7 +413,7 @@ struct StoredTailTests {
         }
     }
 
-    @Test("messages that are gone from the storage do not keep others waiting")
+    @Test("messages that are missing from storage do not block the rest of the queue")
     func missing() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -432,7 +436,7 @@ struct StoredTailTests {
 }
 
 extension TestBroker {
-    /// What is on its way to a client.
+    /// The outbound queue of a client's session.
     fileprivate func log(of id: String) async throws -> OutboundLog {
         for shard in self.broker.shards {
             let log = try await shard.eventLoop.submit { shard.value.sessions[ClientID(text: id)]?.state.log }.get()
@@ -443,7 +447,7 @@ extension TestBroker {
 }
 
 extension TestClient {
-    /// Publishes numbers to `t`, at QoS 1 and 2 in turn, and waits until the broker has taken them in.
+    /// Publishes numbers to `t`, alternating between QoS 1 and 2, and waits until all are acknowledged.
     fileprivate func publish(_ numbers: Range<Int>) async throws {
         var packets: [Packet] = []
         for number in numbers {
@@ -462,9 +466,9 @@ extension TestClient {
         }
     }
 
-    /// Takes messages and finishes their exchanges; what comes besides is not acknowledged.
+    /// Receives `count` messages and completes their exchanges. Further messages are not acknowledged.
     ///
-    /// - Parameter finishing: exchanges, if some began earlier.
+    /// - Parameter finishing: the number of exchanges to complete, if some began on an earlier connection.
     fileprivate func take(_ count: Int, finishing: Int? = nil) async throws -> [String] {
         var payloads: [String] = []
         var unfinished = finishing ?? count
@@ -483,7 +487,7 @@ extension TestClient {
             case nil: throw Failure.closed
             }
         }
-        // The broker has taken in what was sent last when it answers.
+        // PINGRESP shows that the broker has processed the last acknowledgement.
         try await self.send(.pingReq)
         while try await self.next() != .pingResp {}
         return payloads

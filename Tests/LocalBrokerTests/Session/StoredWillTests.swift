@@ -5,7 +5,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Wills of clients that were connected when the process ended without a word.
+/// Tests the wills of clients that were connected when the broker crashed.
 @Suite("Stored wills")
 struct StoredWillTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
@@ -15,7 +15,7 @@ struct StoredWillTests {
         }
     }
 
-    /// What is stored at this moment, as a kill would leave it.
+    /// A snapshot of the storage, as a crash would leave it.
     private func copy(_ storage: MemoryStorage) async throws -> MemoryStorage {
         let copy = MemoryStorage()
         for table in StorageTable.allCases {
@@ -30,7 +30,7 @@ struct StoredWillTests {
         return will
     }
 
-    /// What a kill leaves of a broker with a client that has a will, and with a subscriber to it that is away.
+    /// The storage after a crash of a broker that had a client with a will, and an offline subscriber to that will.
     private func killed(keeps: Bool, delay: UInt32 = 0) async throws -> MemoryStorage {
         let storage = MemoryStorage()
         var left = storage
@@ -47,7 +47,7 @@ struct StoredWillTests {
         return left
     }
 
-    @Test("it is published by the next broker, once", arguments: [false, true])
+    @Test("a stored will is published once after a crash", arguments: [false, true])
     func publishedOnce(keeps: Bool) async throws {
         let storage = try await self.killed(keeps: keeps)
         for start in 0..<2 {
@@ -60,7 +60,7 @@ struct StoredWillTests {
         }
     }
 
-    @Test("with copies the storage says whose it is, also if the session is not kept", arguments: [false, true])
+    @Test("with replication, the client ID of a will is stored even for a clean session", arguments: [false, true])
     func client(isConnectedFirst: Bool) async throws {
         let storage = MemoryStorage()
         var left = storage
@@ -93,7 +93,7 @@ struct StoredWillTests {
         .sorted()
     }
 
-    @Test("its delay goes on, and it is published then")
+    @Test("a will's delay continues across restarts, and the will is published when it ends")
     func delay() async throws {
         let storage = try await self.killed(keeps: true, delay: 1000)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -113,7 +113,7 @@ struct StoredWillTests {
         }
     }
 
-    @Test("a client that comes back in time is not said to be gone")
+    @Test("a stored will is discarded if its client reconnects within the delay")
     func clientBack() async throws {
         let storage = try await self.killed(keeps: true, delay: 1000)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -125,7 +125,7 @@ struct StoredWillTests {
         }
     }
 
-    @Test("a client that says goodbye leaves none")
+    @Test("DISCONNECT deletes the stored will")
     func goodbye() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -45,7 +45,7 @@ struct WillTests {
         }
     }
 
-    @Test("a normal DISCONNECT discards the will, 0x04 asks for it")
+    @Test("a normal DISCONNECT discards the will, and one with reason 0x04 publishes it")
     func disconnect() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -69,7 +69,7 @@ struct WillTests {
         }
     }
 
-    @Test("a will with a delay is published after it, and not at all where the client is back before")
+    @Test("a delayed will is published after its delay, unless the client reconnects first")
     func delay() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -78,14 +78,14 @@ struct WillTests {
             #expect(try await eventually { try await broker.shard(of: "b") == nil })
             let back = try await broker.reconnect("b")
             try await watcher.expectMessage("will", "gone")
-            // The session's end would bring it about if it were still there.
+            // Ending the session would publish the will if it had not been discarded.
             try await back.disconnect(expiry: 0)
             #expect(try await eventually { broker.sessionCount == 2 })
             try await watcher.expectNothing()
         }
     }
 
-    @Test("a delayed will is due when its session ends: expired, not kept, or started anew")
+    @Test("a delayed will is published when its session ends, by expiry, disconnect or a clean start")
     func sessionEnd() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -102,7 +102,7 @@ struct WillTests {
         }
     }
 
-    @Test("a takeover publishes the will unless it has a delay and the session goes on")
+    @Test("a takeover publishes the will unless it is delayed and the session continues")
     func takeover() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -122,7 +122,7 @@ struct WillTests {
         }
     }
 
-    @Test("a client that is silent for one and a half keep-alives is closed with 0x8D and its will is published")
+    @Test("after 1.5 keep-alive intervals without a packet, a client gets 0x8D and its will is published")
     func keepAlive() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
@@ -134,7 +134,7 @@ struct WillTests {
         }
     }
 
-    @Test("stop() tells MQTT 5 clients 0x8B, closes all, and hands their wills to the peers")
+    @Test("stopping closes all clients, with 0x8B in MQTT 5, and sends their wills to the peers")
     func stop() async throws {
         try await TestBroker.run { broker in
             let outlet = try await broker.attachPeer("peer")
@@ -147,7 +147,7 @@ struct WillTests {
         }
     }
 
-    @Test("a publisher that is not read from and closes is heard to the end, its DISCONNECT included")
+    @Test("if a stalled publisher closes, all its packets are still processed, including DISCONNECT")
     func stalledEnd() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)

@@ -54,7 +54,7 @@ struct LoopTurnsTests {
         #expect(try await nextTurn.futureResult.get() >= end + LoopTurns.pause)
     }
 
-    @Test("a job has one step in a turn, however often it asks")
+    @Test("a job runs one step per turn, however often it is scheduled")
     func once() {
         let loop = EmbeddedEventLoop()
         let turns = LoopTurns(loop: loop)

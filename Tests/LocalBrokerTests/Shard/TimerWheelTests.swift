@@ -7,7 +7,7 @@ import Testing
 struct TimerWheelTests {
     private let start = NIODeadline.uptimeNanoseconds(100_300_000_000)
 
-    @Test("who is due within two seconds is looked at when due or a sixteenth of a second later, with all of that time")
+    @Test("a timer due within two seconds fires at most 1/16 s late, together with the others in its slot")
     func near() {
         var wheel = TimerWheel<Int64>()
         for milliseconds in stride(from: Int64(0), to: 2000, by: 7) {
@@ -23,7 +23,7 @@ struct TimerWheelTests {
         }
     }
 
-    @Test("who is due later is looked at before, and never in the past")
+    @Test("a distant timer is checked shortly before it is due, and no check is scheduled in the past")
     func far() {
         var wheel = TimerWheel<Int>()
         let due = self.start + .milliseconds(90_999)
@@ -35,7 +35,7 @@ struct TimerWheelTests {
         #expect(late > due && late - due <= .microseconds(62_500))
     }
 
-    @Test("a thousand who wait wake their loop once a second at most")
+    @Test("a thousand distant timers wake their loop at most once a second")
     func shared() {
         var wheel = TimerWheel<Int>()
         let wakes = (0..<1000).filter { number in
@@ -44,7 +44,7 @@ struct TimerWheelTests {
         #expect(wakes.count <= 11)
     }
 
-    @Test("who is away for a day is looked at some dozens of times, and at the end of it")
+    @Test("a deadline one day away is checked a few dozen times at most, and finally when it is due")
     func reach() {
         var reach = TimerReach()
         let due = self.start + .hours(24)

@@ -16,7 +16,7 @@ struct BlockReaderTests {
     }
 
     @Test(
-        "appends dirty no more after the log was read from the medium",
+        "reading the log back from the medium does not make later appends write much more",
         .enabled(if: FileManager.default.fileExists(atPath: Self.counters))
     )
     func appendsAfterCheck() throws {

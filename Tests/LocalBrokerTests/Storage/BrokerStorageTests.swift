@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// What a broker with a storage acknowledges, and what the next one has.
+/// Tests when a broker with storage acknowledges messages, and what survives a restart.
 @Suite("A broker with a storage")
 struct BrokerStorageTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
@@ -27,9 +27,9 @@ struct BrokerStorageTests {
         }
     }
 
-    // MARK: The next broker
+    // MARK: Restarts
 
-    @Test("retained messages are there again", arguments: [ProtocolVersion.v311, .v5])
+    @Test("retained messages survive a restart", arguments: [ProtocolVersion.v311, .v5])
     func retained(version: ProtocolVersion) async throws {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test { $0.storage = .directory(directory) }
@@ -48,13 +48,13 @@ struct BrokerStorageTests {
                 try await client.subscribe("kept", .exactlyOnce)
                 try await client.expectMessage("kept", "new", .exactlyOnce, retain: true)
                 #expect(self.retained("unreliable", broker) == "y")
-                // Others must not be able to bring it back.
+                // The tombstone prevents peers from restoring the cleared message.
                 #expect(broker.broker.retained.tombstoneCount == 1)
             }
         }
     }
 
-    @Test("one that only feeds copies is not shown, and keeps no retained messages a second time")
+    @Test("storage that only feeds replicas is hidden from the status and holds no retained messages")
     func forCopies() async throws {
         let storage = MemoryStorage.forCopies()
         var configuration = self.configuration(storage)
@@ -70,7 +70,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("properties and expiry come back too")
+    @Test("a retained message's properties and expiry survive a restart")
     func properties() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -93,7 +93,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("a will is retained for the next broker")
+    @Test("a retained will that is published at shutdown survives the restart")
     func will() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -105,7 +105,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("what is published now wins against what was stored by a clock ahead")
+    @Test("a new retained message supersedes a stored entry from a clock that was ahead")
     func clockAhead() async throws {
         let storage = MemoryStorage()
         let ahead = HybridTimestamp(milliseconds: BrokerShared.wallClock() + 1_000_000).rawValue
@@ -119,7 +119,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("what is over or cannot be read is forgotten")
+    @Test("expired and unreadable retained entries are deleted at startup")
     func forgotten() async throws {
         let storage = MemoryStorage()
         try await storage.write(
@@ -147,7 +147,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("of many peers the positions of the latest are kept")
+    @Test("only the positions of the 256 most recent peers are kept")
     func positions() async throws {
         let storage = MemoryStorage()
         let positions = (1...1500).map { PeerPosition(name: "n\($0)", epoch: UInt64($0), stream: 1, sequence: 2) }
@@ -160,12 +160,12 @@ struct BrokerStorageTests {
             #expect(broker.broker.identity.name == "kept")
             #expect(broker.broker.peerPositions == positions.suffix(256).reversed())
             let settings = try await storage.read(.settings, after: nil, limit: 2000)
-            // With the broker's name, its boot epoch and its clock.
+            // The other settings include the broker's name, boot epoch and clock.
             #expect(settings.count == 256 + 4)
         }
     }
 
-    @Test("the members that were met are there at the next start")
+    @Test("known cluster members survive a restart")
     func members() async throws {
         let storage = MemoryStorage()
         let members = [
@@ -182,7 +182,7 @@ struct BrokerStorageTests {
                 #expect(broker.broker.peerPositions.isEmpty)
             }
         }
-        // Whoever has written them.
+        // Malformed lines are skipped.
         let broken = Stored.Setting(name: "members", value: "10.0.0.2\n10.0.0.2 x n2\n\n10.0.0.4 7946 n4")
         try await storage.write([.put(.setting(broken))], isDurable: true)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -197,7 +197,7 @@ struct BrokerStorageTests {
         await #expect(throws: BrokerError.self) { try await Broker.start(configuration: self.configuration(storage)) }
     }
 
-    @Test("a broker starts with a full storage, and stores when there is room")
+    @Test("a broker starts with full storage, and resumes writing when there is room")
     func fullAtStart() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -219,7 +219,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("a boot epoch that is not stored differs from the next, whatever the wall clock says")
+    @Test("a boot epoch that could not be stored differs from the next one, regardless of the wall clock")
     func unstoredEpoch() {
         let first = ClockReading(boot: "b", uptime: .uptimeNanoseconds(0) + .seconds(10), wallMilliseconds: 5)
         let second = ClockReading(boot: "b", uptime: .uptimeNanoseconds(0) + .seconds(20), wallMilliseconds: 5)
@@ -248,7 +248,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("others do not wait for the storage")
+    @Test("messages that need no storage do not wait for another client's write")
     func others() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -288,7 +288,7 @@ struct BrokerStorageTests {
         }
     }
 
-    @Test("a client of MQTT 5 is told that nothing can be stored", arguments: [QoS.atLeastOnce, .exactlyOnce])
+    @Test("an MQTT 5 publisher gets 0x97 when storage is full", arguments: [QoS.atLeastOnce, .exactlyOnce])
     func refused(qos: QoS) async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -298,7 +298,7 @@ struct BrokerStorageTests {
             guard case .ack(let answer)? = try await client.next() else { throw TestClient.Failure.closed }
             #expect(answer.kind == (qos == .atLeastOnce ? .pubAck : .pubRec))
             #expect(answer.reason == .quotaExceeded)
-            // What needs no storage goes on.
+            // Messages that need no storage are still accepted.
             try await client.publish("t", "y")
             storage.error = nil
             try await client.publish("t", "z", qos, retain: true)
@@ -307,7 +307,7 @@ struct BrokerStorageTests {
     }
 
     @Test(
-        "a client of MQTT 3 is answered when it sends again and it is stored",
+        "an MQTT 3 publisher's retransmission is acknowledged once a failing storage recovers",
         arguments: [QoS.atLeastOnce, .exactlyOnce]
     )
     func sentAgain(qos: QoS) async throws {

@@ -84,7 +84,7 @@ struct ChangeRecordTests {
         }
     }
 
-    @Test("a flipped bit loses at most its record, and never without a finding")
+    @Test("a flipped bit loses at most its record, and the loss is always reported")
     func flipped() {
         let records = self.records(Self.writes)
         let intact: [UInt8] = records.flatMap { $0 }

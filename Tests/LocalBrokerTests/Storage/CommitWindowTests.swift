@@ -160,7 +160,7 @@ struct CommitWindowTests {
     }
 
     @Test(
-        "a waiting publisher keeps half of its throughput beside streams",
+        "a waiting publisher keeps half of its throughput alongside streams",
         arguments: [200, 2000, 4000, 6000, 9000, 12_000, 30_000],
         [1, 20]
     )

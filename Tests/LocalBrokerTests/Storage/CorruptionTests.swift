@@ -132,7 +132,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("a scrub finds what has changed below an open database, and nothing in an intact one")
+    @Test("a scrub detects a row altered while the database is open, and nothing in an intact one")
     func scrub() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await self.open(directory)
@@ -146,7 +146,7 @@ struct CorruptionTests {
         }
     }
 
-    @Test("scrubs become rarer until they are daily, and sooner so for a large database")
+    @Test("the pause between scrubs grows to a day, and does so faster for a large database")
     func schedule() {
         for (duration, pauses) in [
             (0, [30, 120, 480, 1_920, 7_680, 30_720, 86_400, 86_400]), (600, [30, 30_000, 86_400]),

@@ -7,7 +7,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-@Suite("A copy of a data directory")
+@Suite("Backups of a data directory")
 struct DataBackupTests {
     private static func fill(_ directory: String, _ values: [StoredValue]) async throws {
         let storage = try await SQLiteStorage.open(directory: directory)
@@ -15,7 +15,7 @@ struct DataBackupTests {
         try await storage.close()
     }
 
-    /// It waits for the disk.
+    /// Runs on the thread pool, because a backup blocks on disk I/O.
     private static func make(
         of directory: String,
         at path: String,
@@ -38,12 +38,12 @@ struct DataBackupTests {
         #expect(FileManager.default.createFile(atPath: path, contents: Data(text.utf8)))
     }
 
-    @Test("has all that was stored before it was begun, and nothing in part, while a node writes")
+    @Test("a backup taken during writes has all earlier writes and no partial ones")
     func underLoad() async throws {
         try await TemporaryDirectory.with { directory in
             let data = "\(directory)/data"
             let storage = try await SQLiteStorage.open(directory: data)
-            // So much that it takes several steps.
+            // Store enough data that the backup takes several steps.
             let filler = String(repeating: "x", count: 40_000)
             try await storage.write((0..<1000).map { .put(.retained("f/\($0)", filler, stamp: 1)) }, isDurable: true)
             let stored = Atomic<Int>(0)
@@ -83,7 +83,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("is its owner's alone, and has the other files of the directory, but for those that a node makes anew")
+    @Test("a backup is private to its owner, and includes the directory's files except transient ones")
     func files() async throws {
         try await TemporaryDirectory.with { directory in
             let (data, copy) = ("\(directory)/data", "\(directory)/copy")
@@ -104,7 +104,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("has no wills and no open receipts, which would be wrong after a later start")
+    @Test("a backup omits wills and QoS 2 receipts, which would be stale after a restore")
     func leftOut() async throws {
         try await TemporaryDirectory.with { directory in
             let session = Stored.Session(
@@ -134,7 +134,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("replaces nothing: no earlier copy, no empty directory, no link that leads nowhere")
+    @Test("a backup never overwrites an earlier backup, an empty directory or a dangling link")
     func existing() async throws {
         try await TemporaryDirectory.with { directory in
             let data = "\(directory)/data"
@@ -155,7 +155,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("is not made where it makes no sense, and then nothing is left of it")
+    @Test("a backup with an invalid source or destination fails and leaves no files")
     func refused() async throws {
         try await TemporaryDirectory.with { directory in
             let data = "\(directory)/data"
@@ -178,7 +178,7 @@ struct DataBackupTests {
         }
     }
 
-    @Test("is not made of a damaged database, as it would be found damaged only when it is needed")
+    @Test("a backup of a corrupt database fails at once, rather than at the restore")
     func damaged() async throws {
         try await TemporaryDirectory.with { directory in
             let data = "\(directory)/data"

@@ -11,7 +11,7 @@ import Glibc
 import Darwin
 #endif
 
-/// A database without its log: whether something is missing.
+/// Tests that data is reported as missing when a database has been separated from its log.
 @Suite("A database without its log")
 struct DatabaseLogTests {
     private static let files = ["", "-wal", "-shm"].map { SQLiteStorage.fileName + $0 }
@@ -31,7 +31,7 @@ struct DatabaseLogTests {
         }
     }
 
-    /// Opens a directory; whether its database lacks something, and how much is in it.
+    /// Opens a directory, and returns whether its log is missing and how many retained messages it has.
     private func look(_ directory: String) async throws -> (lacksLog: Bool, count: Int) {
         let storage = try await SQLiteStorage.open(directory: directory)
         let found = (storage.lacksLog, try await storage.all(.retained).count)
@@ -39,24 +39,24 @@ struct DatabaseLogTests {
         return found
     }
 
-    @Test("a copy of a new database without its log is not taken for empty")
+    @Test("a copy of a new database without its log is reported as incomplete, not as empty")
     func newWithoutLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
             try await self.put(0..<10, into: storage)
             try self.copy([SQLiteStorage.fileName], from: directory, to: directory + "/copy")
             #expect(try await self.look(directory + "/copy") == (true, 0))
-            // It is said once.
+            // The missing log is reported only once.
             #expect(try await self.look(directory + "/copy") == (false, 0))
             try await storage.close()
         }
     }
 
-    @Test("a copy without what came since the log was moved is found out")
+    @Test("a copy that lacks the writes since the last checkpoint is detected")
     func withoutLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
-            // Several times what a log holds.
+            // Write several times the capacity of the log.
             try await self.put(0..<6000, into: storage)
             try self.copy([SQLiteStorage.fileName], from: directory, to: directory + "/copy")
             let found = try await self.look(directory + "/copy")
@@ -66,19 +66,19 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a copy with its log is whole")
+    @Test("a copy that includes its log is complete")
     func withLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
             try await self.put(0..<3000, into: storage)
-            // It is what a killed node leaves, too; the index is made anew.
+            // A killed node leaves the same files. SQLite rebuilds the log's index.
             try self.copy(Array(Self.files.prefix(2)), from: directory, to: directory + "/copy")
             #expect(try await self.look(directory + "/copy") == (false, 3000))
             try await storage.close()
         }
     }
 
-    @Test("a node that stopped leaves a database that is whole")
+    @Test("a clean shutdown leaves a complete database without a log")
     func stopped() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -89,7 +89,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("an empty log is none")
+    @Test("an empty log counts as a missing one")
     func emptyLog() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -101,7 +101,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a database is whole though its log could not be moved before")
+    @Test("a database is complete after a shutdown even if earlier checkpoints failed")
     func unmoved() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -141,7 +141,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a database of an earlier release has no mark, and is taken as it is")
+    @Test("a database of an earlier release has no log marker and is accepted as complete")
     func earlierRelease() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -152,23 +152,22 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("the log is moved now and then")
+    @Test("periodic checkpoints keep the log small")
     func moved() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
             try await self.put(0..<6000, into: storage)
             let attributes = try FileManager.default.attributesOfItem(atPath: "\(directory)/\(Self.files[1])")
-            // All of it is three times as much.
+            // Without checkpoints, the log would hold all 12 MB.
             #expect(try #require(attributes[.size] as? Int) < 6_000_000)
             try await storage.close()
         }
     }
 }
 
-/// What keeps a directory from being written to.
-@Suite("What keeps a directory from being written to")
+@Suite("Reasons why a directory cannot be written")
 struct WriteObstacleTests {
-    @Test("only errors that may pass are obstacles")
+    @Test("only potentially temporary errors count as write obstacles")
     func kinds() {
         #expect(WriteObstacle(ENOSPC) == .full)
         #expect(WriteObstacle(EDQUOT) == .full)
@@ -177,7 +176,7 @@ struct WriteObstacleTests {
         #expect(WriteObstacle(EACCES) == nil)
     }
 
-    @Test("a directory with room has none, and is left as it was")
+    @Test("probing a writable directory finds no obstacle and leaves no files")
     func room() async throws {
         try await TemporaryDirectory.with { directory async throws in
             #expect(WriteObstacle.find(in: directory) == nil)

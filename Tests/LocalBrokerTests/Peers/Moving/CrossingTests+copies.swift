@@ -58,7 +58,7 @@ extension CrossingTests {
         }
     }
 
-    @Test("a resumed session's QoS 2 message is published only after the replica has recorded the resumption")
+    @Test("a QoS 2 message from a resumed session is published only after the session is replicated")
     func awaitsCopy() async throws {
         let copies = TestCopies()
         try await self.run(MemoryStorage(), copies) { broker in
