@@ -162,7 +162,7 @@ struct BridgePlacementTests {
         node.expect(.yield(to: "a"), after: 15, ["a": .active])
     }
 
-    @Test("a start waits until the bridge has subscribed somewhere, unless no node may run it")
+    @Test("startup waits until the bridge has subscribed on some node, unless no node may run it")
     func settled() {
         let starting = PlacementReport.standby.with { $0.isRunning = true }
         let rows: [(PlacementReport, PlacementReport, Bool)] = [

@@ -13,7 +13,7 @@ struct PeerHistoryTests {
         #expect(node.history.activity == PeerActivity())
     }
 
-    @Test("a proven death is no contest, even after the links have forgotten the proof")
+    @Test("a member that is proven dead does not contest the session, even after the links forget the proof")
     func provenDeath() {
         var node = PlacementDriver()
         node.poll(["a": .active])
@@ -50,7 +50,7 @@ struct PeerHistoryTests {
         #expect(node.history.activity == PeerActivity(hasPeers: true, lastContested: end))
     }
 
-    @Test("members from before a restart count", arguments: [false, true])
+    @Test("members that are remembered from before a restart count as peers", arguments: [false, true])
     func stored(hasLeft: Bool) {
         var node = PlacementDriver(absences: .init(unreachable: hasLeft ? [] : ["a"], stored: ["a"]))
         node.poll([:])

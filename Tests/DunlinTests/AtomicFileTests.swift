@@ -10,20 +10,20 @@ import Glibc
 import Darwin
 #endif
 
-@Suite("Files that are replaced as a whole")
+@Suite("Replacing files atomically")
 struct AtomicFileTests {
     private static func mode(_ path: String) -> mode_t {
         var status = stat()
         return stat(path, &status) == 0 ? status.st_mode & 0o777 : 0
     }
 
-    /// User and group.
+    /// The file's user ID and group ID.
     private static func owner(_ path: String) -> [UInt32] {
         var status = stat()
         return stat(path, &status) == 0 ? [status.st_uid, status.st_gid] : []
     }
 
-    @Test("a new file is its owner's alone, and nothing is left beside it")
+    @Test("a new file is accessible only to its owner, and no temporary file remains")
     func new() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/f", with: "content\n")
@@ -33,7 +33,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a file that its group may read stays readable for it")
+    @Test("a group-readable file stays group-readable")
     func mode() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/f", with: "old")
@@ -44,7 +44,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a new file is readable for the group that its directory hands down")
+    @Test("a new file in a setgid directory is readable by that group")
     func group() async throws {
         try await TemporaryDirectory.with { directory in
             #expect(chmod(directory, 0o2750) == 0)
@@ -54,7 +54,7 @@ struct AtomicFileTests {
     }
 
     @Test(
-        "what root writes belongs to whom it did, and a new file to the owner of its directory",
+        "a file that root replaces keeps its owner, and a new file gets the directory's owner",
         .enabled(if: geteuid() == 0, "only root may give files away")
     )
     func owner() async throws {
@@ -68,7 +68,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a symbolic link that leads nowhere is replaced by a file that only its owner may read")
+    @Test("a dangling symbolic link is replaced by a file that only its owner can read")
     func danglingLink() async throws {
         try await TemporaryDirectory.with { directory in
             #expect(symlink("\(directory)/nowhere", "\(directory)/f") == 0)
@@ -77,7 +77,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a symbolic link stays one, and what it names is replaced")
+    @Test("a symbolic link is kept, and its target is replaced")
     func link() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/real", with: "old")
@@ -88,7 +88,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("where nothing can be written the error says why, and the old file is as it was")
+    @Test("a failed replacement throws and leaves no temporary file")
     func failure() async throws {
         try await TemporaryDirectory.with { directory in
             #expect(throws: TextFile.Failure.self) { try AtomicFile.replace("\(directory)/no/f", with: "x") }
@@ -100,7 +100,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("of two that change a file one waits for the other")
+    @Test("the lock excludes other writers until the change is finished")
     func lock() async throws {
         try await TemporaryDirectory.with { directory in
             let other = open(directory, O_RDONLY)
@@ -112,7 +112,7 @@ struct AtomicFileTests {
         }
     }
 
-    @Test("a file that is too large, or no text, is not read")
+    @Test("reading fails for an oversized file, a directory and a binary file")
     func unreadable() async throws {
         try await TemporaryDirectory.with { directory in
             try AtomicFile.replace("\(directory)/f", with: "0123456789")

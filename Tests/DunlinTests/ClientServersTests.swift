@@ -3,13 +3,13 @@ import Testing
 
 @testable import Dunlin
 
-@Suite("Where clients are served")
+@Suite("The topics that list the cluster's listeners")
 struct ClientServersTests {
     private static func member(_ address: String, _ tags: [String: String], _ state: MemberState = .alive) -> Member {
         Member(name: address, address: address, port: 7946, state: state, tags: tags)
     }
 
-    @Test("each listener has a topic with the nodes that have it and are alive")
+    @Test("each listener's topic lists the live nodes that have it and are not draining")
     func topics() {
         let members = [
             Self.member("10.0.0.2", ["role": "dunlin", "mqtt": "1883", "ws": "8083"]),

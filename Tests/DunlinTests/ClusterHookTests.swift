@@ -6,14 +6,14 @@ import Testing
 
 @Suite("Hooks and events in a cluster", .timeLimit(.minutes(3)))
 struct ClusterHookTests {
-    /// The three brokers, for hooks that publish themselves.
+    /// The three brokers, for hooks that publish messages of their own.
     private final class Brokers: Sendable {
         let all = Mutex<[Broker]>([])
     }
 
     private struct NoVerdict: Error {}
 
-    /// What becomes of the message with this number.
+    /// What the hook does with the message that has this number.
     private enum Fate {
         case accepted, refused, throwing, hanging
 
@@ -47,7 +47,7 @@ struct ClusterHookTests {
         }
     }
 
-    /// A client that goes from node to node with its session.
+    /// A client that migrates between nodes with a persistent session.
     private struct Traveller {
         let name: String
         var client: TestClient
@@ -57,7 +57,7 @@ struct ClusterHookTests {
             self.client = try await Self.connect(name, at: node).client
         }
 
-        /// Its connection breaks, and it goes on at another node.
+        /// Breaks the connection and resumes the session on another node.
         mutating func move(to node: ClusterNode) async throws {
             try await self.client.abort()
             let (client, isPresent) = try await Self.connect(self.name, at: node)
@@ -78,7 +78,7 @@ struct ClusterHookTests {
         }
     }
 
-    @Test("what hooks accept arrives in order while sessions move, though some throw, hang or lose their client")
+    @Test("accepted messages arrive in order during migrations, even if hooks throw, hang or lose their client")
     func moving() async throws {
         let brokers = Brokers()
         var nodes: [ClusterNode] = []
@@ -89,7 +89,7 @@ struct ClusterHookTests {
             nodes.append(try await ClusterNode.start(configuration))
         }
         brokers.all.withLock { [nodes] all in all = nodes.map(\.broker) }
-        // Readers that sleep while all this goes on.
+        // These event streams are not read until the end, so they overflow.
         let events = nodes.map { $0.broker.events([.published], buffer: FeedBuffer(count: 10)) }
 
         let count = 240
@@ -115,7 +115,7 @@ struct ClusterHookTests {
             let message = Packet.message("judged/moving", "\(number)", .atLeastOnce, id: id)
             try await publisher.client.send(message)
             if number % 30 == 0 {
-                // While its hook is asked.
+                // The publisher migrates while the hook may still be running for this message.
                 try await publisher.move(to: nodes[number / 30 % 3])
                 try await publisher.client.send(
                     .message("judged/moving", "\(number)", .atLeastOnce, dup: true, id: id)

@@ -11,7 +11,7 @@ import Glibc
 import Darwin
 #endif
 
-@Suite("The file of keys")
+@Suite("The cluster key file")
 struct ClusterKeyFileTests {
     private static let keys: [KeyRing.Key] = (1...3).compactMap {
         KeyRing.Key(bytes: [UInt8](repeating: UInt8($0), count: 32))
@@ -31,7 +31,7 @@ struct ClusterKeyFileTests {
         try TextFile.read(file.path, bytesMax: 10_000)
     }
 
-    @Test("lines stay lines, and what else stands in the file stays where it is")
+    @Test("changing a file with one key per line keeps that format, its comments and its blank lines")
     func lines() async throws {
         let (one, two, three) = (Self.texts[0], Self.texts[1], Self.texts[2])
         try await Self.withFile("# plant 7\n\n\(one)\n  # the next\n\(two)") { file in
@@ -45,7 +45,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("an array stays an array")
+    @Test("changing a file with a JSON array keeps that format")
     func array() async throws {
         let (one, two) = (Self.texts[0], Self.texts[1])
         try await Self.withFile("[\"\(one)\"]") { file in
@@ -55,7 +55,7 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("what is so already is no change, and the file is not written")
+    @Test("an operation that changes nothing does not rewrite the file")
     func unchanged() async throws {
         let text = "  \(Self.texts[0])  \n\(Self.texts[1])\n\(Self.texts[1])\n"
         try await Self.withFile(text) { file in
@@ -83,14 +83,14 @@ struct ClusterKeyFileTests {
         }
     }
 
-    @Test("a file that cannot be read or written is named in the refusal, without its folder and its keys")
+    @Test("an unreadable or unwritable file causes a refusal that names the file but not its folder")
     func unwritable() async throws {
         try await TemporaryDirectory.with { directory in
             let gone = ClusterKeyFile(path: "\(directory)/no")
             let failure = #expect(throws: KeyRefusal.self) { try gone.change(.add(Self.keys[0])) }
             #expect(failure?.description.contains("cannot update the key file no:") == true)
             #expect(failure?.description.contains(directory) == false)
-            // Too long a name for the new file that is to replace it.
+            // The name is too long for the temporary file that would replace this one.
             let long = ClusterKeyFile(path: "\(directory)/\(String(repeating: "k", count: 252))")
             let file = open(long.path, O_CREAT | O_WRONLY, 0o600)
             let text = Array(Self.texts[0].utf8)

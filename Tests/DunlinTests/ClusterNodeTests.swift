@@ -16,7 +16,7 @@ struct ClusterNodeTests {
         return client
     }
 
-    @Test("two nodes are one broker, see each other, and say when one leaves")
+    @Test("two nodes act as one broker, list each other, and report when one leaves")
     func cluster() async throws {
         let first = try await ClusterNode.start(.test("a"))
         let events = first.memberEvents()
@@ -48,12 +48,12 @@ struct ClusterNodeTests {
         }
         #expect(kinds.first == .joined)
         await first.stop()
-        // Whoever reads after the end waits for nothing.
+        // An event stream that is opened after the stop ends at once.
         for await _ in first.memberEvents() { Issue.record("a node that has stopped tells of members") }
         await first.stop()
     }
 
-    @Test("in a service group a node sends its clients to the others before it ends")
+    @Test("in a service group, a stopping node redirects its clients to another node")
     func serviceGroup() async throws {
         let first = try await ClusterNode.start(.test("a"))
         let gossip = try #require(first.addresses["gossip"])
@@ -74,7 +74,7 @@ struct ClusterNodeTests {
         await first.stop()
     }
 
-    @Test("a task that is cancelled ends its node at once")
+    @Test("cancelling the task that runs a node stops the node")
     func cancelled() async throws {
         let node = try await ClusterNode.start(.test("a"))
         let client = try await Self.connect(node, "c")
@@ -84,7 +84,7 @@ struct ClusterNodeTests {
         try await client.expectClosed()
     }
 
-    @Test("a second node of one name has to end, and says so")
+    @Test("a second node with the same name stops with an error that explains why")
     func nameTaken() async throws {
         let first = try await ClusterNode.start(.test("a"))
         let gossip = try #require(first.addresses["gossip"])
@@ -110,12 +110,12 @@ struct ClusterNodeTests {
         second.broker.listeners[0].port = port
         await #expect(throws: BrokerError.self) { try await ClusterNode.start(second) }
         await first.stop()
-        // Now the port is free for a node with the very same settings.
+        // The port is now free for a node with the same settings.
         let third = try await ClusterNode.start(second)
         await third.stop()
     }
 
-    @Test("a node that is alone is a broker and nothing else")
+    @Test("a node without a gossip port runs as a standalone broker")
     func alone() async throws {
         var configuration = ClusterNodeConfiguration.test("a")
         configuration.gossipPort = nil
@@ -126,7 +126,7 @@ struct ClusterNodeTests {
         await node.stop()
     }
 
-    @Test("wrong settings are refused before anything is opened, with what they take")
+    @Test("invalid settings are refused at startup, with a message that says what is expected")
     func wrongSettings() async {
         let wrong: [(String, (inout ClusterNodeConfiguration) -> Void)] = [
             ("invalid name 'two words'; expected up to 128", { $0.name = "two words" }),

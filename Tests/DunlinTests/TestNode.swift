@@ -2,7 +2,7 @@ import Dunlin
 import Logging
 
 extension ClusterNodeConfiguration {
-    /// A node that only this test can meet.
+    /// A node on loopback with free ports, so that it meets no other test's nodes.
     static func test(_ name: String, join: [String] = []) -> ClusterNodeConfiguration {
         var node = ClusterNodeConfiguration(join: join)
         node.name = name

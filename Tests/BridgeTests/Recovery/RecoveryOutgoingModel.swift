@@ -107,7 +107,7 @@ struct RecoveryOutgoingModel {
         while let packet = bytes.readInteger(as: UInt32.self) { requests.append((UInt16(packet & 0xFFFF), nil)) }
         var sent = 0
         var step = 0
-        // Sweeps that get no answer at all mean that the remote refuses them, which is tested separately.
+        // A sweep without any response means that the remote refuses sweeps, which is tested separately.
         while step < steps || sweep?.hasAnswer == false {
             step += 1
             if let change, step == changeStep {

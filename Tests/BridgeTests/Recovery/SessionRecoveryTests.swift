@@ -90,7 +90,7 @@ struct SessionRecoveryTests {
         #expect(bridge.connect(peers) == [])
     }
 
-    @Test("after three unanswered sweeps, one connection goes without")
+    @Test("after three sweeps without a response, one connection skips the sweep")
     func refused() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true)

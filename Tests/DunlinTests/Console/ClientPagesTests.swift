@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Clients of a whole cluster, page by page")
 struct ClientPagesTests {
-    /// What nodes answer: a name without clients does not.
+    /// The clients of each node. A node that is not listed here does not respond.
     private let nodes: [String: [String]] = ["a": ["c1", "c2", "c3"], "b": [], "c": ["c4"], "d": ["c5", "c6"]]
 
     private func answer(_ question: ClientsQuestion, _ node: String) throws(ConsoleProblem) -> ClientsQuestion.Answer {
@@ -32,7 +32,7 @@ struct ClientPagesTests {
         }
     }
 
-    @Test("each client is there once, and the last page is no empty one", arguments: 1...7)
+    @Test("each client is listed once, and the last page is not empty", arguments: 1...7)
     func pages(limit: Int) async throws {
         let found = try await self.list(limit, ["a", "b", "c", "d"])
         #expect(found.flatMap(\.self) == ["a/c1", "a/c2", "a/c3", "c/c4", "d/c5", "d/c6"])
@@ -40,7 +40,7 @@ struct ClientPagesTests {
         #expect(found.count == (6 + limit - 1) / limit)
     }
 
-    @Test("a node that does not answer is named, and the others are there")
+    @Test("an unreachable node is reported, and the other nodes' clients are still listed")
     func missing() async throws {
         let page = try await ClientPages().page(of: ["a", "b2", "c"]) { question, name throws(ConsoleProblem) in
             try self.answer(question, name)
@@ -60,7 +60,7 @@ struct ClientPagesTests {
         #expect(page.nodes == [NodeNote(name: "a", answer: .old)])
     }
 
-    @Test("a cursor goes through an address, whatever a node is called; others' texts are none")
+    @Test("a cursor is URL-safe for any node name, and other strings are rejected")
     func cursors() {
         for cursor in [PageCursor(node: "n1.local:é", after: "YWJj"), PageCursor(node: "n1")] {
             #expect(PageCursor(cursor.text) == cursor)

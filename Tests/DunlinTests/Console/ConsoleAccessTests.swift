@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinAuth
 @testable import DunlinConsole
 
-@Suite("Who may read the metrics")
+@Suite("Access to the console and the metrics")
 struct ConsoleAccessTests {
     private static let token = "0123456789abcdef0123456789abcdef"
 
@@ -29,7 +29,7 @@ struct ConsoleAccessTests {
     }
 
     @Test(
-        "without a token it depends on where the request comes from",
+        "without a token, access depends on the request's source address",
         arguments: [
             ("127.0.0.1", [true, true, false]), ("127.9.9.9", [true, true, false]), ("::1", [true, true, false]),
             ("10.1.2.3", [false, true, false]), ("fd00::1", [false, true, false]), ("8.8.8.8", [false, false, false]),
@@ -42,13 +42,16 @@ struct ConsoleAccessTests {
         }
     }
 
-    @Test("what a proxy passes on is not from this host", arguments: ["Forwarded", "X-Forwarded-For", "Via", "via"])
+    @Test(
+        "a request that a proxy has forwarded does not count as local",
+        arguments: ["Forwarded", "X-Forwarded-For", "Via", "via"]
+    )
     func proxies(header: String) throws {
         #expect(try Self.problem(.loopback, [("Host", "localhost"), (header, "x")]) == .loginNeeded)
     }
 
     @Test(
-        "a name that somebody can own on the internet may have been made to lead here",
+        "an anonymous request for a public host name is refused, to prevent DNS rebinding",
         arguments: [
             ("localhost:7948", nil), ("gateway-1", nil), ("[::1]:7948", nil), ("node.internal:80", nil),
             ("LOCALHOST", nil), ("example.org:7948", .wrongHost), ("127.0.0.1.example.org", .wrongHost),
@@ -60,7 +63,7 @@ struct ConsoleAccessTests {
         #expect(try Self.problem(.loopback, []) == .wrongHost)
     }
 
-    @Test("a token opens from everywhere and by each name; a wrong one does not, not even from this host")
+    @Test("a valid token works from any address and host name, and an invalid one fails even on loopback")
     func tokens() throws {
         let headers = [("Host", "example.org"), ("Via", "proxy")]
         for kind in ["Bearer", "bearer"] {
@@ -73,7 +76,7 @@ struct ConsoleAccessTests {
         }
     }
 
-    @Test("a page of another server may not act, whoever is at the browser")
+    @Test("a request from another origin is refused")
     func origins() throws {
         func isRefused(_ headers: [(String, String)]) throws -> Bool {
             let head = HTTPRequestHead(version: .http1_1, method: .DELETE, uri: "/", headers: HTTPHeaders(headers))
@@ -95,7 +98,7 @@ struct ConsoleAccessTests {
         #expect(try isRefused([("Origin", "http://")]))
     }
 
-    @Test("a login holds until its time is over, its user has another password, or is none any more")
+    @Test("a login lasts until it expires, its user's password changes, or it is closed")
     func logins() async throws {
         let now = NIODeadline.now()
         let hash = try await PasswordHash.hash("secret", iterations: 4096)
@@ -125,7 +128,7 @@ struct ConsoleAccessTests {
         #expect(throws: ConsoleProblem.self) { try access.require(.view, request, now: now) }
     }
 
-    @Test("of logins only so many are kept, the latest ones")
+    @Test("the oldest login is evicted at the limit, and tokens are unique")
     func manyLogins() {
         let now = NIODeadline.now()
         var sessions = ConsoleSessions()
@@ -138,21 +141,21 @@ struct ConsoleAccessTests {
         #expect(tokens.count == 100 && tokens.allSatisfy { $0.utf8.count == 43 })
     }
 
-    @Test("a file of tokens may have comments, empty lines, and line ends of other systems")
+    @Test("a token file may have comments, blank lines and CRLF line ends")
     func tokenFile() throws {
         let tokens = try ConsoleTokens("# Prometheus\r\n\r\n  metrics\t\(Self.token)  \r\n# end")
         #expect(tokens[Self.token]?.right == .metrics)
         #expect(tokens["end"]?.right == nil)
     }
 
-    @Test("a token has the highest of its rights, which includes the lower ones")
+    @Test("a token has the highest of its permissions, which includes the lower ones")
     func rights() throws {
         let tokens = try ConsoleTokens("view \(Self.token)\nmetrics \(Self.token)")
         #expect(tokens[Self.token]?.right == .view)
         #expect(ConsoleRight.allCases.sorted() == ConsoleRight.allCases && ConsoleRight.metrics < .view)
     }
 
-    @Test("what is wrong in it is said with its line, and without the token")
+    @Test("an error in a token file gives the line number but not the token")
     func wrongTokenFile() throws {
         for wrong in ["\(Self.token)", "metric \(Self.token)", "metrics tiny", "metrics \(Self.token) x", "metrics"] {
             let error = #expect(throws: ConsoleFileError.self) { try ConsoleTokens("\n\(wrong)\n") }

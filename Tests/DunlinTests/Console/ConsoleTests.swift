@@ -26,7 +26,7 @@ struct ConsoleTests {
         return (Int(response.status.code), response.body)
     }
 
-    @Test("before it has a node it says that it starts; then it tells of the node until the end")
+    @Test("the health checks report starting, then ready, then draining over a node's life")
     func life() async throws {
         let console = Console(configuration: Self.free())
         try await console.start()
@@ -48,7 +48,7 @@ struct ConsoleTests {
         #expect(console.address == nil)
     }
 
-    @Test("with a certificate other hosts are sent on to HTTPS, but for probes")
+    @Test("with a certificate, other hosts are redirected to HTTPS, except for health probes")
     func secure() async throws {
         try await TestCertificates.run { certificates in
             let console = Console(
@@ -78,7 +78,7 @@ struct ConsoleTests {
         }
     }
 
-    @Test("in a service group it ends with the others")
+    @Test("in a service group, the console stops with the other services")
     func service() async throws {
         let node = try await ClusterNode.start(.test("a"))
         let console = Console(node, configuration: Self.free())
@@ -91,7 +91,7 @@ struct ConsoleTests {
         #expect(console.address == nil)
     }
 
-    @Test("a port that is taken and a file that cannot be read say so")
+    @Test("a port in use and an unreadable file give errors that name them")
     func errors() async throws {
         let first = Console(configuration: Self.free())
         try await first.start()

@@ -5,9 +5,9 @@ import Testing
 
 @testable import DunlinConsole
 
-@Suite("What the console says")
+@Suite("The console's requests and responses")
 struct ConsoleValueTests {
-    @Test("a metric has its help, its type and a line for each series; others' names break no line")
+    @Test("a metric has its help, its type and a line for each series, with label values escaped")
     func metric() {
         let values = [("plain", 1), ("a\"b\\c\nd", 2)]
         let metric = Metric(.gauge, "dunlin_peer_linked", "Whether.", by: "peer", values)
@@ -24,7 +24,7 @@ struct ConsoleValueTests {
         #expect(Metric(.gauge, "none", "None.", by: "peer", [(String, Int)]()).text == "")
     }
 
-    @Test("a problem is JSON whatever it speaks of")
+    @Test("a problem is valid JSON, whatever characters its detail has")
     func problem() {
         let response = ConsoleResponse(ConsoleProblem(.loginNeeded, "a \"b\"\n</script>"))
         #expect(response.type == "application/problem+json")
@@ -34,14 +34,14 @@ struct ConsoleValueTests {
         #expect(response.head(.http1_1, keepsAlive: false).headers["WWW-Authenticate"] == ["Bearer"])
     }
 
-    @Test("other nodes are told of a port that other hosts can reach")
+    @Test("the console's port is advertised to other nodes unless it is bound to loopback")
     func port() throws {
         #expect(Console.portForOthers(try SocketAddress(ipAddress: "127.0.0.1", port: 7948)) == nil)
         #expect(Console.portForOthers(try SocketAddress(ipAddress: "10.0.0.1", port: 7948)) == 7948)
         #expect(Console.portForOthers(try SocketAddress(ipAddress: "0.0.0.0", port: 7949)) == 7949)
     }
 
-    @Test("an address is read with its query, and refused if it is none")
+    @Test("a request target is parsed with its query, and an invalid one is refused")
     func request() throws {
         func request(_ uri: String) -> ConsoleRequest? {
             ConsoleRequest(HTTPRequestHead(version: .http1_1, method: .GET, uri: uri), from: nil)
@@ -56,12 +56,12 @@ struct ConsoleValueTests {
         }
     }
 
-    @Test("a loop that leaves a probe's task undone for 30 s is stuck, one that was never asked is not")
+    @Test("an event loop counts as stuck only after it has left a probe's task unrun for 30 s")
     func loops() {
         let (busy, idle) = (EmbeddedEventLoop(), EmbeddedEventLoop())
         let watch = LoopWatch()
         let start = NIODeadline.now()
-        // The first question comes late: nothing is known of the time before.
+        // The first check only submits the task, so nothing is known about the time before it.
         #expect(!watch.isAnyStuck([busy, idle], now: start))
         idle.run()
         #expect(!watch.isAnyStuck([busy, idle], now: start + .seconds(29)))
@@ -71,7 +71,7 @@ struct ConsoleValueTests {
         #expect(!watch.isAnyStuck([busy, idle], now: start + .seconds(90)))
     }
 
-    @Test("the key of a link logs in once, and for five minutes")
+    @Test("a login link works once, and expires after five minutes")
     func link() {
         var sessions = ConsoleSessions()
         let now = NIODeadline.uptimeNanoseconds(1)
@@ -82,7 +82,7 @@ struct ConsoleValueTests {
         #expect(tries == [false, true, false, false])
     }
 
-    @Test("a page's WebSocket comes to the broker with the browser's address, and without what is for the console")
+    @Test("the console's WebSocket reaches the broker with the browser's address, and without token or origin")
     func webSocket() throws {
         let headers = HTTPHeaders([
             ("Host", "a:7948"), ("Origin", "http://a:7948"), ("Upgrade", "websocket"),

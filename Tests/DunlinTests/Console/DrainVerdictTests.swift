@@ -4,9 +4,9 @@ import Testing
 @testable import DunlinConsole
 @testable import DunlinControl
 
-@Suite("May a node be stopped?")
+@Suite("Whether a node can be drained")
 struct DrainVerdictTests {
-    @Test("not if nobody takes its clients, or somebody does not answer")
+    @Test("a drain is refused if no other node accepts clients, or if a node does not respond")
     func reasons() async throws {
         let node = try await ClusterNode.start(.test("a"))
         let status = try await node.statusCollector.answer()

@@ -3,7 +3,7 @@ import Testing
 @testable import DunlinConsole
 @testable import DunlinControl
 
-@Suite("What happens at several nodes")
+@Suite("Live events from several nodes")
 struct LiveReaderTests {
     private static func event(_ time: String, _ text: String) -> EventsQuestion.Item {
         EventsQuestion.Item(time: time, kind: "connected", client: text, text: text)
@@ -24,7 +24,7 @@ struct LiveReaderTests {
         )
     }
 
-    @Test("it is told in the order of the times, each thing once; who is silent is named and asked again")
+    @Test("events are merged by time without repeats, and an unresponsive node is reported and retried")
     func order() async throws {
         let events = [
             "a": [Self.event("1", "a1"), Self.event("3", "a3"), Self.event("3", "a3 too")],
@@ -40,14 +40,14 @@ struct LiveReaderTests {
         #expect(second.items.map(\.body.text) == ["c1"] && second.missing.isEmpty)
     }
 
-    @Test("the silence of the only node that was asked is the answer")
+    @Test("a read fails if its only node does not respond")
     func alone() async {
         await #expect(throws: ConsoleProblem.self) {
             try await Self.reader(["c"], [:]).part(after: LiveCursor())
         }
     }
 
-    @Test("others' texts are no cursor")
+    @Test("an invalid string is not accepted as a cursor")
     func cursors() {
         for wrong in ["", "a", "1", "e30x"] { #expect(LiveCursor(wrong) == nil, "\(wrong)") }
         #expect(LiveCursor(LiveCursor().text) == LiveCursor())

@@ -32,7 +32,7 @@ struct RouteTests {
         }
     }
 
-    @Test("payloads are for those who may act, and nobody acts who may only look")
+    @Test("every change and every route that shows payloads requires the operate permission")
     func rights() {
         let acting = Route.allCases.flatMap { route in
             route.methods.filter { $0 != .get && route != .session }.map { route.right($0) }
@@ -47,13 +47,13 @@ struct RouteTests {
         return try RouteParameters(try #require(ConsoleRequest(head, from: nil)), of: .clients)
     }
 
-    @Test("parameters are decoded, and an empty one is none")
+    @Test("parameters are decoded, and an empty one counts as absent")
     func parameters() throws {
         let parameters = try Self.parameters("search=a%26b%2Fc+%2B&state=")
         #expect(parameters["search"] == "a&b/c +" && parameters["state"] == nil && parameters["node"] == nil)
     }
 
-    @Test("unknown and repeated ones are errors that name them", arguments: ["serch=a", "state=a&state=b"])
+    @Test("an unknown or repeated parameter gives an error that names it", arguments: ["serch=a", "state=a&state=b"])
     func wrongParameters(query: String) {
         let problem = #expect(throws: ConsoleProblem.self) { try Self.parameters(query) }
         #expect(problem?.kind == .badParameter && problem?.detail.contains("'\(query.prefix(5))") == true)

@@ -13,7 +13,7 @@ struct CheckTests {
         Member(name: "n2", address: "127.0.0.2", port: 7946, tags: ["role": "dunlin", "link": "7947"]),
     ]
 
-    /// Two nodes: `change` has what the second says.
+    /// The result of checking two nodes. `change` modifies the second node's report.
     private static func answer(
         members: [Member] = members,
         _ change: (inout CheckReport) -> Void = { _ in }
@@ -32,7 +32,7 @@ struct CheckTests {
         return CheckQuestion.Answer(node: "n1", check, members: members)
     }
 
-    @Test("where nothing differs the counts are all")
+    @Test("without differences, the output has only the counts and a confirmation")
     func equal() throws {
         let answer = Self.answer()
         let text = """
@@ -49,7 +49,7 @@ struct CheckTests {
         #expect(try JSONDecoder().decode(CheckQuestion.Answer.self, from: JSONEncoder().encode(answer)) == answer)
     }
 
-    @Test("what differs is said with numbers, and below it what to do")
+    @Test("each difference is printed with its numbers and with advice")
     func different() throws {
         let answer = Self.answer { report in
             report.peers[0].table.digest = 0xCD
@@ -84,7 +84,7 @@ struct CheckTests {
         #expect(table.table?.digest == "00000000000000cd" && table.otherTable?.digest == "00000000000000ab")
     }
 
-    @Test("a node whose backup lacks something is named, with what that means")
+    @Test("a node without an in-sync replica is reported with the consequence")
     func backup() {
         let answer = Self.answer {
             $0.lacksBackup = true
@@ -108,13 +108,13 @@ struct CheckTests {
         #expect(answer.text.contains("n2 holds 300 messages"))
     }
 
-    @Test("a copy that is behind is told from one that is wrong")
+    @Test("a lagging table replica is distinguished from a wrong one")
     func behind() {
         let answer = Self.answer { $0.peers[0].table.sequence = 4 }
         #expect(answer.differences.map(\.kind) == [.behind])
     }
 
-    @Test("a node that takes no links cannot be asked, and so not everything is known to be equal")
+    @Test("a node without cluster links cannot be checked, so the check does not pass")
     func withoutLinks() {
         let other = Member(name: "n5", address: "127.0.0.5", port: 7946, tags: ["role": "dunlin"])
         let agent = Member(name: "serf", address: "127.0.0.6", port: 7946, tags: ["role": "watcher"])
@@ -124,13 +124,13 @@ struct CheckTests {
         #expect(answer.differences.map(\.message).joined().contains("link-port is off"))
     }
 
-    @Test("where nobody said anything nothing is known to be equal")
+    @Test("a check without any response does not pass")
     func nobody() {
         let answer = CheckQuestion.Answer(node: "n1", ClusterCheck(), members: [])
         #expect(!answer.isEqual && !answer.text.contains("No differences found"))
     }
 
-    @Test("of very many differences the first are told, and how many there are")
+    @Test("only the first 500 differences are listed, followed by the number of others")
     func many() {
         let answer = Self.answer { report in
             report.peers += (0..<600).map { CheckReport.Peer(name: "x\($0)", epoch: 1, isOutgoingUp: false) }

@@ -22,7 +22,7 @@ struct ClientsTests {
         )
     }
 
-    @Test("a client has all fields as JSON, and what there is not is null")
+    @Test("a client's JSON has every field, with null for missing values")
     func json() throws {
         let away = ClientStatus(id: "b", userName: nil, connected: nil, since: 1_764_266_400_999, queuedMessages: 0)
         let items = [try Self.connected("a", "10.0.0.7"), away].map { ClientsQuestion.Item($0) }
@@ -43,14 +43,14 @@ struct ClientsTests {
     }
 
     @Test(
-        "an address is written as elsewhere, and one of IPv4 as such on whatever listener",
+        "an address is printed with its port, and an IPv4-mapped address as IPv4",
         arguments: [("::ffff:10.0.0.7", "10.0.0.7:4711"), ("fd00::7", "[fd00::7]:4711"), ("::1", "[::1]:4711")]
     )
     func address(host: String, text: String) throws {
         #expect(ClientsQuestion.Item(try Self.connected("a", host)).address == text)
     }
 
-    @Test("a cursor has no character that a shell or an address would change, and says which client it was")
+    @Test("a cursor is safe in shells and URLs, and decodes to its client ID")
     func cursor() {
         for id in ["", "a", "-x", "sensor/1 ?&=", "é\u{1b}[2J\u{7f}", String(repeating: "ÿ", count: 32_767)] {
             let cursor = ClientsQuestion.cursor(behind: id)
@@ -62,7 +62,7 @@ struct ClientsTests {
         for wrong in ["?", "a", "_w", "a b"] { #expect(ClientsQuestion.identifier(ofCursor: wrong) == nil, "\(wrong)") }
     }
 
-    @Test("what clients call themselves neither steers the terminal nor fills it")
+    @Test("client IDs are escaped and truncated in the table")
     func table() throws {
         let ids = ["a\u{1b}[2J", String(repeating: "x", count: 1000)]
         let answer = ClientsQuestion.Answer(

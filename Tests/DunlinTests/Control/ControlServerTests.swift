@@ -15,7 +15,7 @@ import Glibc
 import Darwin
 #endif
 
-/// A question for these tests.
+/// A request whose response is the request itself.
 private struct Echo: ControlQuestion {
     static let command = "echo"
     typealias Answer = Echo
@@ -41,7 +41,7 @@ struct ControlServerTests {
     ) async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: "\(directory)/c")
-            // Who asks nothing keeps its place for as long as a test wants, however slow the machine is.
+            // An idle connection must keep its slot for as long as the test needs, however slow the machine is.
             let server = try await ControlServer.start(
                 at: .folder(folder),
                 name: name,
@@ -59,7 +59,7 @@ struct ControlServerTests {
         }
     }
 
-    /// Does what blocks on a thread that may: those of the tasks answer.
+    /// Runs blocking code on the thread pool, because the server needs the cooperative threads to respond.
     private static func blocking<Value: Sendable>(
         _ body: @escaping @Sendable () throws -> Value
     ) async throws -> Value {
@@ -70,7 +70,7 @@ struct ControlServerTests {
         try await Self.blocking { try ControlClient(path: path).ask(Echo(text: text), within: .seconds(60)).text }
     }
 
-    /// Writes raw bytes and reads the line that comes.
+    /// Writes raw bytes and reads one line of response.
     private static func raw(_ text: String, to path: String) async throws -> String? {
         try await Self.blocking {
             let socket = try LocalSocket(connectingTo: path, within: .seconds(60))
@@ -79,7 +79,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("a question is answered, and a refusal is told in its words")
+    @Test("a request gets its response, and a refusal keeps its message")
     func answer() async throws {
         try await Self.withServer { server, _ in
             let answer = try await Self.ask("hello\nworld", server.path)
@@ -89,7 +89,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("the folder and the socket are their owner's alone, and nothing lies beside it")
+    @Test("only the owner can access the folder and the socket, and the folder has no other files")
     func modes() async throws {
         try await Self.withServer { server, folder in
             var status = stat()
@@ -103,7 +103,7 @@ struct ControlServerTests {
     }
 
     @Test(
-        "what is no question is answered with why",
+        "an invalid request gets an error that gives the reason",
         arguments: [
             ("hello\n", "one line of JSON"), ("{}\n", "one line of JSON"), ("\n", "one line of JSON"),
             (#"{"version":2,"command":"echo","body":{}}"# + "\n", "uses control protocol version 1"),
@@ -122,12 +122,12 @@ struct ControlServerTests {
         }
     }
 
-    @Test("an endless question ends its connection")
+    @Test("an oversized request closes its connection")
     func endless() async throws {
         try await Self.withServer { server, _ in
             signal(SIGPIPE, SIG_IGN)
             let endless = String(repeating: " ", count: ControlMessage.questionBytesMax + 1)
-            // The server may close before all is written, which is an error, or after.
+            // The server may close before everything is written, which throws, or afterwards, which returns nil.
             let answer = try? await Self.raw(endless, to: server.path)
             #expect(answer == nil)
             let next = try await Self.ask("next", server.path)
@@ -135,7 +135,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("only so many ask at a time, and their places are free again when they go")
+    @Test("connections are limited, and a closed one frees its slot")
     func askers() async throws {
         try await Self.withServer { server, _ in
             var silent: [LocalSocket] = []
@@ -148,7 +148,10 @@ struct ControlServerTests {
         }
     }
 
-    @Test("who asks nothing, or half of something, is closed after a while", arguments: ["", #"{"version":1"#])
+    @Test(
+        "a connection with no request or an incomplete one is closed after a timeout",
+        arguments: ["", #"{"version":1"#]
+    )
     func silence(text: String) throws {
         var ends = 0
         let connection = ControlConnection(answer: { $0 }, onEnd: { ends += 1 })
@@ -161,7 +164,7 @@ struct ControlServerTests {
         #expect(!channel.isActive && ends == 1)
     }
 
-    @Test("a socket left behind is replaced, others left behind are swept away, and a live one is left alone")
+    @Test("stale sockets are replaced or deleted, and a live one is left alone")
     func stale() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
@@ -178,7 +181,7 @@ struct ControlServerTests {
         }
     }
 
-    @Test("a file that is no socket stays where it is, and a path that leads to one is refused")
+    @Test("a regular file at the socket's path is never replaced, and is an error if the path is explicit")
     func file() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
@@ -195,7 +198,7 @@ struct ControlServerTests {
         }
     }
 
-    /// A socket that nobody listens to, as a killed process leaves it.
+    /// Creates a stale socket, like the one that a killed process leaves.
     private static func leaveBehind(_ path: String) throws {
         let address = try SocketAddress(unixDomainSocketPath: path)
         #if canImport(Glibc)
@@ -208,7 +211,7 @@ struct ControlServerTests {
         #expect(LocalSocket.tenant(of: path) == .dead)
     }
 
-    @Test("a path of its own that is live, or no socket, is refused; one left behind is taken")
+    @Test("an explicit path replaces a stale socket, and is refused if it is in use, too long or unreachable")
     func path() async throws {
         try await TemporaryDirectory.with { directory in
             let path = "\(directory)/n1.sock"
@@ -234,7 +237,7 @@ struct ControlServerTests {
 
 @Suite("The folder of control sockets")
 struct ControlDirectoryTests {
-    @Test("it is the system's, the session's, or one in /tmp that tells users apart")
+    @Test("the candidates are the system's folder, the user's runtime folder, and a per-user folder in /tmp")
     func standard() {
         let paths = { (environment: [String: String], user: UInt32) in
             ControlDirectory.standard(environment: environment, userID: user).map(\.path)
@@ -249,7 +252,7 @@ struct ControlDirectoryTests {
         #expect(!paths(["XDG_RUNTIME_DIR": "relative"], 7).contains("relative/dunlin"))
     }
 
-    @Test("one that others may write to is neither used nor looked at; nor is one of another user, or a link")
+    @Test("a folder is not trusted if others can write to it, another user owns it, or it is a symbolic link")
     func closed() async throws {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: "\(directory)/open")
@@ -271,18 +274,18 @@ struct ControlDirectoryTests {
         }
     }
 
-    @Test("a node ends before another one starts with its data directory or the name that it was given")
+    @Test("a running node is the predecessor of a new one with the same data directory or explicit name")
     func predecessor() {
         var node = IdentityQuestion.Answer(name: "host", release: "1", addresses: [:], data: "/a")
         #expect(node.precedes(name: "other", isNameGiven: true, data: "/a"))
         #expect(node.precedes(name: "host", isNameGiven: true, data: "/b"))
         #expect(!node.precedes(name: "other", isNameGiven: true, data: nil))
-        // Two nodes of one host, neither of which was given a name.
+        // These are two nodes on one host, and neither was given a name.
         #expect(!node.precedes(name: "host", isNameGiven: false, data: "/b"))
         #expect(!node.precedes(name: "host", isNameGiven: false, data: nil))
         node.data = nil
         #expect(node.precedes(name: "host", isNameGiven: false, data: nil))
-        // The last release tells no data directory.
+        // The previous release does not report its data directory.
         #expect(node.precedes(name: "host", isNameGiven: false, data: "/b"))
         #expect(!node.precedes(name: "other", isNameGiven: false, data: nil))
     }
@@ -290,7 +293,7 @@ struct ControlDirectoryTests {
 
 @Suite("The table of members")
 struct MembersTableTests {
-    @Test("what other nodes say of themselves does not steer the terminal")
+    @Test("control characters in other nodes' names and tags are escaped in the table")
     func escape() {
         let member = MembersQuestion.Entry(
             name: "n2\u{1b}[2J",
@@ -309,7 +312,7 @@ struct MembersTableTests {
         #expect(lines[3].contains("health score is 2"))
     }
 
-    @Test("nor does it as JSON, which says the same")
+    @Test("control characters are escaped in JSON, which still decodes to the same values")
     func json() throws {
         let tags = ["role": "a\nb\u{9b}2J\u{7f}\u{202e}\u{e0001}é"]
         let encoder = JSONEncoder()

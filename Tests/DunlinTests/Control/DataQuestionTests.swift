@@ -4,9 +4,9 @@ import Testing
 
 @testable import DunlinControl
 
-@Suite("Where a node has its data")
+@Suite("Locating a node's data directory")
 struct DataQuestionTests {
-    @Test("it is found if the command sees the same directory as the node, and nothing else is taken for it")
+    @Test("the data directory is accepted only if the command sees the same directory as the node")
     func found() async throws {
         try await TemporaryDirectory.with { directory in
             var answer = DataQuestion.Answer(node: "n1", data: directory)
@@ -20,7 +20,7 @@ struct DataQuestionTests {
         }
     }
 
-    @Test("a relative path is that of the node's own directory")
+    @Test("a relative path is resolved against the node's working directory")
     func relative() {
         let answer = DataQuestion.Answer(node: "n1", data: "data")
         #expect(answer.directory == "\(FileManager.default.currentDirectoryPath)/data")

@@ -8,7 +8,7 @@ struct KeyTableTests {
         KeyQuestion.Entry(name: name, outcome: .done, message: nil, keys: keys)
     }
 
-    @Test("it tells for each key where it is the first and who lacks it")
+    @Test("the table shows on how many nodes each key is primary, and which nodes lack it")
     func table() {
         let silent = KeyQuestion.Entry(name: "n4", outcome: .silent, message: "it did not answer", keys: nil)
         let answer = KeyQuestion.Answer(

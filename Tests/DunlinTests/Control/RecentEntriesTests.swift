@@ -3,7 +3,7 @@ import Testing
 
 @Suite("The latest entries")
 struct RecentEntriesTests {
-    @Test("there are only so many, and a reader goes on where he was")
+    @Test("the number of entries is limited, and a reader resumes at its cursor")
     func reading() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 1000)
         for number in 1...25 { entries.add(number, bytes: 10) }
@@ -19,18 +19,18 @@ struct RecentEntriesTests {
         #expect(entries.read(after: nil, limit: 2) { $0 % 2 == 0 }.entries.map(\.entry) == [22, 24])
     }
 
-    @Test("long ones push out more")
+    @Test("a large entry evicts several older ones")
     func bytes() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 100)
         for number in 1...10 { entries.add(number, bytes: 10) }
         entries.add(11, bytes: 80)
         #expect(entries.read(after: nil, limit: 100).entries.map(\.entry) == [9, 10, 11])
-        // One that is too long alone is not kept.
+        // An entry that exceeds the byte limit by itself is not kept.
         entries.add(12, bytes: 101)
         #expect(entries.read(after: nil, limit: 100).entries.isEmpty)
     }
 
-    @Test("a number of an earlier process leads to the latest entries")
+    @Test("a cursor from an earlier process returns the latest entries")
     func restart() {
         let entries = RecentEntries<Int>(countMax: 10, bytesMax: 100)
         entries.add(1, bytes: 1)

@@ -4,7 +4,7 @@ import Testing
 
 @testable import DunlinControl
 
-@Suite("Copies in node status")
+@Suite("Replicas in node status")
 struct ReplicasSectionTests {
     private static func status(_ change: (inout ReplicaStatus) -> Void = { _ in }) -> ReplicaStatus {
         var status = ReplicaStatus()
@@ -13,7 +13,7 @@ struct ReplicasSectionTests {
         return status
     }
 
-    @Test("a node without a backup says so, and what that means")
+    @Test("a node without a replica reports that, with the consequence")
     func none() {
         let text = """
             replicas
@@ -26,7 +26,7 @@ struct ReplicasSectionTests {
         #expect(ReplicasSection(Self.status()).text == text)
     }
 
-    @Test("a backup that is being filled is not yet one")
+    @Test("a replica that is being filled does not count as in sync")
     func filling() {
         let status = Self.status { $0.backups = [.init(name: "n2", isInStep: false, batch: 3)] }
         let text = ReplicasSection(status).text
@@ -35,7 +35,7 @@ struct ReplicasSectionTests {
         #expect(ReplicasSection.systemFigures(status).first { $0.name == "replicas/backups" }?.value == 0)
     }
 
-    @Test("a backup in step, and the copies that are kept for others")
+    @Test("in-sync, hosted and promoted replicas appear in the text and in $SYS")
     func inStep() {
         let status = Self.status {
             $0.backups = [.init(name: "n\u{1b}2", isInStep: true, batch: 3)]
@@ -82,7 +82,7 @@ struct ReplicasSectionTests {
         #expect(section.unsafeBacklog == nil)
     }
 
-    @Test("as JSON it has every figure, and is the same after its way over the socket")
+    @Test("the JSON has every field and survives a round trip")
     func json() throws {
         let section = ReplicasSection(
             Self.status {

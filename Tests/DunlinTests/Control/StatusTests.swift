@@ -47,7 +47,7 @@ struct StatusTests {
         try #require(try JSONSerialization.jsonObject(with: JSONEncoder().encode(answer)) as? [String: Any])
     }
 
-    @Test("the answer is the same after its way over the socket")
+    @Test("the response survives a JSON round trip")
     func roundTrip() throws {
         let answer = Self.answer { _, _, cluster in
             cluster.links = [Self.link("n2", .connected), Self.link("n3", .connecting(reason: "no"))]
@@ -56,7 +56,7 @@ struct StatusTests {
         #expect(decoded == answer)
     }
 
-    @Test("storage says how it goes, and what was found damaged")
+    @Test("the storage section reports writes, failures and corruption")
     func storage() throws {
         var section = StorageSection(failing: false, writes: 4, changes: 10, failures: 1, writeSeconds: 0.002)
         #expect(section.text.contains("  ok\n") && section.text.contains("4 (10 changes), 500 µs per write"))
@@ -72,7 +72,7 @@ struct StatusTests {
         #expect(try JSONDecoder().decode(StatusQuestion.Answer.self, from: JSONEncoder().encode(answer)) == answer)
     }
 
-    @Test("a node is ready if it takes clients, can store, and has what another node has")
+    @Test("a node is ready if it accepts clients, can write, and is in sync with an older peer if it has any")
     func readiness() {
         var answer = Self.answer { _, _, cluster in
             var link = Self.link("n2", .connected)
@@ -91,12 +91,12 @@ struct StatusTests {
         answer.links?.peers[0].bootEpoch = answer.node.bootEpoch + 1
         answer.links?.peers[1].bootEpoch = answer.node.bootEpoch + 1
         #expect(Readiness.obstacles(answer).isEmpty)
-        // Alone it has all there is.
+        // A node without peers has nothing to synchronize.
         answer.links?.peers = []
         #expect(Readiness.obstacles(answer).isEmpty)
     }
 
-    @Test("a node that is alone has no sections of gossip and links")
+    @Test("a standalone node has no gossip or links section")
     func alone() throws {
         var answer = Self.answer()
         answer.gossip = nil
@@ -106,7 +106,7 @@ struct StatusTests {
         #expect(answer.text.contains("broker\n"))
     }
 
-    @Test("the node says who it is, and where it listens")
+    @Test("the node section has the name, release, uptime, boot epoch and listeners")
     func node() throws {
         let answer = Self.answer()
         let text = """
@@ -123,7 +123,7 @@ struct StatusTests {
         #expect(Set(node.keys) == ["name", "release", "uptime_seconds", "boot_epoch", "listeners"])
     }
 
-    @Test("the broker's counters: JSON has all reasons, the text those that have counted")
+    @Test("broker: the JSON has every counter, and the text only those above zero")
     func broker() throws {
         let answer = Self.answer { status, _, _ in
             status.clientsConnected = 3
@@ -148,7 +148,7 @@ struct StatusTests {
         #expect(broker["dropped"] as? [String: Int] == ["slow": 4, "queue": 0, "size": 5])
         #expect(broker["errors"] as? [String: Int] == ["mqtt": 0, "tls": 0, "websocket": 0, "proxy": 0])
         #expect((broker["limits"] as? [String: Int])?["connect_rate"] == 6)
-        // A value the system does not tell is missing, not 0.
+        // A value that the system does not report is omitted, rather than 0.
         #expect(broker["resident_bytes"] == nil)
         #expect(broker["clients_connected"] as? Int == 3)
     }
@@ -187,7 +187,7 @@ struct StatusTests {
         #expect(values["gossip/plaintext-dropped"] == 5)
     }
 
-    @Test("links: a row each, and below why one is not connected and what was dropped")
+    @Test("links: each has a row, followed by connection errors and dropped messages")
     func links() throws {
         let answer = Self.answer { _, _, cluster in
             cluster.tableSequence = 5
@@ -228,7 +228,7 @@ struct StatusTests {
         #expect(answer.links?.text == expected)
     }
 
-    @Test("links: who carries one is said, and why it is not direct")
+    @Test("links: a relayed link names its relay and the reason why it is not direct")
     func relayedLinks() throws {
         let answer = Self.answer { _, _, cluster in
             var out = Self.link("n2", .connected)
@@ -248,7 +248,7 @@ struct StatusTests {
         #expect(peers.map { $0["reason"] as? String } == ["no connection in time", nil])
     }
 
-    @Test("links: a node whose wall clock is far off is named, and JSON has the difference of all that tell it")
+    @Test("links: the text warns of a large clock offset, and the JSON has every known offset")
     func clocks() throws {
         let answer = Self.answer { _, _, cluster in
             let leads: [(name: String, milliseconds: Int64?)] = [("n2", -90_000), ("n3", 59_000), ("n4", nil)]
@@ -266,7 +266,7 @@ struct StatusTests {
         #expect(peers.map { $0["clock_ahead_ms"] as? Int } == [-90_000, 59_000, nil])
     }
 
-    @Test("a node that takes no links is told from one that cannot be reached, and an agent of Serf from a node")
+    @Test("a live node with links disabled is listed as unlinked, and a Serf agent is not listed")
     func unlinked() {
         let node = ["role": "dunlin"]
         let members = [
@@ -285,7 +285,7 @@ struct StatusTests {
         #expect(peers.first?.bootEpoch == 3)
     }
 
-    @Test("links as JSON: all counters, and what is not known is missing")
+    @Test("links: the JSON has every counter and omits unknown values")
     func linksAsJSON() throws {
         let answer = Self.answer { _, _, cluster in
             cluster.tableDigest = 0xAB
@@ -309,7 +309,7 @@ struct StatusTests {
     }
 
     @Test(
-        "times have their two largest units",
+        "durations are printed with their two largest units",
         arguments: [(0, "0 s"), (59, "59 s"), (60, "1 min"), (3_600, "1 h"), (90_061, "1 d 1 h"), (86_460, "1 d")]
     )
     func duration(seconds: Int, text: String) {
@@ -317,7 +317,7 @@ struct StatusTests {
     }
 
     @Test(
-        "sizes have one place behind the point",
+        "sizes are printed with one decimal place",
         arguments: [
             (0 as UInt64, "0 B"), (1_023, "1023 B"), (1_024, "1.0 KiB"), (1_048_575, "1023.9 KiB"),
             (1 << 20, "1.0 MiB"),

@@ -206,7 +206,7 @@ struct SeenMessagesTests {
         #expect(seen.clock == 6)
     }
 
-    @Test("a message that is 512 or more behind the clock is treated as already seen")
+    @Test("a message whose time is 512 or more behind the newest is treated as already seen")
     func old() {
         var seen = SeenMessages()
         #expect(Self.isNew(&seen, 1_000, 1))
