@@ -120,7 +120,7 @@ final class ClaimBatcher {
                 try shell.onMessage(.claim(claim), from: peer)
             }
         }
-        // Holding answers back for a batch that is not yet due would make this node appear silent.
+        // Delaying the responses for a batch that is not yet due would make this node appear unresponsive.
         let sharesWrite: Bool = !self.pacer.isEmpty && self.pacer.isDue(load: self.load, now: shell.loop.now)
         self.answer(unrelated, to: peer, flushes: !sharesWrite)
     }

@@ -2,13 +2,13 @@ import DunlinClusterCore
 package import LocalBroker
 package import NIOCore
 
-/// Giving sessions to other nodes before this one ends.
+/// Handing sessions over to other nodes before this one stops.
 extension ClusterService {
     private static let pause = TimeAmount.milliseconds(10)
-    /// How long the number of sessions may stay the same before the rest is given up. Their connections are about to be
-    /// closed, or other nodes are about to have them.
+    /// How long the number of sessions may stay the same before the handover is abandoned. The remaining sessions may
+    /// be about to lose their connections, or to reach other nodes.
     private static let stillMax = TimeAmount.seconds(2)
-    /// How often a session is offered while no other moves. A busy node may miss its time to claim it.
+    /// How often a session is offered while no other session migrates. A busy node may miss the deadline for its claim.
     private static let offersMax = 3
 
     /// Tells the peers of sessions that were created without a claim, so that they look for them here.
@@ -29,11 +29,11 @@ extension ClusterService {
         } ?? []
     }
 
-    /// Gives away the sessions of clients that are not connected, and waits for those that are on their way. Ends when
-    /// the task is cancelled.
+    /// Hands over the sessions of offline clients, and waits for those that are migrating. Returns early if the task is
+    /// cancelled.
     ///
     /// - Parameters:
-    ///   - peers: names of the nodes to have them. Those without a link get none.
+    ///   - peers: the names of the nodes that should receive them. Those without a link get none.
     ///   - timeout: after this, the sessions that are left stay here, unless sessions or pages of queues are still moving.
     /// - Returns: how many were offered, and how many sessions are left.
     package func giveSessionsAway(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
@@ -90,7 +90,7 @@ extension ClusterService {
     }
 
     private func offer(_ sessions: [OfferedSession], to peers: Set<String>, until end: NIODeadline) async {
-        // The end, the deadline and a cancellation may each fulfil the promise. It ignores all but the first.
+        // Completion, the deadline and a cancellation may each fulfil the promise. It ignores all but the first.
         let over = self.broker.linkLoop.makePromise(of: Void.self)
         self.broker.linkLoop.submit {
             guard let takeover = self.state.value.takeover else { return over.succeed() }

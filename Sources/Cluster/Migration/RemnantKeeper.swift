@@ -4,8 +4,21 @@ import Logging
 import NIOCore
 import Support
 
-/// Holds the remnants of sessions that have left this node until their messages are safe elsewhere. `RestDelivery`
-/// decides what happens to each chunk.
+/// Holds the residual queues of sessions that have left this node, until their messages are safe elsewhere.
+///
+/// A lagging peer (see `StragglerTracker`) forgets its messages once this node has acknowledged them, although their
+/// session is no longer here. If the session is stored, this node therefore stores its non-shared subscriptions and its
+/// backlog as a *residual queue*, which is replicated like a session.
+///
+/// Each forwarded backlog is one *chunk*. The destination responds to every nonempty one with `restStored`, and the
+/// chunk is deleted once it is confirmed. It moves to the outbox instead if it is refused, if the destination has ended
+/// or failed over, or if the link has been up for 30 s without a response (`RestDelivery`). A session accepts such
+/// redirected messages even before their sender's marker, if they have identities.
+///
+/// A client can have several residual queues. After a restart or failover, the broker loads the client's latest
+/// ordinary session, or else its latest residual queue, and appends the messages of the others. A residual queue is not
+/// loaded later than the session expiry interval plus one hour after the migration, or after its backlog began to
+/// arrive.
 ///
 /// Owned by the link loop.
 final class RemnantKeeper {
@@ -17,7 +30,7 @@ final class RemnantKeeper {
 
     private struct Chunk {
         let remnant: Remnant
-        /// Its number in the remnant.
+        /// Its number in the residual queue.
         let number: Int
         let address: Address
         /// The process that it was sent to, if any.
@@ -60,7 +73,7 @@ final class RemnantKeeper {
         self.remnant(of: key)?.expectsBacklog = self.shell.core.awaitsBacklog(key)
     }
 
-    /// Encodes a peer's backlog for the destination, and keeps a copy if the session has a remnant.
+    /// Encodes a peer's backlog for the destination, and keeps a copy if the session has a residual queue.
     ///
     /// - Parameter isOrphaned: the destination has stopped or failed, so the copy must be redirected.
     func takeRest(_ key: ClaimKey, of node: NodeID, isOrphaned: Bool = false, _ done: @escaping (ByteBuffer) -> Void) {
@@ -85,9 +98,9 @@ final class RemnantKeeper {
         for remnant in self.remnantsByClient[clientID] ?? [] { remnant.deleteStored() }
     }
 
-    // MARK: Remnants
+    // MARK: Residual queues
 
-    /// The remnant of a departing session, created on first use; nil if this cluster keeps none.
+    /// The residual queue of a departing session, created on first use; nil if this cluster keeps none.
     func remnant(of key: ClaimKey) -> Remnant? {
         guard let session = self.shell.departing[key] else { return nil }
         guard session.remnant == nil, self.shell.keepsRemnants else { return session.remnant }

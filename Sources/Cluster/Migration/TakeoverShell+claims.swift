@@ -6,9 +6,9 @@ import NIOCore
 extension TakeoverShell {
     struct PendingClaim {
         var claim: SessionClaim
-        /// Where a session is expected to come from; nil if none is.
+        /// The node from which a session is expected; nil if none is.
         var owner: String?
-        /// Only that node is asked, and no client waits.
+        /// The claim is a transfer: only that node is asked, and no client is waiting.
         var isUnion = false
 
         func asks(_ peer: String) -> Bool { !self.isUnion || self.owner == peer }
@@ -26,25 +26,25 @@ extension TakeoverShell {
     /// Whether sessions that another node has offered are arriving.
     var isAdopting: Bool { self.core.claims.hasTransfer(isNew: true) }
 
-    /// Whether sessions are being merged or given away. Queued claims wait only while others are running.
+    /// Whether sessions are being merged or handed over. Queued claims wait only while others are running.
     var isMerging: Bool {
         self.core.claims.hasTransfer(isNew: false) || self.core.departures.values.contains(where: \.claim.isTransfer)
     }
 
     func unite(_ claim: SessionClaim, _ peer: String) {
         let pending = PendingClaim(claim: claim, owner: peer, isUnion: true)
-        // The peer limits how many it offers at a time, and waits only so long for their claims.
+        // Offers skip the queue. The peer limits how many it makes at a time, and they time out.
         if claim.isNew { self.start(pending) } else { self.startInTurn(pending) }
     }
 
-    /// Starts a client's claim now if it is waiting. Two claims to one session are ranked only if both are under way.
+    /// Starts a client's claim now if it is waiting. Two claims to one session can be ranked only if both have started.
     func expedite(_ clientID: String) {
         if let pending = self.queue.take(clientID) ?? self.batcher.take(clientID) { self.start(pending) }
     }
 
     func startNext(after number: UInt64, hasSession: Bool) {
         guard let owner = self.queue.onFinished(number, hasSession: hasSession, now: self.loop.now) else { return }
-        // Not from here: each may finish at once, and thousands may wait.
+        // Avoid recursion: each claim may finish at once, and thousands may be waiting.
         self.loop.assumeIsolated().execute { [weak self] in
             guard let self else { return }
             self.batcher.collect {

@@ -23,7 +23,7 @@ extension TakeoverShell {
             if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
             self.expedite(claim.clientID)
             if !claim.isTransfer { self.tellOfCopies(claim, peer) }
-        // The copy is out of date.
+        // The failover has finished, so that replica is obsolete.
         case .copy(_, let owner) where self.failover.hasSuccessor(owner): return
         case .givenAway(_, let owner) where self.failover.hasSuccessor(owner): return
         case .standIn(let notice): self.failover.onStandIn(notice, at: peer)
@@ -34,7 +34,7 @@ extension TakeoverShell {
         case .backups(let nodes): self.failover.succession?.onBackups(nodes, of: peer)
         case .noCopy(let owner): self.failover.succession?.onNoCopy(of: owner, at: peer)
         case .successors(let successors): self.failover.onSuccessors(successors, from: peer)
-        // The silent peer may hold the replica of a node whose sessions are not in the directory.
+        // The unresponsive peer may hold the replica of a node whose sessions are not in the directory.
         case .bypass(let content) where content.step == .grant && !self.failover.core.pendingPromotions.isEmpty: return
         case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
         case .barrierPassed(let number, let wasStraggler):
@@ -86,7 +86,8 @@ extension TakeoverShell {
         session.redirectRest(done)
     }
 
-    /// Has other nodes' claims for these clients wait until `releaseClaims`, and then until their wills have arrived.
+    /// Defers other nodes' claims for these clients until `releaseClaims`, and then until their wills have been
+    /// delivered.
     func standIn(for clients: ClientIndex) {
         self.heldClaims = []
         self.copiedClients = clients
@@ -99,7 +100,7 @@ extension TakeoverShell {
         }
     }
 
-    /// A client has connected to a peer, and its session may be in a copy here.
+    /// Tells a claimant which replicas on this node contain the session.
     func tellOfCopies(_ claim: TakeoverMessage.Claim, _ peer: String) {
         guard let succession = self.failover.succession else { return }
         let owners: [NodeID] = succession.onClient(claim.clientID)
@@ -110,7 +111,8 @@ extension TakeoverShell {
         }
     }
 
-    /// Other clients must not wait: the barrier may be waiting for their moves.
+    /// Calls `body` when the client's will, if it has one, has reached the peers. Other clients must not wait, because
+    /// the barrier may be waiting for their migrations.
     func afterWill(
         of claim: TakeoverMessage.Claim,
         from claimant: String,

@@ -11,7 +11,7 @@ extension TakeoverShell {
         var straggler: NodeID
     }
 
-    /// Remnants rely on message identities, which need replication.
+    /// Residual queues rely on message identities, which need replication.
     var keepsRemnants: Bool { self.broker.isReconciling }
 
     /// Whether a migrated session may still receive a backlog, and so needs its ledger.

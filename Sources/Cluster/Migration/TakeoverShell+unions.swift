@@ -4,7 +4,16 @@ import Logging
 import NIOCore
 import Support
 
-/// Clients that have sessions at two nodes, and sessions that are given away.
+/// Merging the two sessions of one client, and adopting offered sessions.
+///
+/// A network partition can leave a client with a session on each side. When a link is first established, or is restored
+/// after at least a second, a node therefore lists all its sessions and their epochs in `owned` messages. The node with
+/// the newer session claims the older one, which closes that session's connection. It adds the subscriptions and
+/// messages that the newer session lacks, except those that a ledger excludes and QoS 2 messages that the client has
+/// already received.
+///
+/// Both kinds of claims are transfers. No client has connected, so they neither trigger a promotion nor release a
+/// postponed will.
 extension TakeoverShell {
     /// The link to a peer other than a promoted replica is up.
     func onMemberLinked(_ peer: String) {
@@ -13,7 +22,7 @@ extension TakeoverShell {
         self.carryOut(self.core.bypass.onLinkUp(peer))
     }
 
-    /// Tells a peer which sessions are here.
+    /// Lists this node's sessions to a peer.
     func tell(_ peer: String) {
         self.endedSessions.notify(peer)
         self.core.bypass.onListBegun(for: peer)
@@ -28,7 +37,7 @@ extension TakeoverShell {
         }
     }
 
-    /// Has the newer one of two sessions of a client claim the older one.
+    /// Makes the node with the newer of a client's two sessions claim the older one.
     ///
     /// - Parameter since: the time of the first attempt, if this is a retry.
     func compare(_ session: HeldSession, _ peer: String, since: NIODeadline? = nil) {
@@ -61,7 +70,7 @@ extension TakeoverShell {
         }
     }
 
-    /// Takes over a session that a peer gives away.
+    /// Adopts a session that a peer offers.
     func adopt(_ session: OfferedSession, _ peer: String) {
         guard self.queue[session.clientID]?.asks(peer) != true else { return self.expedite(session.clientID) }
         let bound = NIOLoopBound(self, eventLoop: self.loop)

@@ -12,7 +12,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private typealias MoveKey = TakeoverCore.MoveKey
 
     private static let timerDistance = TimeAmount.milliseconds(100)
-    /// More than can be waiting for one session.
+    /// Exceeds any backlog for one session.
     private static let restBytesMax = 256 << 20
 
     var core: TakeoverCore
@@ -25,7 +25,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     /// The broker retains it, or `ClusterHost.onFirstPeer` until then.
     private unowned let routes: RouteObserver
     private var slots: [String: PeerSlot] = [:]
-    /// Who has had each slot last. A stand-in has its owner's.
+    /// The last peer that used each slot. A promoted replica inherits its primary's.
     private var names: [PeerSlot: String] = [:]
     private lazy var markers = MarkerScheduler(name: self.hub.configuration.name, broker: self.broker) { [weak self] in
         self?.sendMarkers($0)
@@ -46,7 +46,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     var pagingLog: PagingLog
     private(set) var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MoveKey: ArrivingSession] = [:]
-    /// Messages that old owners pass on for stragglers, as far as they have come.
+    /// The parts of the backlogs that sources are forwarding.
     private var rests: [MoveKey: ByteBuffer] = [:]
     /// The backlog whose last part is being processed.
     var restAtHand: ReceivedRest?
@@ -56,12 +56,12 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     /// Numbers the unfinished installations of routes, because a migration can restart under the same key.
     private var installs: [MoveKey: UInt64] = [:]
     private var lastInstall: UInt64 = 0
-    /// Fulfilled when no offered session will be claimed any more.
+    /// Fulfilled when no further offered session will be claimed.
     private var onOffersOver: EventLoopPromise<Void>?
     private var isTimerArmed = false
-    /// Claims that came before this broker may give sessions out; nil when it may.
+    /// The claims that arrived before this promoted replica could hand out sessions; nil once it can.
     var heldClaims: [(claim: TakeoverMessage, peer: String)]?
-    /// Both are nil unless this is a stand-in.
+    /// Both are nil unless this is a promoted replica.
     var copiedClients: ClientIndex?
     var willBarrier: WillBarrier?
     /// For the postponed wills of adopted sessions.
@@ -95,7 +95,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         self.routes = routes
     }
 
-    /// Whether no session is on its way to this node or from it.
+    /// Whether no session is migrating to or from this node.
     var isIdle: Bool {
         self.core.movingCount == 0 && !self.isForwarding && self.claims.isEmpty && self.batcher.isEmpty
             && self.departing.isEmpty && self.arriving.isEmpty && !self.markers.isWaitingForTables && self.queue.isEmpty
@@ -137,7 +137,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
             self.failover.succession?.onLinkUp(peer)
             return self.onMemberLinked(peer)
         }
-        // A stand-in waits for `successors`, so that comes behind the list of its sessions that have moved here.
+        // A promoted replica waits for `successors`, so that must follow the list of its sessions that have migrated
+        // here.
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
         if let succession = self.failover.succession {
             succession.onLinkUp(peer)
@@ -151,12 +152,12 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         self.markers.onTable(of: peer, through: sequence, isBusy: self.core.isBusy)
     }
 
-    /// Offers sessions of absent clients to peers. Succeeds when no more of them will be claimed.
+    /// Offers the sessions of offline clients to peers. Succeeds when no more of them will be claimed.
     func giveAway(_ sessions: [OfferedSession], to peers: Set<String>) -> EventLoopFuture<Void> {
         let promise = self.loop.makePromise(of: Void.self)
         self.onOffersOver?.succeed()
         self.onOffersOver = promise
-        // Clients may have fetched some since the list was made.
+        // Clients may have claimed some of them since the list was made.
         let sessions = sessions.filter { self.broker.hasSession(of: $0.clientID) }
         self.carryOut(self.core.offer(sessions, to: peers, now: self.loop.now))
         return promise.futureResult
@@ -250,7 +251,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         case .takeFrom(let number, let node):
             self.broker.takeFrom(node, move: number)
         case .endMove(let number, let oldOwner):
-            // Drop an unfinished rest: its old owner died while it was sending.
+            // Drop an incomplete backlog, whose source died while sending it.
             self.rests[MoveKey(number: number, oldOwner: oldOwner)] = nil
             self.broker.forgetMove(number)
         case .hold(let node):
@@ -328,8 +329,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         }
     }
 
-    /// Hands on a marker by the slot of the node that it is from; nil stands for this node. A peer that is gone has no
-    /// slot, and sends nothing more.
+    /// Calls `body` with the slot of the marker's sender, or with nil for this node. A peer that is gone has no slot,
+    /// and sends nothing more.
     private func passOnMarker(of origin: String, _ body: (PeerSlot?) -> Void) {
         if origin == self.hub.configuration.name {
             body(nil)
@@ -464,14 +465,14 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     // MARK: Time
 
     private func setTimer() {
-        // Each round looks at all moves. With many, one of them would always be due, and no socket would be read.
+        // Each round examines all migrations. With many, one would always be due, and no socket would be read.
         guard !self.isTimerArmed, let deadline = self.core.isBusy ? .distantFuture : self.core.nextDeadline else {
             return
         }
         self.isTimerArmed = true
         let bound = NIOLoopBound(self, eventLoop: self.loop)
-        // Asking for the next deadline after each message would be costly while many sessions move, so the timer also
-        // looks again after a while.
+        // Computing the next deadline after each message would be costly while many sessions migrate, so the timer also
+        // fires at a fixed interval.
         self.loop.scheduleTask(deadline: min(deadline, self.loop.now + Self.timerDistance)) {
             bound.value.isTimerArmed = false
             bound.value.onTime()

@@ -1,42 +1,52 @@
 package import NIOCore
 
-/// Decides when the wills that a stand-in has published are in the sessions of their subscribers.
+/// Decides when the wills that a promoted replica has published have reached the sessions of their subscribers.
 ///
-/// A client goes on as soon as the stand-in has answered for its session. What it publishes then comes by other links than
-/// its will. So first all peers must have taken the wills in, and then the sessions that were moving must have arrived.
+/// A will must reach its subscribers before its client can publish again. For this purpose, a replica also contains the
+/// non-persistent sessions that have a will, with an expiry of 0. A client continues as soon as the promoted replica
+/// has responded to the claim for its session, and its new messages travel on other links than its will. The promoted
+/// replica therefore defers its responses until it has completed these steps:
 ///
-/// A value without IO or clock.
+/// 1. It waits for the subscription tables of all members, and publishes the wills (`StandIn.serve`).
+/// 2. It waits until its peers have acknowledged the wills, and then sends them `barrier`.
+/// 3. Each peer responds with `barrierPassed` when its migrating sessions have the wills too
+/// (`TakeoverCore+barriers.swift`).
+/// 4. If a session had to wait for a backlog, it may have migrated again, so the barrier is repeated.
+///
+/// Steps 2 to 4 are one *round*, which ends after `roundTimeMax` in any case.
+///
+/// A value without I/O or clock. `WillBarrier` drives it.
 package struct WillBarrierCore: Sendable {
-    /// Asks peers to answer when their moves are over.
+    /// Asks peers to respond when their current migrations have finished.
     package struct Question: Hashable, Sendable {
         package var number: UInt64
         package var peers: Set<String>
     }
 
     private struct Round: Sendable {
-        /// How many wills had been published when it began.
+        /// How many wills had been published when the round began.
         let wills: UInt64
         let deadline: NIODeadline
-        /// Peers that have not answered; nil until they are asked.
+        /// Peers that have not responded; nil until they are asked.
         var awaited: Set<String>?
-        /// A session got wills from its old owner, and may have moved on to a peer that had answered already.
+        /// A session received wills from its source, and may since have migrated to a peer that had already responded.
         var asksAgain = false
     }
 
-    /// A peer that hangs must not keep clients from their sessions for longer.
+    /// An unresponsive peer must not keep clients from their sessions for longer than this.
     package static let roundTimeMax = TimeAmount.seconds(1)
 
-    /// How many wills have arrived.
+    /// How many wills have reached their subscribers.
     package private(set) var passed: UInt64 = 0
     private var round: Round?
     private var number: UInt64 = 0
-    /// Clients that were given their sessions, so their wills have arrived.
+    /// Clients that have received their sessions, and whose wills have therefore arrived.
     private var served: Set<String> = []
 
     package init() {}
 
-    /// Whether the answer to a claim waits for the wills. Not if the client moves on with a session that it got here: the round
-    /// waits for that move, so both would wait until it times out.
+    /// Whether the response to a claim waits for the wills. It does not if the client has already recovered its session
+    /// and is migrating again: the round waits for that migration, so both would wait until the timeout.
     package func delays(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) -> Bool {
         fenced != .none || claim.discards || !self.served.contains(claim.clientID)
     }
@@ -45,19 +55,19 @@ package struct WillBarrierCore: Sendable {
         if case .held = fenced { self.served.insert(claim.clientID) }
     }
 
-    /// - Returns: whether the answer was waited for.
+    /// - Returns: whether the current round was waiting for this response.
     package mutating func onAnswer(_ number: UInt64, wasStraggler: Bool, from peer: String) -> Bool {
         guard number == self.number, self.round?.awaited?.remove(peer) != nil else { return false }
         if wasStraggler { self.round?.asksAgain = true }
         return true
     }
 
-    /// Call it after each answer and now and then, as long as somebody waits.
+    /// Call it after each response, and regularly while a claim is waiting.
     ///
     /// - Parameters:
-    ///   - wills: how many have been published.
-    ///   - peers: those that can be asked now.
-    ///   - areDelivered: whether the peers have taken in all messages so far.
+    ///   - wills: how many wills have been published.
+    ///   - peers: the peers that can be asked now.
+    ///   - areDelivered: whether the peers have acknowledged all messages so far.
     package mutating func advance(wills: UInt64, peers: Set<String>, areDelivered: Bool, now: NIODeadline) -> Question?
     {
         var round = self.round ?? Round(wills: wills, deadline: now + Self.roundTimeMax)

@@ -1,14 +1,14 @@
 import NIOCore
 
-/// The state of one session migration at the new owner.
+/// The state of one session migration at the destination.
 ///
 /// A migration passes through four phases:
 ///
-/// 1. `subscribing`: the old owner sends the session's subscriptions, in parts.
+/// 1. `subscribing`: the source sends the session's subscriptions, in parts.
 /// 2. `installing`: the broker adds routes for these subscriptions.
-/// 3. `transferring`: the reachable nodes have been asked for their markers. Once the old owner has the markers, it
-///    sends the session state, in parts.
-/// 4. `received`: the last part has arrived, or the old owner has failed. The migration is done when no marker and no
+/// 3. `transferring`: the reachable nodes have been asked for their markers. Once the source has the markers, it sends
+///    the session state, in parts.
+/// 4. `received`: the last part has arrived, or the source has failed. The migration is done when no marker and no
 ///    backlog is outstanding.
 ///
 /// A cancelled migration is removed from its claim. An event that does not apply to the current phase has no effect.
@@ -27,26 +27,27 @@ struct Arrival: Sendable {
         var awaitedMarkers: Set<String>
         /// Nodes that were asked for their markers.
         var asked: Set<NodeID>
-        /// Nodes whose markers had not reached the old owner when it encoded the session.
+        /// Nodes whose markers had not reached the source when it encoded the session.
         var stragglers: Set<NodeID>
     }
 
     /// The data that exists once no more session state is expected.
     struct Receipt: Sendable {
         var outcome: Outcome
-        /// Nodes that need no marker, because the old owner did not know them when it encoded the session.
+        /// Nodes that need no marker, because the source did not know them when it encoded the session.
         var restarted: Set<NodeID> = []
-        /// Stragglers whose markers have arrived but whose backlogs have not. Nil until the session's last part arrives.
+        /// Lagging peers whose markers have arrived but whose backlogs have not. Nil until the session's last part
+        /// arrives.
         var awaitedBacklogs: Set<NodeID>?
         var receivedBacklogs: Set<NodeID> = []
     }
 
     enum Outcome: Hashable, Sendable {
         case complete
-        /// The old owner was declared dead after it had sent the whole session.
+        /// The source was declared dead after it had sent the whole session.
         case completeBeforeFailure
-        /// The old owner was declared dead earlier, so its queued messages are missing. If it has a replica, the
-        /// replica also contains the messages that have arrived here.
+        /// The source was declared dead earlier, so its queued messages are missing. If it has a replica, the replica
+        /// also contains the messages that have arrived here.
         case partial(hasReplica: Bool)
     }
 
@@ -57,7 +58,7 @@ struct Arrival: Sendable {
     var deadline: NIODeadline
     /// Nodes whose markers have arrived or are not needed.
     private(set) var marked: Set<NodeID> = []
-    /// Nodes that must not be asked for their markers yet, because the old owner lacks earlier messages from them.
+    /// Nodes that must not be asked for their markers yet, because the source lacks earlier messages from them.
     private(set) var unsettled: Set<NodeID> = []
     private var phase: Phase = .subscribing(ByteBuffer())
 
@@ -103,7 +104,7 @@ struct Arrival: Sendable {
         return transfer.awaitedMarkers.isEmpty && (receipt.awaitedBacklogs?.isEmpty ?? true)
     }
 
-    /// Stragglers whose backlogs the old owner can still send before the session is used; nil until its last part.
+    /// Lagging peers whose backlogs the source can still send before the session is used; nil until its last part.
     var missingBacklogs: Set<NodeID>? {
         guard case .received(let transfer, let receipt) = self.phase, receipt.awaitedBacklogs != nil else { return nil }
         return transfer.stragglers.intersection(self.marked)
@@ -138,8 +139,8 @@ struct Arrival: Sendable {
 
     /// The last part of the session state has arrived.
     ///
-    /// - Parameter known: the nodes and promoted replicas that this node knows, except the old owner.
-    /// - Returns: those that the old owner does not know, which need no marker.
+    /// - Parameter known: the nodes and promoted replicas that this node knows, except the source.
+    /// - Returns: those that the source does not know, which need no marker.
     mutating func onLastPart(known: Set<NodeID>) -> Set<NodeID> {
         guard let transfer = self.transfer else { return [] }
         let unmet: Set<NodeID> = known.subtracting(transfer.asked).subtracting(transfer.stragglers)
@@ -152,7 +153,7 @@ struct Arrival: Sendable {
         return unmet
     }
 
-    /// The old owner was declared dead. If the routes are not installed yet, the caller must cancel the migration.
+    /// The source was declared dead. If the routes are not installed yet, the caller must cancel the migration.
     mutating func onOldOwnerGone(hasReplica: Bool) {
         if case .transferring(let transfer) = self.phase {
             self.phase = .received(transfer, Receipt(outcome: .partial(hasReplica: hasReplica)))

@@ -1,24 +1,24 @@
 import DequeModule
 import NIOCore
 
-/// How recent moves ended, to tell nodes that were out of reach then.
+/// Remembers how recent migrations ended, for nodes that were unreachable at the time.
 ///
-/// Messages on their way to a node are dropped when it is declared dead. If it is alive after all, it still keeps
-/// sessions for this node, or waits for them, and their clients wait too. So it is told the ending again as soon as it
-/// is back.
+/// Control messages to a node are dropped when it is declared dead. If it is alive after all, it is still keeping
+/// sessions for this node or waiting for them, and their clients wait too. The outcomes are therefore repeated as soon
+/// as it returns.
 struct ClaimEndings: Sendable {
     private struct Ending: Sendable {
         var message: TakeoverMessage
         var peer: String
-        /// By then the other node has given up by itself.
+        /// By then the other node has timed out.
         var until: NIODeadline
     }
 
-    /// The oldest beyond this are forgotten. The other node then waits for its timeout.
+    /// Beyond this number the oldest outcomes are forgotten, and the other node waits for its timeout.
     private static let countMax = 10_000
 
     private var endings: Deque<Ending> = []
-    /// Claims that got no answer, as their node was taken for dead, and until when it waits for one.
+    /// Claims that got no response because their node was declared dead, and until when that node waits for one.
     private var unanswered: [ClaimKey: NIODeadline] = [:]
     /// Finished claims whose sessions are not stored yet, and the sources to tell when they are.
     private var unstored: [UInt64: [String]] = [:]
@@ -40,17 +40,17 @@ struct ClaimEndings: Sendable {
         self.unanswered[key] = until
     }
 
-    /// The node has asked again. It gets an answer to that.
+    /// The node has repeated its claim, and will get a response to that.
     mutating func onAskedAgain(_ key: ClaimKey) {
         if !self.unanswered.isEmpty { self.unanswered[key] = nil }
     }
 
-    /// The endings to tell a node that is back.
+    /// The outcomes to repeat to a node that has returned.
     mutating func of(_ peer: String, now: NIODeadline) -> [TakeoverMessage] {
         self.expire(now: now)
         self.unanswered = self.unanswered.filter { $0.value > now }
         let unanswered = self.unanswered.keys.filter { $0.newOwner == peer }.map(\.number).sorted()
-        // With an epoch it does not mean that there is no session.
+        // With a nonzero epoch, `none` tells the node to repeat its claim.
         let endings: [TakeoverMessage] = self.endings.filter { $0.peer == peer }.map(\.message)
         return endings + unanswered.map { .answer(claim: $0, .none, epoch: 1) }
     }

@@ -4,6 +4,18 @@ package import NIOCore
 ///
 /// A round trip costs far more CPU time than the claims in it, and every peer takes part, so batch sizes and delays
 /// grow with the cluster. Clients that connect one after another are not delayed.
+///
+/// A *round* is open while more than half of the peers have not responded to the latest claim. A new claim starts at
+/// once unless a round is open, other claims are waiting, or a batch of several has just been sent. Waiting claims are
+/// sent, and their timeouts begin, at the first of these limits:
+///
+/// | limit | no open round | open round |
+/// |---|---|---|
+/// | Number of claims | 4 per peer, from 8 to 64 | 512 |
+/// | Time since the last claim was added | 1 ms per peer, at most 30 ms | none |
+/// | Time since the first claim was added | 7 ms per peer, at most 120 ms | 7 ms per peer, at most 200 ms |
+///
+/// A waiting claim also starts if a peer claims the same session.
 package struct ClaimPacer<Claim> {
     /// The state of the cluster at the time of a decision.
     package struct Load: Sendable {

@@ -3,29 +3,30 @@ package import NIOCore
 
 /// Limits how many sessions this node fetches from one other node at a time.
 ///
-/// When a node dies, all its clients come at once. If all their claims were sent, the last ones would time out while the old
-/// owner works on the first, and their clients would get new sessions. Here they wait before any of their timeouts begins.
+/// When a node dies, all its clients reconnect at once. If all their claims were sent, the last ones would time out
+/// while the source works on the first, and those clients would get new sessions. Claims wait here before any of their
+/// timeouts begins. A waiting claim is started at once if a peer claims or offers the same session.
 ///
-/// A value without IO or clock.
+/// A value without I/O or clock.
 package struct ClaimQueue<Claim> {
     private struct Owner {
         var running = 0
-        /// Oldest first. Some may have been taken out of turn.
+        /// Oldest first. Some may already have been removed from `waiting` by `take`.
         var clients: Deque<String> = []
-        /// When a session last came from it, or the first claim began.
+        /// When a session or page last arrived from this source, or the first claim began.
         var progressAt: NIODeadline
     }
 
     private let runningMax: Int
     private let stallMax: TimeAmount
     private var owners: [String: Owner] = [:]
-    /// By client. Each has a session at this node, which bounds them.
+    /// By client. Each client has a session on this node, which limits their number.
     private var waiting: [String: (claim: Claim, owner: String)] = [:]
-    /// The old owners, by the numbers of the claims.
+    /// The sources, by claim number.
     private var running: [UInt64: String] = [:]
 
-    /// - Parameter stallMax: if no session comes from a node for so long, the limit is lifted. Otherwise its clients would wait
-    ///   for one timeout after the other.
+    /// - Parameter stallMax: the limit is lifted if no session arrives from a node for this long. Its clients would
+    ///   otherwise wait for one timeout after another.
     package init(runningMax: Int = 256, stallMax: TimeAmount) {
         self.runningMax = runningMax
         self.stallMax = stallMax
@@ -57,7 +58,7 @@ package struct ClaimQueue<Claim> {
         if let name = self.running[number] { self.owners[name]?.progressAt = now }
     }
 
-    /// - Returns: the old owner if claims wait for it. Then call `next` until it returns nil.
+    /// - Returns: the source, if claims are waiting for it. Then call `next` until it returns nil.
     package mutating func onFinished(_ number: UInt64, hasSession: Bool, now: NIODeadline) -> String? {
         guard let name = self.running.removeValue(forKey: number) else { return nil }
         self.owners[name]?.running -= 1
@@ -76,7 +77,7 @@ package struct ClaimQueue<Claim> {
         return nil
     }
 
-    /// Hands out a client's claim before its turn.
+    /// Removes a client's claim so that it can start before its turn.
     package mutating func take(_ clientID: String) -> Claim? { self.waiting.removeValue(forKey: clientID)?.claim }
 
     private mutating func forgetIfIdle(_ name: String) {

@@ -1,14 +1,14 @@
 import NIOCore
 
-/// The state of one session migration at the old owner.
+/// The state of one session migration at the source.
 ///
 /// A migration passes through these phases:
 ///
 /// 1. `fencing`: the broker looks for the session and closes its connection.
-/// 2. `paging`: the new owner copies the queue in pages. A session with a short queue skips this phase.
-/// 3. `offered`: the subscriptions have been sent to the new owner, and this node waits for the markers.
+/// 2. `paging`: the destination copies the queue in pages. A session with a short queue skips this phase.
+/// 3. `offered`: the subscriptions have been sent to the destination, and this node waits for the markers.
 /// 4. `capturing`: the broker encodes the session, with the messages that precede the markers.
-/// 5. `sent`: this node keeps the session until the new owner confirms that it is stored.
+/// 5. `sent`: this node keeps the session until the destination confirms that it is stored.
 ///
 /// A confirmed or cancelled migration is removed. An event that does not apply to the current phase has no effect.
 package struct Departure: Sendable {
@@ -30,9 +30,9 @@ package struct Departure: Sendable {
     /// The data that exists once the subscriptions have been sent.
     struct Session: Sendable {
         let epoch: UInt64
-        /// The migration that brought the session here, if it still has stragglers.
+        /// The migration that brought the session here, if it still has lagging peers.
         let earlier: UInt64?
-        /// The stragglers of that migration whose backlogs have not arrived.
+        /// The lagging peers of that migration whose backlogs have not arrived.
         var unsettled: Set<NodeID>
         /// Nodes whose markers have arrived.
         var marked: Set<NodeID> = []
@@ -42,7 +42,7 @@ package struct Departure: Sendable {
         var awaited: Set<String>
         /// Unsettled and unreachable nodes, which must send their markers only after the session has left.
         let deferred: Set<NodeID>
-        /// Nil until the new owner has requested the markers.
+        /// Nil until the destination has requested the markers.
         var deadline: NIODeadline?
     }
 
@@ -50,14 +50,14 @@ package struct Departure: Sendable {
     struct Snapshot: Sendable {
         /// Nodes whose messages from before their markers may be missing.
         let stragglers: Set<NodeID>
-        /// Nodes that became members afterwards. They know the new owner, so they have no backlog here.
+        /// Nodes that became members afterwards. They know the destination, so they have no backlog here.
         var late: Set<NodeID> = []
     }
 
     struct ConfirmationWait: Sendable {
-        /// Stragglers whose backlogs are sent before the confirmation.
+        /// Lagging peers whose backlogs are sent before the confirmation.
         var earlyBacklogs: Set<NodeID> = []
-        /// The new owner was declared dead, and its promoted replica may have the session.
+        /// The destination was declared dead, and its promoted replica may have the session.
         var awaitsStandIn: Bool = false
     }
 
@@ -66,7 +66,7 @@ package struct Departure: Sendable {
     var deadline: NIODeadline
     /// Other nodes' claims with a higher epoch, which are processed when this migration ends.
     var held: [(from: String, claim: TakeoverMessage.Claim)] = []
-    /// This node has been linked to a promoted replica of the new owner.
+    /// This node has been linked to a promoted replica of the destination.
     var hasMetStandIn: Bool = false
     /// The process that claimed the session is certainly dead.
     var isNewOwnerLost: Bool = false
@@ -220,7 +220,7 @@ package struct Departure: Sendable {
         self.phase = .sent(session, snapshot, wait)
     }
 
-    /// Returns the stragglers whose backlogs can be sent before the confirmation. Each is returned only once.
+    /// Returns the lagging peers whose backlogs can be sent before the confirmation. Each is returned only once.
     mutating func takeDueBacklogs() -> [NodeID] {
         guard case .sent(let session, let snapshot, var wait) = self.phase else { return [] }
         let due: Set<NodeID> = snapshot.stragglers.intersection(session.marked)

@@ -1,19 +1,22 @@
 import NIOCore
 
-/// The routes that this node keeps for sessions that have left, because stragglers still send their messages here.
+/// The residual routes: those that this node keeps for sessions that have left, because lagging peers still send their
+/// messages here.
 ///
-/// Routes are *orphaned* when the destination stops or fails. The session may live on at any node, so nobody will fetch
-/// the stragglers' backlogs. This node then requests their markers itself, and redirects the messages that precede them.
+/// Routes are *orphaned* when the destination stops or fails. The session may survive on any node, so no destination
+/// will fetch the backlogs. This node then requests the markers itself, under a claim number of its own, and redirects
+/// the messages that precede them.
 struct LeftoverTable: Sendable {
     struct Leftover: Sendable {
         let clientID: String
-        /// Stragglers whose messages from before their markers have not been forwarded yet.
+        /// Lagging peers whose messages from before their markers have not been forwarded yet.
         var nodes: Set<NodeID>
         /// Nodes whose markers have arrived.
         var marked: Set<NodeID>
         /// Nodes whose backlogs have been requested from the broker.
         var requested: Set<NodeID> = []
-        /// The unfinished migration that brought the session here, and its stragglers whose backlogs have not arrived.
+        /// The unfinished migration that brought the session here, and its lagging peers whose backlogs have not
+        /// arrived.
         let earlier: UInt64?
         var unsettled: Set<NodeID>
         var isOrphaned: Bool = false
@@ -21,7 +24,7 @@ struct LeftoverTable: Sendable {
 
     /// A peer gets this long to learn an orphaned session's current routes before its marker is requested.
     static let orphanInterval: TimeAmount = .milliseconds(1_500)
-    /// Beyond this total, stragglers' messages are lost.
+    /// Further sessions get empty backlogs, so their lagging peers' messages are lost.
     private static let countMax: Int = 100_000
     /// Orphans do not count. Beyond this, a backlog is redirected to the session.
     private static let countPerClientMax: Int = 16
@@ -58,7 +61,7 @@ struct LeftoverTable: Sendable {
         if let earlier = session.earlier { self.keysByMigration[earlier] = key }
     }
 
-    /// Removes a straggler whose backlog has been forwarded, and the routes with their last straggler.
+    /// Removes a lagging peer whose backlog has been forwarded, and the routes if that was their last one.
     ///
     /// - Returns: whether the routes were removed.
     mutating func remove(_ node: NodeID, from key: ClaimKey) -> Bool {

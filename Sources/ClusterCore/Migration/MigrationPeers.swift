@@ -9,7 +9,7 @@ struct MigrationPeers: Sendable {
         case down(since: NIODeadline)
     }
 
-    /// A promoted replica's request to be told when its wills are in all sessions here.
+    /// A promoted replica's request to be told when its wills have reached all sessions here.
     struct Barrier: Equatable, Sendable {
         let number: UInt64
         /// The migrations to this node that were running when it arrived. Later ones find the wills in their sessions.

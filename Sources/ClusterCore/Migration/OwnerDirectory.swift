@@ -1,18 +1,18 @@
 import DunlinClusterTypes
 
-/// Which node each client has connected to last, and which one before.
+/// Records the last two nodes to which each client has connected.
 ///
-/// When nodes are silent, a client should wait only for those that may have its session. Every node knows which these
-/// are without asking: it hears of each connection, as that node claims the session, and of all sessions of a peer when
-/// a link is made. It is a hint: a session may have ended since the node's last `ClientCensus`, and the capacity is limited.
-/// `BypassCore` decides when it is complete enough to replace a peer's answer.
+/// A client should wait only for those unresponsive nodes that may have its session. Every node knows them without
+/// asking: it sees the claim for each connection, and receives the list of a peer's sessions when they link. The
+/// directory is only a hint, because its capacity is limited and a session may have ended since its node's last
+/// `ClientCensus`. `BypassCore` decides when it is complete enough to replace a peer's response.
 package struct OwnerDirectory: Sendable {
     package struct Owners: Hashable, Sendable {
         /// Where the client connected last.
         package var last: String
         /// The epoch of that connection.
         var epoch: UInt64
-        /// Where the client was before that. If the session did not move, it is still there.
+        /// Where the client connected before that. If the session did not migrate, it is still there.
         var previous: String?
     }
 
@@ -24,7 +24,7 @@ package struct OwnerDirectory: Sendable {
         var previous: UInt16 = 0
     }
 
-    /// How many clients are remembered at least. At most it is twice as many, in 50 MB.
+    /// At least this many clients are remembered, and at most twice as many, which takes 50 MB.
     static let countMin = 780_000
 
     private let countMin: Int
@@ -47,7 +47,7 @@ package struct OwnerDirectory: Sendable {
     /// How many clients are remembered.
     var count: Int { self.recent.count + self.older.count }
 
-    /// A client has connected to a node, or the node says that it has the client's session.
+    /// A client has connected to a node, or the node has listed the client's session.
     mutating func note(_ clientID: String, at node: String, epoch: UInt64) {
         let number = self.number(of: node)
         self.lastNumber = number
@@ -66,8 +66,8 @@ package struct OwnerDirectory: Sendable {
         self.put(entry, key)
     }
 
-    /// A connection with this epoch has the session here now: nobody else need be asked for it, but where the client has connected
-    /// since.
+    /// A connection with this epoch now has the session on this node. Only a node to which the client has connected
+    /// since then still needs to be asked for it.
     mutating func forget(_ clientID: String, upTo epoch: UInt64) {
         let key = Self.key(clientID)
         let entry = self.recent.removeValue(forKey: key) ?? self.older.removeValue(forKey: key)
@@ -112,13 +112,13 @@ package struct OwnerDirectory: Sendable {
         self.recent[key] = entry
     }
 
-    /// If two clients share a hash, one of them may wait in vain, or get its older session a moment later.
+    /// If two clients share a hash, one of them may wait needlessly, or receive its older session a moment later.
     private static func key(_ clientID: String) -> UInt64 { StableHash.hash(clientID) }
 
     private mutating func number(of node: String) -> UInt16 {
         if self.lastNumber != 0, self.names[Int(self.lastNumber)] == node { return self.lastNumber }
         if let number = self.numbers[node] { return number }
-        // Node names come and go. When the numbers are used up, start anew.
+        // Node names change over time. When the numbers are used up, start again with an empty directory.
         if self.names.count > Int(UInt16.max) {
             self = OwnerDirectory(countMin: self.countMin)
             self.hasEvicted = true

@@ -1,12 +1,11 @@
 import DunlinClusterTypes
 import NIOCore
 
-/// Sessions that have come here from other nodes of late.
+/// The sessions that have recently migrated to this node.
 ///
-/// When such a node dies, the copy of what it had stored may be from before they left. Its stand-in must not give them
-/// out again.
+/// If their source dies, its replica may date from before they left. The promoted replica must not hand them out again.
 struct RecentMoves: Sendable {
-    /// Copies are behind by seconds at most. Sessions are remembered for this long, or up to twice as long.
+    /// Replicas lag by seconds at most. A session is remembered for at least this long, and at most twice as long.
     private static let time = TimeAmount.seconds(30)
 
     private var recent: [NodeID: [String: OfferedSession]] = [:]
@@ -33,7 +32,7 @@ struct RecentMoves: Sendable {
         self.arrived.recent.contains(clientID) || self.arrived.older.contains(clientID)
     }
 
-    /// The client has connected to the node again, which has its session then.
+    /// The client has connected to that node again, so the session is back there.
     mutating func forget(_ clientID: String, from owner: NodeID) {
         if self.recent.isEmpty, self.older.isEmpty, self.postponed.isEmpty { return }
         self.recent[owner]?[clientID] = nil

@@ -1,9 +1,47 @@
 import NIOCore
 
-/// Tracks the sessions that have migrated to this node and may still have a straggler's backlog at their old owners.
+/// Tracks the sessions that have migrated to this node while a peer was unreachable.
 ///
-/// A straggler is a node that was unreachable during a migration. `TakeoverCore+stragglers.swift` describes the protocol
-/// and chooses the actions; this type holds the state and keeps its indexes consistent.
+/// A migration needs a marker from every node (see `TakeoverCore`), but a client cannot wait for a network partition to
+/// end. A node whose marker is missing is a *lagging peer*. It does not know that the session has left, and keeps
+/// addressing messages to the source. The source therefore keeps the session's *residual routes* (`LeftoverTable`),
+/// collects this *backlog*, and forwards it in a `rest` message. It stores the backlog in a *residual queue* until the
+/// destination confirms it (`RemnantKeeper`).
+///
+/// The invariant: the session accepts no message directly from a lagging peer until it has that peer's backlog. These
+/// messages are thus also queued once and in order.
+///
+/// ```text
+/// destination                   source                    lagging peer
+///   │── taken ───────────────────▶│                            ╳  the session rejects the peer's messages
+///   │                             │◀──────────── backlog ──────│  the link is restored
+///   │◀── ready ───────────────────│
+///   │── cut ──────────────────────────────────────────────────▶│
+///   │◀───────────────────────────────────────────── marker ────│  the peer's later messages are paused
+///   │                             │◀───────────── marker ──────│
+///   │◀── rest ────────────────────│                               the session accepts the peer's messages
+///   │── rest stored ─────────────▶│
+/// ```
+///
+/// Both ends must agree on the names and boot epochs of the lagging peers. `state` lists those whose markers the source
+/// lacks, and `taken` adds those whose markers the destination lacks. On `taken`, the source sends a backlog at once if
+/// it has the peer's marker, considers the peer dead, or does not know its boot epoch.
+///
+/// Special cases and failures:
+/// - The marker reaches the destination while the session is still arriving. The backlog is then sent before `taken`
+///   (`TakeoverCore+earlyRests.swift`).
+/// - The session migrates again. The backlog follows it from node to node, and a source completes its own only when it
+///   has that of the previous source. Until then the peer is *unsettled*, and is not asked for another marker.
+/// - The lagging peer itself claims the session. Its claim waits until the session accepts its messages.
+/// - The backlog is late. The pause affects all of the peer's messages, so it lasts at most `holdTimeout`.
+/// - The marker is late. The session accepts the peer's messages `stragglerTimeout` after this node has linked with it.
+///   In both cases, the backlog may still arrive later.
+/// - The source has left or is dead. The destination stops waiting.
+/// - The destination has left or is dead. The source requests the marker itself, and redirects the backlog to that one
+///   session. A node that receives a backlog for a session that it no longer has also redirects it.
+///
+/// This type holds the destination's state and keeps its indexes consistent. `TakeoverCore+stragglers.swift` chooses
+/// the destination's actions, and `TakeoverCore+leftovers.swift` those of the source.
 struct StragglerTracker: Sendable {
     typealias Key = TakeoverCore.MoveKey
     typealias HeldClaim = (from: String, claim: TakeoverMessage.Claim)
@@ -11,7 +49,7 @@ struct StragglerTracker: Sendable {
     struct Straggler: Sendable {
         /// The session rejects messages that come directly from this node.
         var isLeftOut: Bool
-        /// The old owner is linked to this node.
+        /// The source is linked to this node.
         var isReady: Bool = false
         /// The node's marker has arrived, and its later messages wait for the backlog.
         var isMarked: Bool = false
@@ -25,7 +63,7 @@ struct StragglerTracker: Sendable {
         let clientID: String
         let tableSequence: UInt64
         var nodes: [NodeID: Straggler]
-        /// The stragglers' own claims to the session.
+        /// The lagging peers' own claims to the session.
         var held: [HeldClaim] = []
     }
 
@@ -34,7 +72,7 @@ struct StragglerTracker: Sendable {
     private var timed: Set<Key> = []
     private var keysByClient: [String: Set<Key>] = [:]
     private var migrationCounts: [NodeID: Int] = [:]
-    /// Migrations whose sessions began by rejecting their stragglers' messages, by claim number.
+    /// Migrations whose sessions began by rejecting their lagging peers' messages, by claim number.
     private var rejecting: [UInt64: Key] = [:]
     /// By node name: the number of sessions for which the node's messages are paused.
     private var pauseCounts: [String: Int] = [:]
@@ -48,13 +86,13 @@ struct StragglerTracker: Sendable {
 
     func isStraggler(_ node: NodeID) -> Bool { self.migrationCounts[node] != nil }
 
-    /// The stragglers of a migration whose backlogs have not arrived.
+    /// The lagging peers of a migration whose backlogs have not arrived.
     func unsettled(ofMove number: UInt64?) -> Set<NodeID> {
         guard let number, let key = self.rejecting[number], let migration = self.migrations[key] else { return [] }
         return Set(migration.nodes.filter { !$0.value.isGiven }.keys)
     }
 
-    // MARK: Migrations and their stragglers
+    // MARK: Migrations and their lagging peers
 
     mutating func insert(_ migration: Migration, for key: Key, rejectsMessages: Bool) {
         self.migrations[key] = migration
@@ -63,7 +101,7 @@ struct StragglerTracker: Sendable {
         if rejectsMessages { self.rejecting[key.number] = key }
     }
 
-    /// Removes a straggler, and the migration with its last straggler.
+    /// Removes a lagging peer, and the migration if that was its last one.
     ///
     /// - Returns: whether the migration was removed.
     mutating func remove(_ node: NodeID, from key: Key) -> Bool {
@@ -151,7 +189,7 @@ struct StragglerTracker: Sendable {
         }
     }
 
-    /// The stragglers whose deadlines have passed, in a fixed order.
+    /// The lagging peers whose deadlines have passed, in a fixed order.
     mutating func due(at now: NIODeadline) -> [(key: Key, node: NodeID)] {
         var due: [(key: Key, node: NodeID)] = []
         for key in self.timed {

@@ -1,17 +1,26 @@
-/// A stand-in has published wills, and asks when they are in all sessions here.
+/// A peer's side of the will barrier, which `WillBarrierCore` describes.
 ///
-/// A moving session keeps the order of each node's messages, but not the order between nodes. So a will must have arrived
-/// in it before the will's client can publish at another node.
+/// A promoted replica has published the wills of a failed node's clients. Before it lets those clients reconnect, it
+/// sends `barrier` to ask whether the wills have reached all subscribers' sessions on this node. For a session that
+/// stays here they have, because the wills precede the request on the link. Two kinds of sessions need more time:
+///
+/// - A session that is migrating to this node receives the will with its state from the source. It keeps the order of
+///   each node's messages, but not the order between nodes, so a message that the reconnected client publishes
+///   elsewhere could overtake the will. The response waits until these migrations have finished.
+/// - A session for which the promoted replica is a lagging peer receives the will in a backlog from its source. The
+///   response waits for that backlog, and reports the wait in `wasStraggler`. The session may have migrated again
+///   meanwhile, to a peer that has already responded, so the promoted replica then repeats the barrier.
 extension TakeoverCore {
     mutating func onBarrier(_ number: UInt64, from peer: String) {
-        // The stand-in's own sessions wait for the answer, and so do those that it has to complete.
+        // Omit sessions that come from the promoted replica, and partial ones that it must complete. They may
+        // themselves be waiting for this barrier.
         let moving: [UInt64] = self.claims.sortedNumbers {
             $0.arrivals.contains { $0.key != peer && !$0.value.isPartial }
         }
         self.peers.setBarrier(MigrationPeers.Barrier(number: number, claims: moving), of: peer)
     }
 
-    /// Call it after each input.
+    /// Responds to the barriers that no session delays any longer. Call it after each input.
     package mutating func passBarriers() -> [Action] {
         var actions: [Action] = []
         for (peer, var barrier) in self.peers.barriers {

@@ -1,27 +1,31 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// A straggler's marker may reach the new owner although the old owner has stopped waiting for it. The arriving session
-/// then has messages from behind the marker, and lacks earlier ones.
+/// Backlogs that are forwarded before the migration has finished.
 ///
-/// Once the session is in use, messages can only be appended. So the old owner sends such a rest as soon as the marker has
-/// come there too, without waiting for `taken`, and the new owner waits for it before it connects the client.
+/// A lagging peer's marker may reach the destination although the source has stopped waiting for it. The arriving
+/// session then has messages from after the marker, and lacks earlier ones.
+///
+/// Once the session is in use, messages can only be appended. The source therefore sends this backlog as soon as it has
+/// the marker too, without waiting for `taken`. The destination waits for it before it accepts the client, and queues
+/// it ahead of the messages that followed the markers.
 extension TakeoverCore {
-    // MARK: The old owner
+    // MARK: The source
 
     mutating func takeEarlyRests(_ key: ClaimKey) -> [Action] {
         let due: [NodeID] = self.departures[key]?.takeDueBacklogs() ?? []
         return due.map { .takeEarlyRest(key, node: $0) }
     }
 
-    /// The broker hands out what a straggler has sent before its marker. The new owner may have the session by now.
+    /// The broker has encoded a lagging peer's backlog. The destination may have confirmed the session by now.
     package func onEarlyRestTaken(_ key: ClaimKey, node: NodeID, _ image: ByteBuffer) -> [Action] {
         Self.sendRest(key, of: node, image, isMarked: true)
     }
 
-    // MARK: The new owner
+    // MARK: The destination
 
-    /// Notes which rests an arriving session has to wait for: none that a dead node would have to send or cause.
+    /// Records which backlogs an arriving session must wait for. It waits for none whose source or lagging peer is
+    /// dead.
     mutating func awaitEarlyRests(_ number: UInt64, _ oldOwner: String, now: NIODeadline) {
         guard let missing = self.claims[number]?.arrivals[oldOwner]?.missingBacklogs else { return }
         let awaited: Set<NodeID> = missing.filter {
@@ -32,7 +36,7 @@ extension TakeoverCore {
     }
 
     mutating func onEarlyRest(_ key: MoveKey, _ node: NodeID, _ rest: Rest, now: NIODeadline) -> [Action] {
-        // Otherwise the old owner takes the session back, and these messages with it.
+        // In any other case, the source takes the session back together with these messages.
         guard let claim = self.claims[key.number], let arrival = claim.arrivals[key.oldOwner], arrival.isReceived,
             !arrival.isPartial
         else { return [] }

@@ -1,7 +1,8 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// Forwarding the messages that stragglers still send here for sessions that have left. See `LeftoverTable`.
+/// The source's handling of lagging peers: it forwards the messages that they still send here for sessions that have
+/// left. `StragglerTracker` describes the protocol.
 extension TakeoverCore {
     package var isAtLeftoverLimit: Bool { self.leftovers.isFull }
 
@@ -10,15 +11,15 @@ extension TakeoverCore {
         self.leftovers[key]?.nodes.contains { self.isKnown($0) } ?? false
     }
 
-    /// Nodes whose markers have not come, or must not come yet.
+    /// The nodes whose markers have not arrived, or must not be requested yet.
     func stragglers(of key: ClaimKey, _ session: Departure.Session) -> Set<NodeID> {
         self.peers.known.subtracting(session.marked).filter { $0.name != key.newOwner }.union(session.unsettled)
     }
 
-    /// The new owner has the session.
+    /// The destination has stored the session.
     mutating func onTaken(_ key: ClaimKey, _ stragglers: [NodeID], now: NIODeadline) -> [Action] {
         guard let departure = self.departures[key], case .sent(let session, _, let wait) = departure.phase else {
-            // The new owner was told already, or the session is here again.
+            // This is a repetition, or the session has been taken back.
             guard self.leftovers[key] == nil, self.departures[key] == nil else { return [] }
             return self.restsOfNothing(key, stragglers)
         }
@@ -26,8 +27,8 @@ extension TakeoverCore {
         let wasOffered = self.offers?.open[clientID] != nil
         if wasOffered { self.givenAway[clientID] = self.id(of: key.newOwner) }
         if self.offers != nil { self.lastOfferTakenAt = now }
-        // Who waits here for the session may never have asked where it is now. Tell them at once: after its last offer this
-        // node may stop before it has answered them.
+        // The nodes whose claims wait here may never have asked the destination. Tell them at once, because this node
+        // may stop after its last offer, before it has responded to them.
         func hint(_ claim: UInt64, _ owner: NodeID) -> TakeoverMessage {
             wasOffered ? .givenAway(claim: claim, owner: owner) : .copy(claim: claim, owner: owner)
         }
@@ -64,8 +65,8 @@ extension TakeoverCore {
         }
     }
 
-    /// Has the new owner ask a straggler for its marker, if this node is linked with the straggler and has all earlier
-    /// messages of it.
+    /// Tells the destination to request a lagging peer's marker, if this node is linked with both and has all of the
+    /// peer's earlier messages.
     func tellIfReady(_ key: ClaimKey, _ node: NodeID) -> [Action] {
         guard let leftover = self.leftovers[key], leftover.nodes.contains(node), !leftover.unsettled.contains(node),
             !leftover.isOrphaned, self.isKnown(node), self.peers.linked.contains(node.name),
@@ -78,7 +79,8 @@ extension TakeoverCore {
         guard let node = self.id(of: origin), let leftover = self.leftovers[key] else { return [] }
         self.leftovers.onMarker(of: node, key)
         let marker = Action.markerForDeparting(key, origin: origin)
-        // The new owner has asked for it without this node, as it took this one for dead. Earlier messages are still to come.
+        // An unsettled peer's earlier messages are still to come. The destination has requested its marker early
+        // because it considered this node dead.
         return [marker] + (leftover.unsettled.contains(node) ? [] : self.takeRest(key, node))
     }
 
@@ -87,7 +89,7 @@ extension TakeoverCore {
         return [self.leftovers[key]?.isOrphaned == true ? .redirectRest(key, node: node) : .takeRest(key, node: node)]
     }
 
-    /// The broker hands out what a straggler has sent before its marker.
+    /// The broker has encoded the messages that a lagging peer sent before its marker.
     package mutating func onRestTaken(_ key: ClaimKey, node: NodeID, _ image: ByteBuffer) -> [Action] {
         guard let leftover = self.leftovers[key], leftover.nodes.contains(node) else { return [] }
         let actions: [Action] = Self.sendRest(key, of: node, image, isMarked: leftover.marked.contains(node))
@@ -104,7 +106,7 @@ extension TakeoverCore {
         }
     }
 
-    /// Everything that a straggler had sent to where the session was before has come here.
+    /// All messages that a lagging peer sent to the session's previous source have arrived here.
     mutating func onSettled(_ number: UInt64, _ node: NodeID) -> [Action] {
         self.departures.onSettled(node, migration: number)
         guard let key = self.leftovers.onSettled(node, migration: number) else { return [] }

@@ -1,14 +1,14 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// What the new owner of a session does.
+/// The destination's side of a migration.
 extension TakeoverCore {
     /// A client has connected here.
     ///
     /// - Parameters:
     ///   - isNew: the client has no session here yet.
-    ///   - copies: nodes whose copies at this node have the session.
-    /// - Returns: the claim's number, and actions. The action `finish` ends the claim, now or later.
+    ///   - copies: the primaries whose replicas on this node contain the session.
+    /// - Returns: the claim's number, and the actions. The action `finish` ends the claim, now or later.
     package mutating func onConnect(
         clientID: String,
         userName: String?,
@@ -25,7 +25,7 @@ extension TakeoverCore {
             clientID: clientID,
             userName: userName
         )
-        // A client that discards its old session, or has one here, need not wait for silent nodes.
+        // A client that discards its old session, or has one here, need not wait for unresponsive nodes.
         let owners = isNew && !discards ? self.likelyOwners(of: clientID, now) : [:]
         let asked = self.peers.reachable(now).union(owners.keys)
         let claim = Claim(
@@ -43,7 +43,7 @@ extension TakeoverCore {
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
 
-    /// A peer has an older session of a client that has one here: claims it, to unite the two.
+    /// Claims a peer's older session of a client in order to merge it with the one here, or adopts an offered session.
     package mutating func onUnion(
         clientID: String,
         userName: String?,
@@ -53,7 +53,7 @@ extension TakeoverCore {
         now: NIODeadline
     ) -> (number: UInt64, actions: [Action]) {
         let isReachable = self.peers.isReachable(peer, now: now)
-        // Try again when there is a link. Epoch 0, as the peer's session is the older one in any case.
+        // Try again when there is a link. Epoch 0 is enough, because the peer's session is the older one in any case.
         if !isReachable { self.peers.compareLater(clientID, epoch: 0, at: peer) }
         // The peer's claim may have arrived after the broker reserved the session for this merge. It then waits for the
         // merge, which the peer would hold in turn. End the merge at once; the peer's claim resolves the duplicate.
@@ -104,7 +104,7 @@ extension TakeoverCore {
         if arrival?.isReceived == false || verdict == .none && epoch > 0 && arrival?.isPartial != false {
             return self.onTakenBack(number, peer, now: now)
         }
-        // Also then it may have been the last one: for a copy that it has no more.
+        // The claim may be complete anyway, if this response has ended its wait for a replica.
         guard self.claims[number]?.awaited.remove(peer) != nil else { return self.finishIfDone(number, now: now) }
         switch verdict {
         case .none: break
@@ -114,12 +114,12 @@ extension TakeoverCore {
         return self.finishIfDone(number, now: now)
     }
 
-    /// The old owner took this node for dead, and has taken back what it had begun to send. The claim begins again, unless
-    /// the client has its session from another node: then the two are united later.
+    /// The source declared this node dead, and has taken back the session that it had begun to send. The claim
+    /// restarts, unless the client has received a session from another node. The two are then merged later.
     private mutating func onTakenBack(_ number: UInt64, _ oldOwner: String, now: NIODeadline) -> [Action] {
         guard let claim = self.claims[number] else { return [] }
         RecoveryBranch.claimRestartsAfterRollback.mark()
-        // It may have begun again since.
+        // The source may have restarted the migration since.
         let cancelled = self.end(.cancelled(claim: number), to: oldOwner, now: now)
         let dropped = claim.arrivals[oldOwner] == nil ? [] : [cancelled] + self.drop(number, oldOwner)
         self.claims[number]?.awaited.remove(oldOwner)
@@ -130,7 +130,7 @@ extension TakeoverCore {
     mutating func refuse(_ number: UInt64, _ refusal: Refusal) {
         // Only `notAuthorized` can be lifted later, so it must not hide another refusal.
         if [nil, .notAuthorized].contains(self.claims[number]?.refusal) { self.claims[number]?.refusal = refusal }
-        // The client is refused, so no silent node need be waited for.
+        // The client is refused, so there is no need to wait for unresponsive nodes.
         self.claims[number]?.owners = [:]
     }
 
@@ -151,20 +151,20 @@ extension TakeoverCore {
         guard self.acceptsSubscriptions(number, from: peer) else {
             return self.decline(number, peer, .outOfSequence, now: now) + self.finishIfDone(number, now: now)
         }
-        // It may have been taken for dead for a moment, and its copy be waited for in its place.
+        // The peer may have been declared dead briefly, so that the claim now awaits its replica instead.
         let isMissed = self.id(of: peer).map { self.claims[number]?.copies[$0] != nil } ?? false
         if isMissed { self.claims[number]?.asked.insert(peer) }
         self.noteAnswer(number, of: peer)
         let isFirst = self.claims[number]?.awaited.remove(peer) != nil || isMissed
         if isFirst {
-            // It has the session of its last process.
+            // The peer has the session of its previous process, so no replica of it is needed.
             if let copies = self.claims[number]?.copies {
                 self.claims[number]?.copies = copies.filter { $0.key.name != peer }
             }
             self.onFound(number, epoch: epoch, at: peer)
         }
-        // The peer was taken for dead while it was sending the session, and begins again. What others had for the session
-        // meanwhile they had for the peer too. Its first answer may have come behind the second question.
+        // The peer was declared dead while it was sending the session, and is starting again. It has also received the
+        // messages that arrived here meanwhile. Its first response may have arrived after the claim was repeated.
         var arrival = self.claims[number]?.arrivals[peer]
         let isAgain = arrival.map { isFirst || $0.awaitsState } ?? false
         let dropped = isAgain ? self.drop(number, peer) : []
@@ -192,8 +192,8 @@ extension TakeoverCore {
 
     /// An arriving session's routes are installed.
     ///
-    /// - Parameter tableSequence: the change of this node's table that has them; nil if the subscriptions could not be
-    ///   read.
+    /// - Parameter tableSequence: the change of this node's table that contains them; nil if the subscriptions could
+    ///   not be decoded.
     package mutating func onInstalled(
         _ number: UInt64,
         oldOwner: String,
@@ -214,7 +214,7 @@ extension TakeoverCore {
         return peers.sorted().map { .send(cut, to: $0) } + [.quiesce(key, oldOwner: oldOwner, tableSequence: 0)]
     }
 
-    /// The last part of an arriving session is here.
+    /// The last part of an arriving session's state has been received.
     package mutating func onWhole(
         _ number: UInt64,
         oldOwner: String,
@@ -223,9 +223,9 @@ extension TakeoverCore {
     ) -> [Action] {
         guard var arrival = self.claims[number]?.arrivals[oldOwner] else { return [] }
         guard isReadable else { return self.fail(number, oldOwner, now: now) }
-        // The old owner may have stopped waiting for some markers, which then may not come here either.
+        // The source may have stopped waiting for some markers, which then may not arrive here either.
         arrival.deadline = now + self.settings.markerTimeout
-        // The old owner keeps no messages of nodes that it has not met yet, so this node must accept them at once.
+        // The source keeps no messages of nodes that it has not met yet, so this node must accept them at once.
         let unmet: Set<NodeID> = arrival.onLastPart(known: self.peers.known.filter { $0.name != oldOwner })
         self.claims[number]?.arrivals[oldOwner] = arrival
         self.awaitEarlyRests(number, oldOwner, now: now)
@@ -246,7 +246,7 @@ extension TakeoverCore {
         return .send(message, to: oldOwner)
     }
 
-    /// Gives up a move. The old owner keeps the session, and the client is told to try again.
+    /// Cancels a migration. The source keeps the session, and the client is told to try again.
     private mutating func fail(_ number: UInt64, _ oldOwner: String, now: NIODeadline) -> [Action] {
         self.refuse(number, .unavailable)
         return self.drop(number, oldOwner) + [self.end(.cancelled(claim: number), to: oldOwner, now: now)]
@@ -310,7 +310,7 @@ extension TakeoverCore {
         var actions = replaced.map { Action.abandon(number, oldOwner: $0) }
         actions += oldOwners.flatMap { self.noteStragglers(number, $0, claim, now: now) }
         if claim.isOffered, !oldOwners.isEmpty {
-            // Only the old owner was asked. Tell the others where the session is.
+            // Only the source was asked. Tell the other nodes where the session is.
             let session = HeldSession(clientID: claim.message.clientID, epoch: claim.message.epoch)
             actions += self.peers.linked.subtracting(oldOwners).sorted().map { .send(.owned([session]), to: $0) }
         }

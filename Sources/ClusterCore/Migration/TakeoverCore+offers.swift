@@ -1,36 +1,39 @@
 package import DunlinClusterTypes
 package import NIOCore
 
-/// Giving sessions to other nodes before this one ends.
+/// Handing sessions over to other nodes before this one stops.
 ///
-/// Each session is offered to one peer, which claims it as if the client had connected there. Until then it stays here,
-/// so that it is never lost.
+/// The sessions of offline clients are offered to the peers in turn. A peer that has no session for the client claims
+/// it from this node only, and announces it to the other nodes afterwards. The claim uses the session's existing epoch,
+/// so a client that connects anywhere in the meantime takes precedence. A session that is not claimed within
+/// `offerTimeout` stays here, so none is lost.
 extension TakeoverCore {
     struct Offers: Sendable {
         /// How many sessions are offered at a time: enough to keep peers busy, few enough for links that also carry
         /// messages.
         private static let openMax = 64
-        /// How many of them may be unsent while clients fetch their sessions: each step of a client's move waits behind theirs.
+        /// How many of them may be unsent while clients are claiming their sessions. Each step of a client's migration
+        /// queues behind those of the offers.
         private static let unsentMaxBesideClients = 4
-        /// How long after one client the next is expected.
+        /// How long after one client's claim another is expected.
         private static let clientDistance = TimeAmount.milliseconds(20)
 
         struct Offer: Sendable {
             var session: OfferedSession
             var peer: String
             var deadline: NIODeadline
-            /// It only waits for the peer's storage.
+            /// The session has been sent, and only waits for the peer to store it.
             var isSent = false
         }
 
         let peers: [String]
         /// Sessions still to be offered, in reverse order.
         private var waiting: [OfferedSession]
-        /// The clients of those in `waiting` that are not withdrawn.
+        /// The clients in `waiting` whose sessions have not been withdrawn.
         private var unclaimed: Set<String>
         /// Sessions that are offered and still here, by client.
         var open: [String: Offer] = [:]
-        /// By peer: before this time none of its offers ends.
+        /// By peer, the time before which none of its offers expires.
         private var extendedUntil: [String: NIODeadline] = [:]
         private var expectsClientsUntil = NIODeadline.distantPast
         private var lastPeer = 0
@@ -47,7 +50,7 @@ extension TakeoverCore {
             max(offer.deadline, self.extendedUntil[offer.peer] ?? .distantPast)
         }
 
-        /// Nil if none is left, or enough are on their way.
+        /// Nil if no session is left, or enough are in flight.
         mutating func nextSession(now: NIODeadline) -> OfferedSession? {
             guard self.open.count < Self.openMax else { return nil }
             if now < self.expectsClientsUntil {
@@ -59,13 +62,13 @@ extension TakeoverCore {
             return nil
         }
 
-        /// A client has fetched or discarded its session. If that were offered all the same, the peer would take it for a
-        /// second one.
+        /// A client has claimed or discarded its session. If it were offered anyway, the peer would treat it as a
+        /// second session.
         mutating func withdraw(_ client: String, now: NIODeadline) {
             if self.unclaimed.remove(client) != nil { self.expectsClientsUntil = now + Self.clientDistance }
         }
 
-        /// Sessions that are not offered yet stay here.
+        /// The sessions that have not been offered yet stay here.
         mutating func giveUp() {
             self.waiting = []
             self.unclaimed = []
@@ -81,12 +84,12 @@ extension TakeoverCore {
             return nil
         }
 
-        /// A busy peer may need long for all its sessions, so each claim gives it time for the others.
+        /// A busy peer may take long to claim all its sessions, so each claim extends the deadline of the others.
         mutating func onClaim(of client: String, from peer: String, until deadline: NIODeadline) {
             if self.open[client]?.peer == peer { self.extendedUntil[peer] = deadline }
         }
 
-        /// Offers its sessions to the others.
+        /// Offers that peer's sessions to the other peers.
         mutating func onPeerGone(_ peer: String) {
             for (client, offer) in self.open.sorted(by: { $0.key < $1.key }) where offer.peer == peer {
                 self.open[client] = nil
@@ -96,9 +99,9 @@ extension TakeoverCore {
         }
     }
 
-    /// Gives sessions away. The action `offersOver` says when that is over; it may be among those returned.
+    /// Begins to offer sessions. The action `offersOver` reports the end, and may be among the returned actions.
     ///
-    /// - Parameter peers: the nodes to have them. Those without a link get none.
+    /// - Parameter peers: the nodes that should receive them. Those without a link get none.
     package mutating func offer(
         _ sessions: [OfferedSession],
         to peers: Set<String>,
@@ -112,7 +115,7 @@ extension TakeoverCore {
     }
 
     mutating func offerMore(now: NIODeadline) -> [Action] {
-        // Taken out, as a second reference would have the first change copy all that wait.
+        // Take the value out, because with a second reference the first change would copy all waiting sessions.
         guard var offers = self.offers.take() else { return [] }
         var offered: [String: [OfferedSession]] = [:]
         while let session = offers.nextSession(now: now) {
@@ -133,17 +136,18 @@ extension TakeoverCore {
             + (isOver ? [.offersOver] : [])
     }
 
-    /// The node that has taken a session tells all others, but this node's answer to a claim may be quicker.
+    /// Tells a claimant which node has taken the session. That node's own announcement may arrive after this node's
+    /// response.
     mutating func tellWhereGiven(_ claim: TakeoverMessage.Claim, to peer: String) -> [Action] {
         guard let owner = self.givenAway.removeValue(forKey: claim.clientID), owner.name != peer else { return [] }
         return [.send(.givenAway(claim: claim.number, owner: owner), to: peer)]
     }
 
-    /// Sessions that nobody has claimed in time stay here.
+    /// The sessions that were not claimed in time stay here.
     mutating func onOfferTime(_ now: NIODeadline) -> [Action] {
         guard let offers = self.offers else { return [] }
         for (client, offer) in offers.open where offers.deadline(of: offer) <= now {
-            // A session on its way has deadlines of its own.
+            // A session that is migrating has its own deadlines.
             if self.departures.contains(client: client) {
                 self.offers?.open[client]?.deadline = now + self.settings.offerTimeout
             } else {

@@ -1,10 +1,10 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// What the old owner of a session does.
+/// The source's side of a migration.
 extension TakeoverCore {
     mutating func onClaim(_ claim: TakeoverMessage.Claim, from peer: String, now: NIODeadline) -> [Action] {
-        // Also for a claim that was held, as the session may have arrived from that peer in the meantime.
+        // This also applies to a deferred claim, because the session may have arrived from that peer in the meantime.
         self.moves.forget(claim.clientID, from: self.peers.presumedID(of: peer))
         if let own = self.claims.connection(of: claim.clientID) {
             if (own.message.epoch, self.name) > (claim.epoch, peer)
@@ -12,8 +12,8 @@ extension TakeoverCore {
             {
                 return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
             }
-            // Hold it until the claim here is over. That takes a bounded time, as no claim waits for one that comes
-            // after it.
+            // Defer it until this node's claim has ended. That takes a bounded time, because no claim waits for a later
+            // one.
             self.claims[own.number]?.held.append((peer, claim))
             return []
         }
@@ -30,8 +30,8 @@ extension TakeoverCore {
         }
         if let departure = self.departures.departure(of: claim.clientID) {
             let key: ClaimKey = departure.key
-            // The same order holds while the session is on its way to a third node, which may wait for the node that
-            // claims now.
+            // The same order applies while the session is migrating to a third node, which may be waiting for this
+            // claimant.
             if (departure.claim.epoch, key.newOwner) > (claim.epoch, peer)
                 || departure.paging != nil && peer != key.newOwner && claim.isRetry(of: departure.claim)
             {
@@ -41,7 +41,7 @@ extension TakeoverCore {
             if departure.paging != nil, self.departures[key]?.holdsCleanStart == true {
                 return self.preempt(key, now: now)
             }
-            // The new owner took this node for dead, has dropped what had come, and asks again.
+            // A repeated claim means that the destination declared this node dead and dropped what it had received.
             return key == ClaimKey(newOwner: peer, number: claim.number) ? self.cancel(key, now: now) : []
         }
         if self.holdsBack(claim, from: peer) { return [] }
@@ -50,7 +50,7 @@ extension TakeoverCore {
         return [.fence(departure.key, claim)]
     }
 
-    /// Another try, after the client was found to be connecting here as well.
+    /// Retries a claim that arrived while its client was connecting here as well.
     package mutating func onRetry(
         _ claim: TakeoverMessage.Claim,
         from peer: String,
@@ -76,7 +76,7 @@ extension TakeoverCore {
             return self.tellWhereGiven(departure.claim, to: key.newOwner)
                 + [.send(.answer(claim: key.number, .none, epoch: 0), to: key.newOwner)] + self.end(key, now: now)
         case .claiming:
-            // Try again instead of waiting: the other claim may be waiting for the one made here.
+            // Retry instead of waiting, because the other claim may be waiting for this node's.
             guard !departure.isCancelled else { return self.end(key, now: now) }
             self.departures.addRetry(of: departure)
             return [.retry(departure.claim, from: key.newOwner)] + self.end(key, now: now)
@@ -114,7 +114,7 @@ extension TakeoverCore {
         guard let departure = self.departures[key], case .offered(let session, let wait) = departure.phase,
             wait.awaited.isEmpty, wait.deadline != nil
         else { return [] }
-        // A marker that comes from now on comes too late for what was sent before it.
+        // A marker that arrives from now on is too late, so the messages before it will be forwarded as a backlog.
         let stragglers = self.stragglers(of: key, session)
         self.departures[key]?.beginCapture(stragglers: stragglers)
         return [.capture(key)]
@@ -136,7 +136,7 @@ extension TakeoverCore {
         } + self.takeEarlyRests(key) + self.offerMore(now: now)
     }
 
-    /// The new owner does not want the session, or is gone: it stays here.
+    /// The destination has cancelled or is gone, so the session stays here.
     mutating func cancel(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let departure = self.departures[key] else { return [] }
         guard !departure.isFencing else {
@@ -146,20 +146,20 @@ extension TakeoverCore {
         return self.takeBack(key, now: now)
     }
 
-    /// Takes the session back. The new owner may have begun another session for the client by now, or a third node that did not
-    /// know of this one. So all are told of it, to unite the two.
+    /// Resumes the session here. The destination, or a third node that did not know of the session, may have started
+    /// another one for the client. All peers are therefore told of it, so that the two are merged.
     private mutating func takeBack(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let departure = self.departures[key], let epoch = departure.sessionEpoch else { return [] }
         let session = HeldSession(clientID: departure.claim.clientID, epoch: epoch)
         RecoveryBranch.migrationRolledBack.mark()
-        // A node that is gone hears of all sessions when it is back.
+        // A node that is absent receives the list of all sessions when it returns.
         let isThere = self.peers.link(to: key.newOwner) != .absent
         let told = self.peers.linked.union(isThere ? [key.newOwner] : [])
         let tell = told.sorted().map { Action.send(.owned([session]), to: $0) }
         return [.takeBack(key)] + tell + self.end(key, now: now)
     }
 
-    /// The session is at its new owner, or stays here. The next claim has its turn.
+    /// Ends a migration, whether or not the session has left, and processes the claims that it has deferred.
     mutating func end(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let departure = self.departures.remove(key) else { return [] }
         self.offers?.open[departure.claim.clientID] = nil

@@ -1,11 +1,18 @@
 import DunlinClusterTypes
 import NIOCore
 
-/// Waiting for silent nodes that may have a session.
+/// Waiting for unresponsive nodes that may have a session.
 ///
-/// A node that stalls is not dead: as long as gossip takes it for alive, a client waits for the session it may have
-/// there. The wait counts from when the node fell silent, not from when the client came. So a node that is never
-/// declared dead does not keep clients away for ever.
+/// A claim normally waits `answerTimeout` for its responses. A stalled node is not dead, however, and its sessions are
+/// intact. The claim therefore waits longer for the last two nodes that `OwnerDirectory` lists for the client, and is
+/// addressed to them even if their links are down.
+///
+/// The longer wait ends when the node responds or is declared dead, or after `ownerTimeout`, which is gossip's maximum
+/// detection time. It counts from when the node lost its link or left a claim unanswered, not from when the client
+/// connected. A node that is never declared dead thus cannot keep clients out forever.
+///
+/// It does not apply if the client requests a clean start, if this node already has a session for the client, or once
+/// the most recent holder has sent its session. A transfer always uses it.
 extension TakeoverCore {
     /// The nodes that may have a client's session, and until when to wait for each.
     func likelyOwners(of clientID: String, _ now: NIODeadline) -> [String: NIODeadline] {
@@ -19,14 +26,14 @@ extension TakeoverCore {
         return deadlines
     }
 
-    /// The peer has answered something.
+    /// The peer has responded to some claim.
     mutating func onHeard(_ peer: String) {
         self.peers.onResponse(from: peer)
         self.bypass.onHeard(peer)
     }
 
-    /// A peer has the session. Nobody else can have it, unless the client has been elsewhere since, so silent nodes
-    /// need not be waited for.
+    /// A peer has the session. Unless the client has connected elsewhere since, no other node can have it, so the claim
+    /// stops waiting for unresponsive nodes.
     mutating func onFound(_ number: UInt64, epoch: UInt64, at peer: String) {
         guard let clientID = self.claims[number]?.message.clientID,
             let owners = self.directory.owners(of: clientID), owners.last == peer || epoch >= owners.epoch
@@ -51,15 +58,15 @@ extension TakeoverCore {
         return actions
     }
 
-    /// A peer says which sessions it has.
+    /// A peer has listed its sessions.
     mutating func onOwned(_ sessions: [HeldSession], from peer: String, now: NIODeadline) -> [Action] {
         for session in sessions { self.directory.note(session.clientID, at: peer, epoch: session.epoch) }
-        // One that had come from there may be back, given to the peer without a claim that this node has seen.
+        // A session that came from that peer may have returned to it, without a claim that this node has seen.
         if let node = self.id(of: peer) {
             for session in sessions { self.moves.forget(session.clientID, from: node) }
         }
         self.noteOvertaken(sessions, by: peer)
-        // Also if the peer's link was quicker than this node's: it says this only once.
+        // Handle this even if this node's link to the peer is not up yet, because the peer sends its list only once.
         let taken = self.onOwnedAgain(sessions, by: peer, now: now)
         guard self.peers.isReachable(peer, now: now) else {
             for session in sessions { self.peers.compareLater(session.clientID, epoch: session.epoch, at: peer) }
@@ -69,8 +76,8 @@ extension TakeoverCore {
             + sessions.filter { !self.isClaimed($0, from: peer) }.map { .compare($0, peer: peer) }
     }
 
-    /// Whether the peer has been asked for the session already and will say what it has. A peer that was declared dead
-    /// meanwhile will not: it keeps the session.
+    /// Whether a pending claim has asked the peer for the session and will get a response. A peer that was declared
+    /// dead in the meantime will not respond, and keeps the session.
     private func isClaimed(_ session: HeldSession, from peer: String) -> Bool {
         guard let claim = self.claims.connection(of: session.clientID) else { return false }
         // The peer may refuse an older claim, which still keeps a session that arrives from a third node. The peer's
@@ -78,19 +85,19 @@ extension TakeoverCore {
         if (session.epoch, peer) > (claim.message.epoch, self.name) { return false }
         // The peer has taken its paged session back, and a claim for a merge does not start again.
         if !claim.isNew, claim.paging.involves(peer) { return false }
-        // A peer that has sent the whole session says nothing more about the claim, even if it takes the session back.
+        // A peer that has sent the whole session sends nothing more about the claim, even if it takes the session back.
         return claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false
     }
 }
 
 extension TakeoverCore.Claim {
-    /// The claim waits for no answer any more.
+    /// The claim is not waiting for any further response.
     var isAnswered: Bool {
         self.copies.isEmpty
             && (self.awaited.isEmpty || (self.isOverdue && !self.awaited.contains { self.owners[$0] != nil }))
     }
 
-    /// When the wait for the next silent node ends.
+    /// When the wait for the next unresponsive node ends.
     var awaitedUntil: NIODeadline? {
         guard !self.awaited.isEmpty else { return nil }
         return self.isOverdue ? self.awaited.compactMap { self.owners[$0] }.min() : self.deadline

@@ -1,14 +1,14 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// What becomes of sessions on their way when peers come and go.
+/// The effects of link and membership changes on running migrations.
 extension TakeoverCore {
     package mutating func onLinkUp(_ peer: String, now: NIODeadline) -> [Action] {
         let previous: MigrationPeers.Link = self.peers.link(to: peer)
         guard previous != .up else { return [] }
         var actions: [Action] = []
         if previous == .absent { actions += self.endings.of(peer, now: now).map { .send($0, to: peer) } }
-        // While the link was missing, claims were not sent to the peer. It may have a session that was begun anew
+        // No claims were sent to the peer while the link was down, so its clients may have started new sessions
         // elsewhere.
         if !self.peers.isReachable(peer, now: now) { actions.append(.tell(peer)) }
         for (clientID, epoch) in self.peers.onLinkUp(peer).sorted(by: { $0.key < $1.key }) {
@@ -42,16 +42,18 @@ extension TakeoverCore {
         return actions + self.onStragglerLink(peer, now: now) + self.askOwner(peer, now: now)
     }
 
-    /// Nothing is given up: the link sends unacknowledged messages again, unless the peer is declared dead.
+    /// No migration is cancelled, because the link retransmits unacknowledged messages unless the peer is declared
+    /// dead.
     package mutating func onLinkDown(_ peer: String, now: NIODeadline) {
         self.peers.onLinkDown(peer, now: now)
         self.bypass.onLinkDown(peer)
         self.onStragglerLinkDown(peer)
     }
 
-    /// The peer is declared dead or has left, and with it everything that was on its way to it.
+    /// The peer is declared dead or has left. The control messages in flight to it are dropped, unless they are
+    /// lasting.
     ///
-    /// - Parameter hasCopies: there may be a stand-in for it soon.
+    /// - Parameter hasCopies: the peer has replicas, one of which may be promoted soon.
     /// - Parameter isStopping: this node is shutting down, so it must not store part of a session that the peer keeps.
     package mutating func onPeerGone(
         _ peer: String,
@@ -83,7 +85,7 @@ extension TakeoverCore {
                     actions += self.reportProgress(of: clientID, now: now)
                 }
             } else if key.newOwner == peer {
-                // If it is alive after all, it waits for the rest of the session.
+                // If the peer is alive after all, it is still waiting for the remainder of the session.
                 self.noteUnanswered(key.number, of: peer, now: now)
                 actions += self.cancel(key, now: now)
             } else {
@@ -99,10 +101,10 @@ extension TakeoverCore {
             }
             self.claims[number]?.asked.remove(peer)
             if let arrival = self.claims[number]?.arrivals[peer], !arrival.isReceived {
-                // If it is alive after all, it must keep the session and tell us of it.
+                // If the peer is alive after all, it must keep the session and announce it.
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
                 if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
-                // A session that no client waits for comes later, as a whole, from the copy.
+                // If no client is waiting for the session, it arrives complete later, from the replica.
                 if arrival.transfer == nil || keepsSessions && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
                 }
@@ -119,7 +121,7 @@ extension TakeoverCore {
         return actions + self.onOldOwnerGone(peer, now: now) + self.offerMore(now: now)
     }
 
-    /// A peer that is taken for dead gets no answer. If it is alive after all, it must ask again.
+    /// A peer that is declared dead gets no response. If it is alive after all, it is told to repeat its claim.
     mutating func noteUnanswered(_ number: UInt64, of peer: String, now: NIODeadline) {
         self.endings.noteUnanswered(
             ClaimKey(newOwner: peer, number: number),

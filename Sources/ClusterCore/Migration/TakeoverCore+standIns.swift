@@ -1,21 +1,40 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// Waiting for the stand-in of a dead node that may have a client's session.
+/// Claims and migrations during a failover.
 ///
-/// A client may be quicker than the node that has a copy of its session. That node says that it has one, and then the
-/// client waits until the copy is open.
+/// A client may reconnect before the replica with its session is promoted. The replica node therefore sends `copy`
+/// ahead of its response to the claim. If the primary does not respond, the claim then waits for the promoted replica,
+/// until `standInTimeout` after the primary's death. It waits equally long for any unresponsive node, which might hold
+/// the replica.
+///
+/// A session can also migrate to a node that has already responded. The node that handed it over says so in
+/// `givenAway`, or in `copy` if it is a promoted replica. The claim is then *overtaken*, and is repeated if no session
+/// arrives.
+///
+/// A failure can interrupt a migration at three points:
+///
+/// - The source fails before it has sent `state`. A source also stores the messages that follow the markers, so its
+///   replica is complete. When the session arrives from that replica, the destination discards what it has collected in
+///   the meantime.
+/// - The source fails afterwards, and its replica still contains the session. On linking with the promoted replica,
+///   each peer lists its `RecentMoves` in `moved`, and the promoted replica deletes those sessions. The list omits a
+///   session until its backlogs have arrived, and is ignored for a client that has a residual queue.
+/// - The destination fails before it has sent `taken`. The source waits `standInTimeout` for an `owned` message that
+///   lists the session, from the promoted replica or the restarted destination, and treats that as `taken`. If the
+///   claim had `isMerge` or `hasRemnant` set, the destination lists the client in any case, so the source resumes its
+///   session at once.
 extension TakeoverCore {
-    /// There is a stand-in for a dead node. It is asked for sessions as soon as there is a link to it.
+    /// A replica of a failed node has been promoted. Pending claims are sent to it as soon as it is linked.
     package mutating func onStandIn(_ name: String, of owner: NodeID, now: NIODeadline) -> [Action] {
         self.standIns[owner] = name
-        // It may have handed over all sessions and be gone again by the time that a client comes.
+        // The promoted replica may have handed over all sessions and ended by the time a client connects.
         if self.isKnown(owner) { self.peers.onReplicaPromoted(of: owner.name) }
         return self.peers.linked.contains(name) ? self.askStandIn(name, now: now) : []
     }
 
-    /// The owner is alive, and has its sessions. What had begun to come from the stand-in is dropped, and who waits for a
-    /// session goes on with the owner as soon as there is a link to it.
+    /// The primary is alive and has its sessions. Partial sessions from the promoted replica are dropped, and their
+    /// claims continue with the primary as soon as it is linked.
     package mutating func onStandInDismissed(_ name: String, now: NIODeadline) -> [Action] {
         let owner = self.standIns.first { $0.value == name }?.key
         var actions: [Action] = []
@@ -32,7 +51,7 @@ extension TakeoverCore {
         return actions
     }
 
-    /// A peer is gone. If it was a stand-in, another backup of its owner may open the next one.
+    /// A peer is gone. If it was a promoted replica, another replica of its primary may be promoted next.
     package mutating func awaitNextStandIn(after peer: String, if hasSeveralCopies: (String) -> Bool, now: NIODeadline)
     {
         guard let owner = self.standIns.first(where: { $0.value == peer })?.key, hasSeveralCopies(owner.name) else {
@@ -45,7 +64,8 @@ extension TakeoverCore {
         }
     }
 
-    /// A stand-in has given all sessions away. Who still waits for it has to ask again where they are now.
+    /// A promoted replica has handed over all sessions. The claims that still wait for it must be repeated to find
+    /// them.
     package mutating func onSessionsMoved(from owner: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for number in self.claims.sortedNumbers where self.claims[number]?.copies.removeValue(forKey: owner) != nil {
@@ -55,7 +75,7 @@ extension TakeoverCore {
         return actions
     }
 
-    /// A peer has sessions that it may have got from a stand-in after it had answered the claims for them.
+    /// A peer lists sessions that it may have received from a promoted replica after responding to the claims for them.
     mutating func noteOvertaken(_ sessions: [HeldSession], by peer: String) {
         guard !self.standIns.isEmpty, let node = self.id(of: peer) else { return }
         for session in sessions {
@@ -64,9 +84,9 @@ extension TakeoverCore {
         }
     }
 
-    /// A peer has a copy of the session that a claim is for.
+    /// A replica of `owner` contains the claimed session.
     mutating func onCopy(_ number: UInt64, of owner: NodeID, now: NIODeadline) -> [Action] {
-        // Another node's copy of this one's sessions tells nothing that this one does not know.
+        // A replica of this node itself adds nothing that this node does not know.
         guard let claim = self.claims[number], owner.name != self.name, claim.isForAnyNode,
             !claim.answered.contains(owner)
         else { return [] }
@@ -80,12 +100,12 @@ extension TakeoverCore {
         return self.standIns[owner].map { self.peers.linked.contains($0) ? self.askStandIn($0, now: now) : [] } ?? []
     }
 
-    /// Asks a stand-in that is linked now for all sessions that clients wait for.
+    /// Sends the pending claims to a promoted replica that is now linked.
     private mutating func askStandIn(_ name: String, now: NIODeadline) -> [Action] {
         guard let owner = self.standIns.first(where: { $0.value == name })?.key else { return [] }
         let departing: [Departure] = self.departures.values.filter { $0.key.newOwner == owner.name }
         for departure in departing { self.departures[departure.key]?.hasMetStandIn = true }
-        // A session that is on its way back there may have arrived before its new owner died.
+        // Omit a session that is migrating back there, because it may have arrived before that node died.
         let leaving = Set(departing.map(\.claim.clientID))
         let moved = self.moves.sessions(from: owner).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = TakeoverMessage.moved(all: moved).map { .send($0, to: name) }
@@ -95,12 +115,12 @@ extension TakeoverCore {
         return actions
     }
 
-    /// A peer is linked that may be a stand-in, or a node that was taken for dead while clients waited for its copy.
+    /// A peer is linked. It may be a promoted replica, or a node that was declared dead and whose replica claims await.
     mutating func askOwner(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
             guard self.claims[number]?.copies.keys.contains(where: { $0.name == peer }) == true else { continue }
-            // The same process will say whether it has the session. A later one may have begun with nothing.
+            // The same process will report whether it has the session. A later process may have started without data.
             let node: NodeID = self.peers.presumedID(of: peer)
             actions += self.ask(peer, replacing: node, for: number, timeout: self.settings.ownerTimeout, now: now)
         }
@@ -131,8 +151,8 @@ extension TakeoverCore {
         return [.send(.claim(claim.message), to: peer)]
     }
 
-    /// Stand-ins that a new claim is sent to. They answer when they have all messages for their sessions, which may take
-    /// longer than other nodes need.
+    /// The deadlines for the promoted replicas that a new claim is sent to. They respond only when they have all
+    /// messages for their sessions, which can take longer than at other nodes.
     func standInsToAsk(_ asked: Set<String>, _ now: NIODeadline) -> [String: NIODeadline] {
         var deadlines: [String: NIODeadline] = [:]
         for name in self.standIns.values where asked.contains(name) {
@@ -141,14 +161,14 @@ extension TakeoverCore {
         return deadlines
     }
 
-    /// The old owner of a session died while it was sending it. The stand-in may have what is missing.
+    /// Makes a claim wait for the promoted replica of a peer that has died, which may have the session.
     mutating func awaitStandIn(of peer: String, for number: UInt64, now: NIODeadline) {
         guard let node = self.id(of: peer), self.claims[number]?.isForAnyNode == true else { return }
         self.claims[number]?.copies[node] = now + self.settings.standInTimeout
     }
 
-    /// A node died before it had answered. If it is likely to have the session, its stand-in may have it. The node that has
-    /// the copy may not be heard at this moment.
+    /// A node died before it responded. If it probably had the session, the claim waits for its promoted replica even
+    /// without a `copy` message, because the replica node may be unreachable at the moment.
     mutating func awaitCopy(of peer: String, for number: UInt64, now: NIODeadline) {
         guard let clientID = self.claims[number]?.message.clientID, let owners = self.directory.owners(of: clientID),
             owners.last == peer || owners.previous == peer
@@ -156,8 +176,8 @@ extension TakeoverCore {
         self.awaitStandIn(of: peer, for: number, now: now)
     }
 
-    /// A client whose node was declared dead a moment ago waits as long as one that came just before. After a short break of
-    /// the network the node is back by then, and its backup may have been out of reach too.
+    /// Makes a client whose node has just been declared dead wait as long as one that connected just before. After a
+    /// brief network partition the node is back by then, and its replica node may have been unreachable too.
     mutating func awaitFailedOwner(of clientID: String, for number: UInt64, now: NIODeadline) {
         guard let peer = self.directory.owners(of: clientID)?.last else { return }
         if let since = self.peers.failureTime(of: peer), let owner = self.id(of: peer), self.standIns[owner] == nil,
@@ -172,7 +192,7 @@ extension TakeoverCore {
         self.claims[number]?.owners.merge(asked.map { ($0, deadline) }, uniquingKeysWith: max)
     }
 
-    /// Remembers sessions that have come here as a whole.
+    /// Records the sessions that have arrived completely.
     mutating func noteMoves(of claim: Claim, now: NIODeadline) {
         guard claim.refusal == nil else { return }
         let session = OfferedSession(
@@ -185,11 +205,12 @@ extension TakeoverCore {
         }
     }
 
-    /// A node was taken for dead for a moment while sessions were on their way there. It will say itself what has become of
-    /// them, and who may still have messages for them.
+    /// A destination was briefly declared dead and has returned. It will report the outcome of its migrations itself,
+    /// together with their lagging peers.
     ///
-    /// Not so if it has had a stand-in that lacked the session. Messages were kept for the node by the stand-in's routes then,
-    /// so some may be here alone. The session is taken back, and the two are united.
+    /// The exception is a destination whose promoted replica lacked the session. Peers built their backlogs for it from
+    /// that replica's routes, so some messages may exist only here. The session is then taken back, and the two are
+    /// merged.
     mutating func awaitWord(of peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.departures.sortedKeys where key.newOwner == peer {
@@ -204,8 +225,8 @@ extension TakeoverCore {
         return actions
     }
 
-    /// A node that was restarted, or a stand-in, says which sessions it has. Among them may be some that were on their way
-    /// there when the node died.
+    /// A restarted node or a promoted replica has listed its sessions. This confirms those that were migrating there
+    /// when the node died.
     mutating func onOwnedAgain(_ sessions: [HeldSession], by peer: String, now: NIODeadline) -> [Action] {
         let primary: NodeID? = self.standIns.first { $0.value == peer }?.key
         var leaving: [String: ClaimKey] = [:]
@@ -230,15 +251,15 @@ extension TakeoverCore {
         }
     }
 
-    /// A node has answered a claim, so its copy does not matter.
+    /// A node has responded to a claim, so the claim need not wait for its replica.
     mutating func noteAnswer(_ number: UInt64, of peer: String) {
-        // A later process of a node knows nothing of an earlier one's sessions.
+        // Only this process counts, because it may know nothing of an earlier one's sessions.
         let node: NodeID = self.peers.presumedID(of: peer)
         self.claims[number]?.answered.insert(node)
         self.claims[number]?.copies[node] = nil
     }
 
-    /// A node is dead. From now on the stand-in is waited for.
+    /// A node is dead, so the claims that were waiting for it now wait for its promoted replica.
     mutating func expectStandIn(of peer: String, now: NIODeadline) {
         self.standIns = self.standIns.filter { $0.value != peer }
         for claim in self.claims.values {
@@ -269,7 +290,7 @@ extension TakeoverCore {
         }
     }
 
-    /// Ends waits for stand-ins that do not come.
+    /// Ends the waits for replicas that were not promoted in time.
     mutating func onCopyTime(_ number: UInt64, now: NIODeadline) {
         guard let copies = self.claims[number]?.copies, !copies.isEmpty else { return }
         self.claims[number]?.copies = copies.filter { $0.value > now }
@@ -277,13 +298,13 @@ extension TakeoverCore {
 }
 
 extension TakeoverCore.Claim {
-    /// The client may have a session anywhere. If it begins anew, that one must end.
+    /// The client's session may be on any node. Even with a clean start, that session must be found in order to end it.
     var isForAnyNode: Bool { self.isNew && !self.isOffered }
 
-    /// Gives up the parts of a session whose old owner died, if the session has come from its copy since: that has all their
-    /// messages.
+    /// Drops the partial sessions of dead sources if a complete one has since arrived from a replica, which has all
+    /// their messages.
     ///
-    /// - Returns: the old owners of these parts.
+    /// - Returns: the sources of the dropped sessions.
     mutating func removeReplacedArrivals() -> [String] {
         guard self.arrivals.values.contains(where: { !$0.isPartial }) else { return [] }
         let oldOwners = self.arrivals.filter(\.value.isReplaceableByReplica).keys.sorted()

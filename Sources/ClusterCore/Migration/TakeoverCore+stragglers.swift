@@ -1,18 +1,7 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// Nodes that are out of reach while a session moves: *stragglers*.
-///
-/// A move does not wait for their markers. A straggler does not know yet that the session has moved, so it still
-/// publishes to the old owner. That one keeps the session's routes and passes the messages on: the *rest*. Meanwhile
-/// the session refuses messages that come from the straggler directly.
-///
-/// When the old owner is linked with the straggler again, it tells the new owner, which asks the straggler for its
-/// marker. When the marker has come to the old owner, that one sends the rest. The new owner has the straggler's
-/// messages wait behind the marker until the rest is here. So these messages too are taken once, and in order.
-///
-/// The session may move on meanwhile. The rest then follows it from node to node: each one's rest ends only when it has
-/// that of the node before.
+/// The handling of lagging peers, mostly at the destination. `StragglerTracker` describes the protocol.
 extension TakeoverCore {
     package struct MoveKey: Hashable, Sendable {
         package var number: UInt64
@@ -34,7 +23,7 @@ extension TakeoverCore {
         var isMarked: Bool
     }
 
-    // MARK: Who is there
+    // MARK: Known processes
 
     package func id(of name: String) -> NodeID? { self.peers.id(of: name) }
 
@@ -49,9 +38,9 @@ extension TakeoverCore {
         var actions = isNew ? self.onLost(peer, now: now) : []
         self.peers.onJoined(node)
         actions += isNew ? self.takeFromOthers(than: node, now: now) : self.awaitWord(of: peer, now: now)
-        // The broker has given the node a new slot, so tell it again which sessions have the node's marker. Where a
-        // session has left, a restarted node needs none: before it publishes anything it learns of both owners'
-        // subscriptions, and the new owner takes its messages.
+        // The broker has given the node a new slot, so tell it again which sessions have the node's marker. A session
+        // that has already left needs no marker from a restarted node: that node learns the subscriptions of both ends
+        // before it publishes anything, and the destination queues its messages.
         for key in self.departures.sortedKeys {
             if isNew { self.departures[key]?.onNodeStarted(node) }
             guard self.departures[key]?.isPastMarker(of: node) == true else { continue }
@@ -70,7 +59,7 @@ extension TakeoverCore {
         return actions
     }
 
-    /// Sessions refuse stragglers by their names. Those that do so for another process of a node must not refuse this one.
+    /// Sessions reject lagging peers by name. Ends the rejections that were meant for another process with this name.
     private mutating func takeFromOthers(than node: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.stragglings.sortedKeys {
@@ -80,7 +69,7 @@ extension TakeoverCore {
         return actions
     }
 
-    /// The node's process is dead, or away for too long: nothing more comes from it.
+    /// The node's process is dead or has been absent for too long, so no more messages will come from it.
     package mutating func onLost(_ peer: String, now: NIODeadline) -> [Action] {
         guard let node = self.id(of: peer) else { return [] }
         self.peers.onLost(peer)
@@ -88,7 +77,7 @@ extension TakeoverCore {
         var actions: [Action] = []
         for key in self.leftovers.sortedKeys {
             if key.newOwner == peer { self.orphanRoutes(of: key, now: now) }
-            // The node that had the session before may still have some of its messages.
+            // The session's previous source may still have some of this node's messages.
             if self.leftovers[key]?.unsettled.contains(node) == false { actions += self.takeRest(key, node) }
         }
         for key in self.stragglings.sortedKeys {
@@ -102,9 +91,9 @@ extension TakeoverCore {
         return actions
     }
 
-    // MARK: Sessions that have come
+    // MARK: Sessions that have arrived
 
-    /// Notes which nodes may still have messages for a session that is about to be used.
+    /// Records the lagging peers of a session that is about to be used.
     mutating func noteStragglers(
         _ number: UInt64,
         _ oldOwner: String,
@@ -114,7 +103,8 @@ extension TakeoverCore {
         guard let arrival = claim.arrivals[oldOwner], !arrival.isPartial, let transfer = arrival.transfer,
             let receipt = arrival.receipt
         else { return [] }
-        // An old owner that was taken for gone may be back, or come back: it still gets what is for the session.
+        // A source that was declared dead may have returned, or may still return. It still receives the session's
+        // messages.
         let isThere = !arrival.isOldOwnerGone || self.peers.isMember(oldOwner)
         guard isThere || self.id(of: oldOwner) != nil else { return [] }
         let missing = self.peers.known.subtracting(arrival.marked).union(transfer.stragglers)
@@ -146,15 +136,15 @@ extension TakeoverCore {
         }
         guard isLeftOut else { return [] }
         let names = Set(nodes.filter(\.value.isLeftOut).keys.map(\.name))
-        // The old owner's link may have broken after a marker had come here. What is behind the marker must wait as well.
-        // A restarted node has sent none: if the old owner knew it before the session left, it waits for one.
+        // The source's link may have broken after a marker arrived here. The messages behind that marker must wait too.
+        // A restarted node has sent no marker; the source waits for one if it knew that node before the session left.
         let early = missing.intersection(arrival.marked).subtracting(receipt.restarted).sorted()
         return [.leaveOut(number, oldOwner: oldOwner, names)]
             + early.flatMap { self.onStragglerMarker(key, $0.name, now: now) }
     }
 
-    /// A straggler claims the session itself. It would then send its marker for this new move too early, so its claim
-    /// waits until the session takes its messages.
+    /// Defers a lagging peer's own claim until the session accepts its messages. The peer would otherwise send its
+    /// marker for the new migration too early.
     mutating func holdsBack(_ claim: TakeoverMessage.Claim, from peer: String) -> Bool {
         guard let node = self.id(of: peer) else { return false }
         return self.stragglings.hold(claim, from: node)
@@ -170,9 +160,9 @@ extension TakeoverCore {
         guard let straggling = self.stragglings[key], let state = straggling.nodes[node],
             self.isKnown(node), self.peers.linked.contains(node.name)
         else { return [] }
-        // An old owner that is ready has not got the marker, even if it has come here.
-        // One that is taken for dead says nothing. Its stand-in does not have this session's routes, so from now on nobody else may
-        // get the straggler's messages.
+        // A source that reports `ready` lacks the marker, even if the marker has arrived here. A source that is
+        // declared dead reports nothing, and its promoted replica lacks this session's routes, so no other node may be
+        // receiving the lagging peer's messages.
         let isForsaken = state.isLeftOut && !state.isMarked && !self.peers.isMember(key.oldOwner)
         // If the backlog has arrived, only the marker is missing, and it may have been lost with an earlier link.
         guard state.isReady || state.isGiven || isForsaken else { return [] }
@@ -188,12 +178,12 @@ extension TakeoverCore {
         guard let node = self.id(of: origin), let found = self.stragglings[key]?.nodes[node], found.isLeftOut,
             !found.isMarked
         else { return [] }
-        // Do not wait for a rest that will not come.
+        // Do not wait for a backlog that will not arrive.
         guard self.peers.isReachable(key.oldOwner, now: now) || found.isGiven else {
             return self.takeFrom(key, node, now: now)
         }
         self.stragglings.onMarker(of: node, key, until: now + self.settings.holdTimeout)
-        // Also if the rest is here: it may still be on its way to the session's shard.
+        // Pause even if the backlog has arrived, because it may not have reached the session's shard yet.
         return [.hold(origin)] + (found.isGiven ? self.takeFrom(key, node, now: now) : [])
     }
 
@@ -218,7 +208,7 @@ extension TakeoverCore {
         return [add] + (isOver ? self.takeFrom(key, node, now: now) : [])
     }
 
-    /// The session takes a node's messages from now on. The old owner may still pass on earlier ones.
+    /// Makes the session accept a node's messages from now on. The source may still forward earlier ones.
     private mutating func takeFrom(_ key: MoveKey, _ node: NodeID, now: NIODeadline) -> [Action] {
         guard let found = self.stragglings[key]?.nodes[node] else { return [] }
         var actions: [Action] = []
@@ -229,7 +219,7 @@ extension TakeoverCore {
         }
         if found.isGiven, let clientID = self.stragglings[key]?.clientID {
             let wasLast: Bool = self.stragglings.remove(node, from: key)
-            // An old owner that is no longer known has died without forwarding everything.
+            // A source that is no longer known has died without forwarding everything.
             if wasLast, let session = self.moves.takePostponed(clientID, key), let source = self.id(of: key.oldOwner) {
                 self.moves.note(session, from: source, now: now)
             }
@@ -240,7 +230,7 @@ extension TakeoverCore {
         return actions
     }
 
-    /// The old owner is dead, and with it the rest.
+    /// The source is dead, so it will forward no more backlogs.
     private mutating func endStraggling(_ key: MoveKey, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for node in self.stragglings[key]?.nodes.keys.sorted() ?? [] {
@@ -272,7 +262,7 @@ extension TakeoverCore {
         self.stragglings.onLinkDown(node)
     }
 
-    /// An old owner is declared dead: messages that wait for its rest go on.
+    /// A source is declared dead, so the messages that wait for its backlogs are released.
     mutating func onOldOwnerGone(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.stragglings.sortedKeys where key.oldOwner == peer {
@@ -291,7 +281,8 @@ extension TakeoverCore {
             actions += self.takeFrom(key, node, now: now)
             guard wasHeld else { continue }
             RecoveryBranch.forwardedBacklogTimesOut.mark()
-            // The old owner does not answer. Do not have the node's messages wait as long again for its other sessions.
+            // The source is unresponsive. Do not pause the node's messages as long again for each of its other
+            // sessions.
             for other in self.stragglings.sortedTimedKeys where other.oldOwner == key.oldOwner {
                 actions += self.takeFrom(other, node, now: now)
             }

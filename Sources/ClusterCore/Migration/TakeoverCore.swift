@@ -1,143 +1,179 @@
 package import DunlinClusterTypes
 package import NIOCore
 
-/// Decides which node has a client's session, and brings it there.
+/// Decides which node has a client's session, and migrates the session there.
 ///
-/// No node decides for the others. The node to which a client connects *claims* the client's session from all nodes it
-/// is linked to, and connects the client when all have answered. A silent node is waited for only briefly, unless it
-/// may have the session (see `OwnerDirectory`): then until it answers or is declared dead.
+/// A client may connect to any node, and no node decides for the others. The node to which the client connects is the
+/// *destination*. It sends a *claim* to all linked peers, and sends CONNACK when they have responded. The node that
+/// holds the session is the *source*. Publishers on all nodes continue meanwhile, so both ends must agree on who queues
+/// each message. Every node therefore inserts a *marker* at the same position in its streams to both of them.
 ///
-/// The node that has the session is its *old owner*, the one that claims it the *new owner*. The old owner ends the old
-/// connection and says what the session is subscribed to; the new owner subscribes to the same. From then on both get
-/// the same messages. Every node puts a *marker* at the same place into what it sends to both: the old owner takes what
-/// comes before the marker, the new owner what follows it.
+/// The invariant: the source queues the messages before each node's marker, and the destination those after it. Each
+/// QoS 1 or 2 message is thus queued once, in its publisher's order. Markers do not apply to shared subscriptions,
+/// where the selected member always receives the message. QoS 0 messages are not migrated.
 ///
-/// When the old owner has all markers, it sends the session. It keeps a copy, and collects messages for it, until the
-/// new owner has stored the session. If the new owner dies before that, the session goes on at the old owner.
+/// ```text
+/// destination                   source                    every other node
+///   │── claim ───────────────────▶│── (sent to all) ──────────▶│
+///   │◀───────────────────────────── answer: no session ────────│
+///   │◀── subscriptions ───────────│  the old connection is closed
+///   │   (subscribes)              │
+///   │── cut ─────────────────────▶│── (sent to all) ──────────▶│  "send your marker"
+///   │◀── marker ──────────────────│◀───────────── marker ──────│  once its publishers see the new routes
+///   │── marker ──────────────────▶│
+///   │◀────────────────────────────────────────── marker ───────│
+///   │◀── state ───────────────────│  after all markers have arrived
+///   │   (sends CONNACK, stores)   │
+///   │── taken ───────────────────▶│  deletes the session
+/// ```
 ///
-/// Two claims may cross. The one with the higher epoch wins, at the same epoch that of the higher node name, and the
-/// other connection is refused. A session that has settled yields to every claim, as it does between two connections to
-/// one node.
+/// Before it sends `state`, the source also waits up to 5 s for its peers to acknowledge the client's unreleased QoS 2
+/// messages, as it does before PUBREC. `Arrival` and `Departure` hold the phases at the two ends, and `Settings` the
+/// timeouts.
 ///
-/// A value without IO or clock. Each input returns the actions to carry out, in order.
+/// Two claims for one client can cross. Each has an epoch from a hybrid logical clock. The higher epoch wins, then the
+/// higher node name, and the other connection is refused. A node refuses a lower claim at once and defers a higher one,
+/// so claims wait only for earlier ones and cannot deadlock. An established session yields to every later claim, as it
+/// does between two connections to one node.
+///
+/// Failures:
+/// - A peer does not respond. The claim waits briefly, or longer if the peer may have the session
+///   (`TakeoverCore+owners.swift`). `BypassCore` shortens the wait. A session that turns up later is merged with the
+///   client's new one.
+/// - A third node cannot send its marker. The migration continues without it (`StragglerTracker`).
+/// - The destination cancels, stalls or is declared dead. The source has kept the session and its incoming messages
+///   until `taken`, so it resumes the session. A replicated destination may have stored it, so the source first waits
+///   for that replica (`TakeoverCore+standIns.swift`).
+/// - The source stalls. The destination sends `cancelled` and refuses the client.
+/// - The source is declared dead. The destination continues with the subscriptions and the messages that it has
+///   received, unless the source's promoted replica supplies the whole session.
+/// - Either end was wrongly declared dead. The source then tells the destination to claim again (`ClaimEndings`), or
+///   the destination repeats its claim with the same number. The migration restarts.
+///
+/// A deep queue is copied before the subscriptions (`PagePuller`). The same protocol also moves sessions without a
+/// connecting client, for a merge or at shutdown. Such a claim is a *transfer*.
+///
+/// A value without I/O or clock. Each input returns the actions that `TakeoverShell` must carry out, in order.
 package struct TakeoverCore: Sendable {
     package struct Settings: Hashable, Sendable {
-        /// How long a new owner waits for a node that does not answer, unless that node may have the session.
+        /// How long the destination waits for a peer's response, unless that peer may have the session.
         package var answerTimeout = TimeAmount.seconds(1)
         /// The interval between calls of `onSilenceCheck`.
         package var silenceCheckInterval: TimeAmount = .milliseconds(30)
-        /// How long a new owner waits for a silent node that may have the session. It counts from when the node fell
-        /// silent, and ends when the node is declared dead.
+        /// How long the destination waits for an unresponsive peer that may have the session. The wait counts from when
+        /// the peer became unresponsive, and ends when it is declared dead.
         package var ownerTimeout = TimeAmount.seconds(11)
-        /// How long to wait for markers. Generous: without the marker, earlier messages are lost. Dead nodes are
-        /// declared so before.
+        /// How long to wait for markers. It is generous, so that a dead node is declared dead first: without a marker,
+        /// earlier messages are lost.
         package var markerTimeout = TimeAmount.seconds(5)
-        /// How long a new owner waits for the next part of a session. The old owner may be waiting for markers
+        /// How long the destination waits for the next part of a session. The source may be waiting for markers
         /// meanwhile.
         package var partTimeout = TimeAmount.seconds(10)
         /// How long the source waits for the next step of a migration before it takes the session back.
         package var giveTimeout = TimeAmount.seconds(15)
-        /// The same for the confirmation of a session that it has sent. A destination whose disk fails must have stepped
-        /// aside by then, so that the client resumes its replica instead of this older copy.
+        /// The same for the confirmation of a session that it has sent. A destination whose disk fails must have
+        /// stopped by then, so that the client resumes the session in its replica instead of this older copy.
         package var confirmationTimeout: TimeAmount = .seconds(20)
-        /// Whether it then takes the session back from a node that is linked. That one may be waiting for a backup.
+        /// Whether the source takes a sent session back after that timeout even though the destination is linked. The
+        /// destination may be waiting for a replica node.
         package var takesBack = true
-        /// How long a session refuses a straggler's messages once the straggler is linked again. After that it takes
-        /// them, marker or not.
+        /// How long a session rejects a lagging peer's messages once that peer is linked again. Afterwards it accepts
+        /// them even without a marker.
         package var stragglerTimeout = TimeAmount.seconds(10)
-        /// How long a straggler's messages wait behind its marker for the earlier ones, which the old owner passes on.
+        /// How long a lagging peer's messages wait behind its marker for the earlier ones that the source forwards.
         package var holdTimeout = TimeAmount.seconds(2)
-        /// How long a new owner waits for the stand-in of a dead node that had the session.
+        /// How long a migration waits for the promoted replica of a failed node that may have the session.
         package var standInTimeout = TimeAmount.seconds(5)
-        /// How long a node that is about to end waits for a peer to claim the next of the sessions it was offered.
+        /// How long a stopping node waits for a peer to claim the next of the sessions offered to it.
         package var offerTimeout = TimeAmount.seconds(3)
         package var paging: PagingSettings = PagingSettings()
 
         package init() {}
     }
 
-    /// Why a client is not connected.
+    /// Why a client's connection is refused.
     package enum Refusal: Hashable, Sendable {
         /// The client has connected to another node at the same time.
         case superseded
         case notAuthorized
         /// Its session is at a node that does not hand it over.
         case unavailable
-        /// Its session is at a node that took this one for dead meanwhile: claim it again.
+        /// The node with its session has declared this node dead in the meantime, so the claim must be repeated.
         case interrupted
     }
 
-    /// What the broker of this node knows of a session that another node claims.
+    /// What this node's broker found when it looked for a session that another node claims.
     package enum Fenced: Hashable, Sendable {
         case none
-        /// The client has connected here as well, and this node claims the session or is about to.
+        /// The client has connected here as well, and this node is claiming the session or is about to.
         case claiming
         case notAuthorized
-        /// - Parameter earlier: the number of the move that brought it here, if stragglers may still have messages from
-        ///   before it.
+        /// - Parameter earlier: the number of the migration that brought the session here, if that still has lagging
+        ///   peers.
         case held(epoch: UInt64, subscriptions: ByteBuffer, earlier: UInt64? = nil)
     }
 
     package enum Action: Hashable, Sendable {
         case send(TakeoverMessage, to: String)
-        /// Have this node's next epochs be above a peer's.
+        /// Make this node's next epochs higher than a peer's.
         case observe(epoch: UInt64)
         case paging(PageAction)
-        // At the old owner.
-        /// Find the session and end its connection; `onFenced` follows.
+        // At the source.
+        /// Find the session and close its connection; `onFenced` follows.
         case fence(ClaimKey, TakeoverMessage.Claim)
         /// Call `onRetry` shortly.
         case retry(TakeoverMessage.Claim, from: String)
         case markerForDeparting(ClaimKey, origin: String)
         /// Encode the session when it has all messages from before the markers; `onCaptured` follows.
         case capture(ClaimKey)
-        /// The new owner has it. If its routes stay, `takeRest` and `forget` follow.
+        /// The destination has the session. If its routes stay, `takeRest` and `forget` follow.
         case leave(ClaimKey, keepsRoutes: Bool)
-        /// Hand out what a straggler has sent before its marker; `onRestTaken` follows.
+        /// Encode the messages that a lagging peer sent before its marker; `onRestTaken` follows.
         case takeRest(ClaimKey, node: NodeID)
-        /// The same before the new owner has the session, so the broker keeps a copy; `onEarlyRestTaken` follows.
+        /// The same before the destination has confirmed the session, so the broker keeps a copy; `onEarlyRestTaken`
+        /// follows.
         case takeEarlyRest(ClaimKey, node: NodeID)
         /// Replaces `takeRest` once the destination has stopped or failed; `onRestRedirected` follows.
         case redirectRest(ClaimKey, node: NodeID)
         case forget(ClaimKey)
         case takeBack(ClaimKey)
         // At any node.
-        /// Call `onQuiesced` when this node's publishers see the new owner's routes, and all that they published before
-        /// has come to the links. The routes are there with change `tableSequence` of the new owner's table.
+        /// Call `onQuiesced` when this node's publishers see the destination's routes and all their earlier messages
+        /// have reached the links. Change `tableSequence` of the destination's table contains the routes.
         case quiesce(ClaimKey, oldOwner: String, tableSequence: UInt64)
-        // At the new owner.
-        /// Subscribe to what the session is subscribed to at its old owner; `onInstalled` follows.
+        // At the destination.
+        /// Add routes for the session's subscriptions; `onInstalled` follows.
         case install(UInt64, oldOwner: String, ByteBuffer)
         case markerForArriving(UInt64, oldOwner: String, origin: String)
-        /// A part of the session; `onWhole` follows the last.
+        /// Add a part of the session state; `onWhole` follows the last part.
         case absorb(UInt64, oldOwner: String, ByteBuffer, isLast: Bool)
         case abandon(UInt64, oldOwner: String)
-        /// Before `finish`: the session takes no message of these nodes until `takeFrom`.
+        /// Precedes `finish`. The session rejects messages from these nodes until `takeFrom`.
         case leaveOut(UInt64, oldOwner: String, Set<String>)
-        /// Add messages that the old owner passes on for a straggler.
+        /// Add the messages of a lagging peer that the source has forwarded.
         case addRest(UInt64, oldOwner: String, clientID: String, ByteBuffer, isLast: Bool)
         case takeFrom(UInt64, node: String)
-        /// Nothing more comes from the old owner.
+        /// The source will forward nothing more.
         case endMove(UInt64, oldOwner: String)
-        /// Have a node's messages wait from here on. `release` lets them go on once the messages added before are in
-        /// their session.
+        /// Pause a node's messages from here on. `release` resumes them once the messages that were added earlier are
+        /// in their session.
         case hold(String)
         case release(String)
-        /// Tell the peer which sessions are here, by `owned` messages.
+        /// List this node's sessions to the peer, in `owned` messages.
         case tell(String)
-        /// Two nodes have a session of one client. If the one here is newer, call `onUnion`; if it is older, tell the
-        /// peer of it.
+        /// A client may have sessions on two nodes. Call `onUnion` if the one here is newer, and announce it to the
+        /// peer if it is older.
         case compare(HeldSession, peer: String)
-        /// Make an empty session for one that the peer gives away, and call `onUnion`, unless the client has a session
-        /// here.
+        /// Create an empty session for one that the peer offers and call `onUnion`, unless the client already has a
+        /// session here.
         case adopt(OfferedSession, peer: String)
-        /// End a session of this stand-in's owner: it had left that one.
+        /// In a promoted replica, delete a session that had already migrated away from the primary.
         case discard(OfferedSession)
-        /// No offered session will be claimed any more.
+        /// No further offered session will be claimed.
         case offersOver
-        /// Log that clients wait for a silent node that may have their sessions, or have stopped waiting.
+        /// Log that clients are waiting for an unresponsive node that may have their sessions, or have stopped waiting.
         case noteSilence(of: String, isOver: Bool)
-        /// Connect the client or refuse it; `onStored` follows when what has arrived is stored.
+        /// Accept or refuse the client; `onStored` follows when the sessions that have arrived are stored.
         case finish(UInt64, oldOwners: [String], Refusal?)
     }
 
@@ -147,26 +183,26 @@ package struct TakeoverCore: Sendable {
         package var isNew: Bool
         /// Nodes that have not answered.
         package var awaited: Set<String>
-        /// Until then the claim waits for all of them, afterwards only for `owners`.
+        /// Until then the claim waits for all of `awaited`, and afterwards only for `owners`.
         var deadline: NIODeadline
         var isOverdue = false
         var requiresAllAnswers: Bool = false
-        /// Silent nodes that may have the session, and until when the claim waits for each.
+        /// The nodes that may have the session, and until when the claim waits for each.
         var owners: [String: NIODeadline] = [:]
-        /// The old owner offered the session, so only that node was asked. The others must be told where the session
-        /// is.
+        /// The source offered the session, so no other node was asked. The others must be told where the session is.
         var isOffered = false
         /// Nodes that were asked, and those that have answered.
         var asked: Set<String> = []
         var answered: Set<NodeID> = []
-        /// Nodes whose copies have the session, and until when the claim waits for a stand-in once they are dead.
+        /// The primaries whose replicas contain the session, and until when the claim waits for each to respond or to
+        /// be replaced by its promoted replica.
         var copies: [NodeID: NIODeadline] = [:]
-        /// The session may have moved to a node that had answered already.
+        /// The session may have migrated to a node that had already responded.
         var isOvertaken = false
         var arrivals: [String: Arrival] = [:]
         var paging: PagedClaim = PagedClaim()
         var refusal: Refusal?
-        /// Other nodes' claims with a higher epoch. They have their turn when this one is over.
+        /// Other nodes' claims with a higher epoch, which are processed when this claim ends.
         var held: [(from: String, claim: TakeoverMessage.Claim)] = []
 
         var number: UInt64 { self.message.number }
@@ -186,14 +222,15 @@ package struct TakeoverCore: Sendable {
     var endings = ClaimEndings()
     var stragglings = StragglerTracker()
     var leftovers = LeftoverTable()
-    /// Stand-ins of dead nodes, by whom they stand in for.
+    /// The names of the promoted replicas, by primary.
     var standIns: [NodeID: String] = [:]
     var moves = RecentMoves()
-    /// Old owners store the backlogs of stragglers, and their replicas can be merged without duplicates.
+    /// Sources store the backlogs of lagging peers in residual queues, and their replicas can be merged without
+    /// duplicates.
     package var keepsRemnants: Bool = false
-    /// Sessions that this node gives away; nil unless it is about to end.
+    /// The sessions that this node is offering to its peers; nil unless it is stopping.
     var offers: Offers?
-    /// Who has taken them, by client, until the client's next claim.
+    /// The nodes that have taken those sessions, by client. An entry lasts until the client's next claim.
     var givenAway: [String: NodeID] = [:]
     /// When a peer last took a session while this node was offering its sessions.
     package internal(set) var lastOfferTakenAt: NIODeadline?
@@ -213,13 +250,13 @@ package struct TakeoverCore: Sendable {
         self.bypass = BypassCore(epoch: epoch)
     }
 
-    /// Sessions that are on their way to this node or from it.
+    /// The number of migrations to and from this node.
     package var movingCount: Int { self.claims.count + self.departures.count }
 
-    /// Whether so many sessions are on their way that they should share writes and timers.
+    /// Whether so many sessions are migrating that they should share writes and timers.
     package var isBusy: Bool { self.movingCount >= 16 }
 
-    /// Sessions that have moved while stragglers may still have messages for them.
+    /// The number of finished migrations for which lagging peers may still have messages.
     package var stragglingCount: Int { self.stragglings.count + self.leftovers.count }
 
     // MARK: Messages
@@ -272,15 +309,16 @@ package struct TakeoverCore: Sendable {
         case .offer(let sessions):
             return sessions.map { .adopt($0, peer: peer) }
         case .copy(let number, let owner):
-            // A stand-in keeps no copies: it has given the session to that node, which may have answered before.
+            // A promoted replica holds no replicas. It has handed the session to that node, which may already have
+            // responded.
             if self.standIns.values.contains(peer) { self.claims[number]?.isOvertaken = true }
             return self.onCopy(number, of: owner, now: now)
         case .givenAway(let number, let owner):
-            // That node may have answered before it took the session.
+            // That node may have responded before it took the session.
             self.claims[number]?.isOvertaken = true
             return self.onCopy(number, of: owner, now: now)
         case .moved(let sessions):
-            // One that is on its way to another node will be united with the sender's.
+            // A session that is already migrating to another node will be merged with the sender's.
             return sessions.filter { !self.departures.contains(client: $0.clientID) }.map { .discard($0) }
         case .bypass(let content):
             return self.onBypassMessage(content, from: peer, now: now)
@@ -296,19 +334,19 @@ package struct TakeoverCore: Sendable {
             return []
         case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy, .barrierPassed, .heldReplicas,
             .absences, .claims, .ended:
-            // `TakeoverShell` has passed it on.
+            // `TakeoverShell` has already handled these.
             return []
         }
     }
 
-    /// Puts this node's marker into what it sends to both owners. The new owner takes what this node publishes from now
-    /// on.
+    /// Inserts this node's marker into its streams to the source and the destination. The destination queues the
+    /// messages that are published here from now on.
     package mutating func onQuiesced(_ key: ClaimKey, oldOwner: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for peer in [oldOwner, key.newOwner] where peer != self.name {
             actions.append(.send(.marker(key, oldOwner: oldOwner), to: peer))
         }
-        // Before anything else happens: a session here must not take the messages that follow.
+        // Apply the marker here at once: a departing session must not queue the messages that follow.
         return actions + self.onMarker(key, oldOwner: oldOwner, origin: self.name, now: now)
     }
 
@@ -347,7 +385,7 @@ package struct TakeoverCore: Sendable {
 
     // MARK: Time
 
-    /// When to call `onTime`; nil if nothing is waited for.
+    /// When to call `onTime`; nil if there is no deadline.
     package var nextDeadline: NIODeadline? {
         var first: NIODeadline?
         func note(_ deadline: NIODeadline) { first = min(first ?? deadline, deadline) }
@@ -374,12 +412,12 @@ package struct TakeoverCore: Sendable {
                 actions += self.captureIfMarked(key)
             } else if departure.deadline <= now {
                 self.departures[key]?.deadline = now + self.settings.giveTimeout
-                // A node that was restarted meanwhile is linked, but will never answer for its last process.
+                // A destination that has restarted is linked, but will never respond for its previous process.
                 let mayTakeBack = self.settings.takesBack || !departure.isSent || departure.awaitsStandIn
                 if mayTakeBack || !self.peers.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
             }
         }
-        // Only claims that are due: many clients may wait for one node.
+        // Only the claims that are due, because many clients may be waiting for one node.
         let due: [UInt64] = self.claims.sortedNumbers { $0.nextDeadline.map { $0 <= now } == true }
         for number in due { actions += self.onTime(number, now) }
         actions += self.onPagingTime(now)
@@ -388,10 +426,10 @@ package struct TakeoverCore: Sendable {
 }
 
 extension ClaimKey {
-    /// No process with a higher boot epoch can have made the claim, as its numbers begin with that epoch.
+    /// The highest boot epoch that can have made the claim. A process's claim numbers begin with its epoch.
     var bootEpochMax: UInt64 { self.number >> 16 }
 
-    /// Any fixed order: the same inputs must give the same outputs.
+    /// An arbitrary but fixed order, so that the same inputs give the same outputs.
     static func order(_ left: ClaimKey, _ right: ClaimKey) -> Bool {
         (left.newOwner, left.number) < (right.newOwner, right.number)
     }

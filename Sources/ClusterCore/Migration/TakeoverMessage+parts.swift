@@ -3,7 +3,7 @@ package import NIOCore
 
 /// Splits content that is too long for one message.
 extension TakeoverMessage {
-    /// Cuts an encoded session into parts for one message each.
+    /// Splits an encoded session into parts that fit into one message each.
     package static func parts(of bytes: ByteBuffer) -> [ByteBuffer] {
         var rest = bytes
         var parts: [ByteBuffer] = []

@@ -1,7 +1,7 @@
 package import DunlinClusterTypes
 package import NIOCore
 
-/// Names one claim in the whole cluster: the node that made it, and its number there.
+/// Identifies a claim throughout the cluster, by its destination and its number there.
 package struct ClaimKey: Hashable, Sendable {
     package var newOwner: String
     package var number: UInt64
@@ -12,15 +12,16 @@ package struct ClaimKey: Hashable, Sendable {
     }
 }
 
-/// What nodes tell each other about a client's session. `docs/internals/link-protocol.md` describes every byte.
+/// The control messages that nodes exchange about sessions and failovers. `docs/internals/link-protocol.md` specifies
+/// their encoding.
 ///
-/// Each travels in a control frame, in order with the sender's messages and table changes, and is taken in once.
+/// Each travels in a control frame, in order with the sender's messages and table changes, and is processed once.
 package enum TakeoverMessage: Hashable, Sendable {
     /// A client has connected to the sender.
     package struct Claim: Hashable, Sendable {
         package var number: UInt64
         package var epoch: UInt64
-        /// The client starts anew, so its old session is to be discarded.
+        /// The client has requested a clean start, so its old session is to be discarded.
         package var discards: Bool
         package var clientID: String
         package var userName: String?
@@ -28,7 +29,7 @@ package enum TakeoverMessage: Hashable, Sendable {
         package var isTransfer: Bool
         /// The sender already has a session for the client, so finding one there later proves nothing about this claim.
         package var isMerge: Bool = false
-        /// The sender has a remnant of the client, which looks like a session after a restart or failover.
+        /// The sender has a residual queue for the client, which looks like a session after a restart or failover.
         package var hasRemnant: Bool = false
         /// See `SessionClaim.deletionStamp`. Link version 3 cannot carry it.
         package var deletionStamp: Int64?
@@ -51,7 +52,8 @@ package enum TakeoverMessage: Hashable, Sendable {
     }
 
     package enum Verdict: UInt8, Hashable, Sendable {
-        /// The sender has no session of the client. With an epoch above 0: it took the receiver for dead, and may have one.
+        /// The sender has no session for the client. With a nonzero epoch, it had declared the receiver dead and may
+        /// have one.
         case none = 0
         /// The client has connected to the sender as well, and that connection stays.
         case refused = 1
@@ -60,60 +62,60 @@ package enum TakeoverMessage: Hashable, Sendable {
     }
 
     case claim(Claim)
-    /// The answer to a claim if no session moves.
+    /// The response to a claim if no session migrates.
     case answer(claim: UInt64, Verdict, epoch: UInt64)
-    /// The answer to a claim if a session moves: its subscriptions, in parts. The stragglers must not send their
-    /// markers yet.
+    /// The response to a claim if a session migrates: its subscriptions, in parts. The listed lagging peers must not be
+    /// asked for their markers yet.
     case subscriptions(claim: UInt64, epoch: UInt64, isLast: Bool, stragglers: [NodeID], ByteBuffer)
-    /// Asks for the receiver's marker. The new owner has subscribed in this change of its table, so the marker comes
-    /// once the receiver has applied it.
+    /// Requests the receiver's marker. This change of the destination's table contains the session's routes, so the
+    /// receiver must apply it first.
     case cut(claim: UInt64, oldOwner: String, tableSequence: UInt64)
-    /// The marker: the old owner takes what the sender has sent before it, the new owner what follows.
+    /// The source queues the sender's messages before this point, and the destination those after it.
     case marker(ClaimKey, oldOwner: String)
-    /// The session, in parts. The stragglers are nodes whose markers the old owner has not got.
+    /// The session state, in parts, with the lagging peers whose markers the source lacks.
     case state(claim: UInt64, isLast: Bool, stragglers: [NodeID], ByteBuffer)
-    /// The new owner has stored the session. The old owner must pass on what these stragglers send before their
+    /// The destination has stored the session. The source must forward what these lagging peers send before their
     /// markers.
     case taken(claim: UInt64, stragglers: [NodeID])
-    /// The new owner does not want the session.
+    /// The destination does not want the session.
     case cancelled(claim: UInt64)
-    /// The sender's sessions, told when a link is made. A node with a newer session of the same client claims the older
-    /// one.
+    /// The sender's sessions, which it lists on a new link. A node with a newer session for the same client claims the
+    /// older one.
     case owned([HeldSession])
-    /// Sessions of absent clients, for the receiver to claim: the sender is about to end.
+    /// Sessions of offline clients that the receiver should claim, because the sender is stopping.
     case offer([OfferedSession])
-    /// The old owner is linked with a straggler again, which may now be asked for its marker.
+    /// The source is linked with a lagging peer again, which may now be asked for its marker.
     case ready(claim: UInt64, straggler: NodeID)
-    /// What the old owner has got from a straggler before its marker, in parts. Without a marker, nothing more will
-    /// come.
+    /// The backlog that the source has received from a lagging peer before its marker, in parts. If `isMarked` is
+    /// false, no marker will follow.
     case rest(claim: UInt64, straggler: NodeID, isMarked: Bool, isLast: Bool, ByteBuffer)
-    // Between nodes that can be backups only.
-    /// Comes before the answer to a claim: the sender has a copy of a node's sessions, and the claimed one is among them.
+    // Only between nodes that replicate.
+    /// Precedes the response to a claim: the sender has a replica of `owner` that contains the claimed session.
     case copy(claim: UInt64, owner: NodeID)
-    /// The sender has opened such a copy.
+    /// The sender has promoted a replica.
     case standIn(StandInNotice)
-    /// The stand-in is not needed any more.
+    /// A promoted replica has ended.
     ///
-    /// - Parameter isDone: all sessions have moved to other nodes. Otherwise the owner has them.
+    /// - Parameter isDone: all its sessions have migrated to other nodes. Otherwise the primary has them.
     case standInOver(NodeID, isDone: Bool)
-    /// To a stand-in: these sessions had left its owner for the sender.
+    /// To a promoted replica: these sessions had already migrated from its primary to the sender.
     case moved([OfferedSession])
-    /// Another node than the receiver has a copy of all that the sender has stored up to this batch.
+    /// A node other than the receiver has a replica of everything that the sender has stored up to this batch.
     case copiedElsewhere(batch: UInt64)
-    /// By name, members whose sessions have moved to other nodes by a stand-in that is over. The last thing that a node
-    /// tells of stand-ins when a link is made.
+    /// The completed failovers, by member name. It is the last message about failovers on a new link.
     case successors([String: LinkHello.Successor])
-    /// The sender's backups that are in step. If it dies, the first one that lives opens its copy.
+    /// The sender's in-sync replica nodes. If it dies, the first of them that is alive promotes its replica.
     case backups([NodeID])
-    /// The sender has no copy of this node that it could open, so the next backup need not wait for it.
+    /// The sender has no replica of this node that it could promote, so the next replica node need not wait for it.
     case noCopy(owner: NodeID)
-    /// From a stand-in whose wills all its peers have taken in: asks when they are in the sessions that move to the receiver.
+    /// From a promoted replica whose peers have acknowledged its wills: asks when the wills have also reached the
+    /// sessions that are migrating to the receiver.
     case barrier(UInt64)
-    /// The answer.
+    /// The response to `barrier`.
     ///
-    /// - Parameter wasStraggler: a session had to wait for its old owner to pass on the stand-in's messages.
+    /// - Parameter wasStraggler: a session had to wait for its source to forward the promoted replica's messages.
     case barrierPassed(UInt64, wasStraggler: Bool)
-    /// Comes before the answer to a claim: the sender has offered the session, and that node has taken it.
+    /// Precedes the response to a claim: the sender has offered the session, and `owner` has taken it.
     case givenAway(claim: UInt64, owner: NodeID)
     /// Several claims, in order.
     case claims([Claim])
@@ -131,26 +133,26 @@ package enum TakeoverMessage: Hashable, Sendable {
     case flush(UInt64)
     /// The response, with the number of the request.
     case flushed(UInt64)
-    /// Lets claims finish without the answer of a silent peer.
+    /// Lets claims finish without the response of an unresponsive peer.
     case bypass(BypassMessage)
-    /// The response to the last part of a `rest`. The old owner redirects the messages unless they are stored.
+    /// The response to the last part of a `rest`. The source redirects the messages unless they are stored.
     case restStored(claim: UInt64, straggler: NodeID, isStored: Bool)
-    /// The sender has no sessions for other clients than these.
+    /// The sender has sessions only for these clients.
     case census(ClientCensus)
 }
 
 extension TakeoverMessage {
-    /// Whether it still counts if the receiver is declared dead before it arrives, and comes back.
+    /// Whether the message remains valid if the receiver is declared dead before it arrives, and then returns.
     package var isLasting: Bool {
         switch self {
         case .marker, .rest, .noSessions, .restStored: true
-        // The receiver may not have taken the sender for dead. Then it does not ask again, and its client waits.
+        // The receiver may not have declared the sender dead. It then does not repeat its claim, and its client waits.
         case .answer(_, let verdict, let epoch): verdict != .none || epoch == 0
         default: false
         }
     }
 
-    /// About how many bytes of a session go into one message.
+    /// The approximate number of a session's bytes in one message.
     package static let partBytes = 128 << 10
 
     /// `PageMessage.Kind` has the values from 32 to 39.

@@ -1,11 +1,14 @@
-/// Decides when a claim may rely on `OwnerDirectory` instead of a silent peer's answer.
+/// Decides when a claim may rely on `OwnerDirectory` instead of an unresponsive peer's response. This is a *bypass*.
 ///
-/// The directory is complete for a peer that has listed its sessions and awaits this node's answer before it accepts a
-/// client. If two nodes stopped waiting for each other, a client that moves between them would not find its session.
-/// A node therefore announces a bypass through a third node, the *witness*. The witness's notice precedes its answers to
-/// the silent node's later claims, so that node distrusts its directory in time, even if the direct link is stalled.
+/// The directory is complete for a peer that has listed its sessions and awaits this node's response before it accepts
+/// a client. If two nodes bypassed each other, a client that moves between them would not find its session. A node
+/// therefore announces a bypass through a third node, the *witness*. The witness's notice precedes its responses to the
+/// unresponsive node's later claims, so that node distrusts its directory in time, even if the direct link is stalled.
 ///
-/// The round trip to the witness also keeps a node from mistaking its own stall for a peer's.
+/// A bypass is requested if, at three consecutive checks, some claim lacks only that peer's response and the peer has
+/// responded to none in between. The round trip to the witness also keeps a node from mistaking its own stall for a
+/// peer's. The peer still receives all claims, and its next response ends the bypass. `TakeoverCore.canBypass` decides
+/// which claims may use it.
 package struct BypassCore: Sendable {
     private struct Peer: Sendable {
         /// The numbers of the latest queries.
@@ -29,7 +32,7 @@ package struct BypassCore: Sendable {
     /// By peer, the consecutive checks at which a claim awaited it alone, since its last answer.
     private var failedChecks: [String: Int] = [:]
     private var peers: [String: Peer] = [:]
-    /// By silent peer.
+    /// By unresponsive peer.
     private var bypasses: [String: Bypass] = [:]
     private var lastNumber: UInt64
 
@@ -93,7 +96,7 @@ package struct BypassCore: Sendable {
 
     /// A claim's age is no evidence: under load all answers are late, and some peer is always the last.
     ///
-    /// - Parameter silent: the peers whose answer is the only one that some claim lacks.
+    /// - Parameter silent: the peers whose response is the only one that some claim lacks.
     mutating func onCheck(silent: Set<String>) -> [TakeoverCore.Action] {
         let previous: [String: Int] = exchange(&self.failedChecks, with: [:])
         var actions: [TakeoverCore.Action] = []

@@ -9,7 +9,7 @@ package struct BypassMessage: Hashable, Sendable {
         case incomplete = 2
         /// To a witness: the sender wants to bypass `node`.
         case request = 3
-        /// From the witness to the silent node: `node` bypasses it.
+        /// From the witness to the unresponsive node: `node` bypasses it.
         case notice = 4
         /// From the witness, with the number of the request: the notice to `node` is queued.
         case grant = 5

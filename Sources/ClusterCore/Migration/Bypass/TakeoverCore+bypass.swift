@@ -1,7 +1,7 @@
 import DunlinClusterTypes
 import NIOCore
 
-/// Finishes claims without the answer of one silent peer that cannot have the session.
+/// Finishes claims without the response of one unresponsive peer that cannot have the session.
 extension TakeoverCore {
     /// Exempts a claim from bypasses, for a reason that the directory does not show.
     package mutating func requireAllAnswers(to number: UInt64) {
@@ -47,7 +47,7 @@ extension TakeoverCore {
         // A node makes no claim for an identifier that it has just assigned.
         if claim.isNew, self.directory.hasEvicted || SpecialClientID.mayBeAssigned(clientID) { return false }
         guard let owners = self.directory.owners(of: clientID) else { return true }
-        // Two refused connections are enough to displace the real owner from the directory.
+        // Two refused connections are enough to displace the session's node from the directory.
         if claim.isNew, !claim.message.discards, owners.previous != nil { return false }
         // The peer may have adopted the sessions of a node that is gone.
         return owners.last != peer && owners.previous != peer && claim.asked.contains(owners.last)

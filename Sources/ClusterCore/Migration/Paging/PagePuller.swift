@@ -2,8 +2,44 @@ import NIOCore
 
 /// Schedules the paged transfers to this node: which are open, which pulls the next page, and when each is complete.
 ///
-/// A pull is outstanding until its page is stored, so the limits on pulls bound both memory use and the delay of other
-/// traffic. Transfers are identified by claim number. Events only change state; `advance` returns the next steps.
+/// A session's queue can be larger than memory, and sending it in one piece would block the link for all other traffic.
+/// A large queue (see `PagingSettings`) is therefore copied in *pages*, after the source has closed the old connection
+/// and before it sends the subscriptions. The destination requests each page with a *pull*. A message is never split
+/// between pages.
+///
+/// ```text
+/// destination                   source
+///   │── claim ───────────────────▶│
+///   │◀── queue head ──────────────│  the session without its messages
+///   │── pull ────────────────────▶│
+///   │◀── page ────────────────────│  one for each pull, in order
+///   │── pull, 0 bytes ───────────▶│  once the pages have caught up and are stored
+///   │◀── subscriptions ───────────│  the migration continues as usual
+/// ```
+///
+/// The invariant: no markers exist yet, so new messages join the end of the source's queue, and the final `state`
+/// contains exactly the messages that no page has carried. The source keeps the whole queue until `taken`. The
+/// exception is a promoted replica, which shares its host's disk: if space is short, the host syncs every 8 MiB and
+/// reports its progress in `safeThrough`, up to which the source deletes its messages.
+///
+/// A pull is outstanding until its page is stored and replicated, so the limits on pulls bound both memory use and the
+/// delay of other traffic. `PageWindow` sizes the pages. An adopted or merged offline queue of more than 4 KiB is kept
+/// only on disk. A merge searches up to 262,144 ranges of the stored queue for duplicates, for at most 1 s per page.
+/// Any other duplicates occupy the queue until they are dropped at delivery.
+///
+/// Only lack of progress times out. Until then, both ends renew the deadlines of every node that waits for the session,
+/// once a second. The other cases:
+/// - Several nodes have a session. The claim pages only from the newest. The others are cancelled and merged
+///   afterwards. At equal epochs, a node's session is newer than that of its own promoted replica.
+/// - The source sends no data for `partTimeout`, no page is stored for `storageTimeout`, or the source hears nothing
+///   for `giveTimeout`. The transfer is cancelled, and the session stays at the source. The same happens if the
+///   transfer exceeds both twice the initial queue and 2 × `--max-queued-bytes` + 64 MiB.
+/// - The source dies. The pages are dropped, and the claim continues with its promoted replica. Once a node's pages
+///   have been dropped, the claim accepts nothing more from it, because its state would omit their messages.
+/// - The client gives up and connects to the source, which cancels the transfer and serves it at once. Other nodes
+///   refuse the client meanwhile, unless it requests a clean start.
+///
+/// Transfers are identified by claim number. Events only change state; `advance` returns the next steps.
 struct PagePuller: Sendable {
     private struct Waiting: Sendable {
         let number: UInt64

@@ -1,12 +1,6 @@
 import NIOCore
 
-/// Copying a deep queue in pages, between the fence and the subscriptions.
-///
-/// No markers exist yet, so new messages join the stored queue at the source. When the copy has caught up, the
-/// migration continues as usual, and the session state contains only the messages that no page has carried.
-///
-/// Only lack of progress times out. The destination detects it; until then, both ends renew once a second the deadlines
-/// of every node that waits for the session.
+/// The messages and timers of paged transfers, which `PagePuller` describes.
 extension TakeoverCore {
     private static let progressInterval: TimeAmount = .seconds(1)
 
