@@ -1,6 +1,6 @@
 import DunlinClusterCore
 
-/// How far this node has come with adopting a failed member's sessions.
+/// The progress of this node's adoption of a failed member's sessions.
 package struct AdoptionStatus: Sendable, Equatable {
     package var owner: String
     /// Nil until the replica has been promoted.

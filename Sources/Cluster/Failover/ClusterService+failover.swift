@@ -59,7 +59,7 @@ extension ClusterService {
         self.loop.execute { self.state.value.failover.records.onOwnDataRetired = body }
     }
 
-    /// Treats an unreachable member as dead for good.
+    /// Treats an unreachable member as permanently dead.
     package func forget(member name: String) async {
         await self.run { self.state.value.failover.forget(name) }
     }

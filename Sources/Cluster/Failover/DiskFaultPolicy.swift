@@ -1,6 +1,6 @@
 package import LocalBroker
 
-/// Decides what a node does about the health of its data directory. A value without IO or clock.
+/// Decides what a node does about the health of its data directory. A value without I/O or clock.
 ///
 /// A failing node stops storing replicas well before it exits. If both disks of a pair fail, neither node then has an
 /// in-sync replica, and both keep serving.

@@ -2,10 +2,39 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Looks after the messages that this node holds for unreachable members, once their sessions are elsewhere.
+/// Decides what happens to the messages that this node holds for absent members, once their sessions are elsewhere.
 ///
-/// A backlog that a promoted replica has received becomes *redundant*. It keeps growing, so that a member that was only
-/// partitioned gets its messages in order. A backlog that missed the failover is *redirected* to the sessions' new nodes.
+/// When a member is declared dead, `LinkHub.gone` keeps a `GonePeer` for it. Its `sender` is the *backlog*: the
+/// unacknowledged messages, and new ones for the member's persistent sessions, which the broker collects in its
+/// `outlet`. `AbsentPeerState` records who else has these messages. An entry with an `owner` belongs to a promoted
+/// replica instead of a member.
+///
+/// Normally the member's promoted replica *inherits* the backlog (`FailoverCoordinator+standIns.swift`). Without proof
+/// of death, this node also keeps a copy. After the adoption that copy is *redundant*. It keeps growing, so that a
+/// member that was only partitioned receives its messages in order, but no acknowledgement depends on it.
+///
+/// This type handles the backlogs that no promoted replica has received. They are *redirected*: the outbox routes a
+/// copy to all nodes, where only the member's former sessions accept it. Sessions drop duplicates by message identity,
+/// so a needless redirection is harmless. Messages for share groups (*shares*) are different, because only one member
+/// of a group may receive each. They are removed from the backlog and *reassigned*, and only when no promoted replica
+/// is expected to take them.
+///
+/// `onHeartbeat` looks for these cases, once all links are in sync:
+///
+/// - This node missed a completed failover. The backlog is redirected, its shares are reassigned, and it becomes
+///   redundant.
+/// - A failover may have been forgotten, because a node without a data directory, or of release 0.4.0, loses that
+///   record when it restarts. After meeting a new or restarted member, this node waits `returnPatience` and then
+///   redirects the backlogs of the members that are still unreachable. It keeps them too, with their shares, in case
+///   the members return.
+/// - A peer reports that an unreachable member had left gracefully. Unless the member returns within `returnPatience`,
+///   its shares are reassigned. This includes unconfirmed QoS 2 messages, which a group member may already have
+///   received.
+/// - A member has restarted without its sessions, and its *orphaned* backlog has found no promoted replica. The shares
+///   are reassigned.
+/// - A promoted replica died during its failover. Its own backlog is redirected once its primary and its host are back,
+///   no member is unreachable and no failover is pending. Otherwise that backlog expires after
+///   `LinkConfiguration.goneGrace`.
 ///
 /// Owned by the link loop.
 final class FailoverBacklogs {
@@ -137,7 +166,7 @@ final class FailoverBacklogs {
         }
     }
 
-    /// A peer has started out of this node's sight. Completed failovers are remembered only in memory, so it may have
+    /// A peer has started without this node's knowledge. It may have forgotten a completed failover, and so may have
     /// sessions of unreachable members without being able to report that.
     func onUnknownProcess() {
         guard self.failover.broker?.isReconciling == true else { return }
@@ -217,13 +246,13 @@ final class FailoverBacklogs {
         return Int(clamping: self.hub.gone.values.reduce(overdue) { $0 + $1.unsafeMessages })
     }
 
-    /// How many there have been for dead members since this node started. The broker counts timeouts.
+    /// The total of such messages for dead members since this node started. The broker counts those due to timeouts.
     var unsafeTotal: UInt64 {
         self.countUnsafe()
         return self.unsafeCounted
     }
 
-    /// Call it before a backlog is handed on.
+    /// Adds new unsafe messages to the total. Call it before a backlog is handed over.
     func countUnsafe() {
         guard self.failover.outbox?.isDurable != true else { return }
         for (name, gone) in self.hub.gone where gone.unsafeMessages > gone.unsafeCounted {

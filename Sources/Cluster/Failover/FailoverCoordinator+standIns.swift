@@ -3,16 +3,17 @@ import LocalBroker
 import Logging
 import NIOCore
 
-/// Stand-ins of dead members. To its peers a stand-in is the member itself after a restart: it gets what was kept for the
-/// member, from where the copy ends.
+/// Connects the links to promoted replicas. A promoted replica takes the place of its primary as if that had restarted:
+/// it inherits the primary's backlog, from the point at which the replica ends.
 ///
-/// The member may live behind a broken network. Then what the stand-in gets is kept for the member too, and the two never
-/// are peers at a time.
+/// The primary may be alive behind a network partition. Everything that the promoted replica receives is then kept for
+/// the primary too, and the two are never peers at the same time. With several replicas it is kept in any case, for the
+/// next one that may have to be promoted.
 extension FailoverCoordinator {
-    /// How long something is kept for the stand-in of a process whose node has begun anew.
+    /// How long a backlog is kept for a promoted replica after its member has restarted without its sessions.
     static let orphanTime = TimeAmount.minutes(1)
 
-    /// A member, or this node itself, has opened its copy of what a dead one had stored.
+    /// A member, or this node itself, has promoted its replica of a failed node.
     func onStandIn(_ notice: StandInNotice, at host: String) {
         guard !self.hub.isStopping, notice.node.name != self.hub.configuration.name, notice.owner != self.standsInFor
         else {
@@ -41,7 +42,8 @@ extension FailoverCoordinator {
         self.observer?.standInKnown(notice.node.name, of: notice.owner)
     }
 
-    /// Tells a member which of its stand-ins are out of date, as soon as there is a link to it: its own may have been quicker.
+    /// Tells a member which of its promoted replicas are outdated, as soon as this node's link to it is up. The
+    /// member's own link may have been up earlier.
     func dismissStandIns(at host: String) {
         guard self.isLinked(host), let nodes = self.core.outdatedStandIns.removeValue(forKey: host) else { return }
         for node in nodes.sorted() {
@@ -52,8 +54,9 @@ extension FailoverCoordinator {
     /// Whether the link to the peer is up.
     func isLinked(_ peer: String) -> Bool { self.hub.peers[peer]?.outgoing.feed != nil }
 
-    /// There is a better stand-in. If the owner may be alive, messages are collected for it again, and the new one gets them
-    /// from there: two that collect would each keep them for the owner.
+    /// A better replica has been promoted. If the primary may be alive, messages are collected for it again, and the
+    /// new promoted replica inherits them from there. If both replicas collected, each would keep the messages for the
+    /// primary.
     private func replace(_ standIn: KnownStandIn) {
         RecoveryBranch.promotionReplaced.mark()
         let node = standIn.notice.node
@@ -62,14 +65,14 @@ extension FailoverCoordinator {
         } else if !standIn.isOver {
             self.hub.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
         } else {
-            // Its host is taken for gone. From now on no news of that one would end the wait for it.
+            // Its host has been declared dead, and from now on no news of that host would end the wait for it.
             self.loseStandIn(node.name)
         }
     }
 
-    /// A stand-in has ended.
+    /// A promoted replica has ended.
     ///
-    /// - Parameter isDone: all its sessions are at other nodes. Otherwise its owner has them.
+    /// - Parameter isDone: all its sessions are on other nodes. Otherwise its primary has them.
     func onStandInOver(_ node: NodeID, isDone: Bool) {
         for (owner, known) in self.core.standIns where known.rival?.notice.node == node {
             self.core.standIns[owner]?.rival = nil
@@ -82,19 +85,20 @@ extension FailoverCoordinator {
             self.records.update()
         }
         let wasLinked: Bool = (self.hub.peers[node.name]?.outgoing.connects ?? 0) > 0
-        // No other stand-in will need what was kept for it.
+        // No other promoted replica will need the primary's backlog.
         if isDone, self.orphaned[owner]?.outlet == nil { self.orphaned[owner] = nil }
         if isDone, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, gone.state.isDead,
             gone.outlet == nil
         {
             self.hub.gone[owner.name] = nil
         }
-        // The host may hear of the owner's return before this node does. No client must go on with half a session then.
+        // The host may learn of the primary's return before this node does. No client may then resume a partial
+        // session.
         if !isDone, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, gone.isSilent {
             self.observer?.standInDismissed(node.name)
         }
         self.hub.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
-        // Its host may have been taken for gone before.
+        // Its host may have been declared dead earlier.
         self.loseStandIn(node.name)
         if isDone { self.finish(node.name, of: owner, wasLinked: wasLinked) }
         if self.hub.gone[node.name] == nil { self.core.standIns[owner] = nil }
@@ -124,7 +128,8 @@ extension FailoverCoordinator {
         if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
     }
 
-    /// Has this node's publishers wait until the sessions of its own stand-in are at nodes with backups, for a bounded time.
+    /// Makes this node's publishers wait, for a bounded time, until the sessions of its own promoted replica are on
+    /// nodes that replicate them.
     func awaitCopies(of standIn: String) {
         self.hub.withheldAcknowledgements.insert(standIn)
         self.hub.loop.assumeIsolated().scheduleTask(in: Self.standInPatience) { [weak self] in
@@ -138,7 +143,7 @@ extension FailoverCoordinator {
         }
     }
 
-    /// Stand-ins end with the process that they are in.
+    /// Promoted replicas end together with their host's process.
     func endStandIns(at host: String, hasLeft: Bool) {
         for standIn in self.core.standIns.values.filter({ $0.host == host }).sorted(by: {
             $0.notice.node < $1.notice.node
@@ -149,14 +154,14 @@ extension FailoverCoordinator {
         }
     }
 
-    /// The member was taken for gone, and its process turns out to be dead.
+    /// A host that was declared dead is now proven dead.
     func loseStandIns(at host: String) {
         for standIn in self.core.standIns.values where standIn.host == host && standIn.isOver {
             self.loseStandIn(standIn.notice.node.name)
         }
     }
 
-    /// Nothing more comes from a stand-in.
+    /// No more messages will come from a promoted replica.
     func loseStandIn(_ name: String) {
         self.hub.gone[name]?.state.onProvenDead()
         self.hub.observer?.memberLost(name)
@@ -168,7 +173,7 @@ extension FailoverCoordinator {
         self.onStandIn(notice, at: host)
     }
 
-    /// A peer has said whose sessions have moved by stand-ins that this node may not have heard of.
+    /// A peer has reported its completed failovers, which this node may have missed.
     func onSuccessors(_ successors: [String: LinkHello.Successor], from peer: String) {
         for (name, var successor) in successors where self.hub.peers[name]?.epoch != successor.epoch {
             if self.absentAtReunion.contains(name) { successor.isOld = true }
@@ -205,9 +210,9 @@ extension FailoverCoordinator {
         }
     }
 
-    /// Whether another member has opened a copy of the owner that is not older than this node's.
+    /// Whether another member has promoted a replica of the primary that is at least as recent as this node's.
     ///
-    /// - Parameter batch: the last one in the copy here.
+    /// - Parameter batch: the last batch in this node's replica.
     func isOpenElsewhere(_ owner: NodeID, since batch: UInt64) -> Bool {
         guard let known = self.core.standIns[owner], !known.isOver else { return false }
         return known.host != self.hub.configuration.name && known.notice.batch >= batch
@@ -215,7 +220,7 @@ extension FailoverCoordinator {
 
     func isStandIn(_ name: String) -> Bool { self.core.standIns.values.contains { $0.notice.node.name == name } }
 
-    /// Whether the member's process has a stand-in.
+    /// Whether this process has a running promoted replica.
     func isStoodInFor(_ owner: NodeID) -> Bool { self.core.standIns[owner].map { !$0.isOver } ?? false }
 
     /// Whether a promoted replica takes over the messages for this process. An old one may lack sessions that are on
@@ -224,13 +229,14 @@ extension FailoverCoordinator {
         self.core.standIns[process].map { !$0.isOver && !$0.notice.isOld } ?? false
     }
 
-    /// Whether a member that is back has not accepted this node's link yet. Its former sessions may be at a stand-in that is not
-    /// known here, and then their routes are still needed.
+    /// Whether a member that has returned has not accepted this node's link yet. Its former sessions may be in a
+    /// promoted replica that is not known here, so their routes are still needed.
     func keepsOldRoutes(of peer: LinkPeer) -> Bool {
         peer.outgoing.connects == 0 && peer.outgoing.owner == nil && self.hasCopies(peer.name)
     }
 
-    /// The member was back before this node had heard of the stand-in. What waits for its last process is the stand-in's.
+    /// The member restarted before this node learned of its promoted replica. The backlog of its previous process
+    /// belongs to that replica.
     private func reclaim(for owner: NodeID) {
         guard let known = self.core.standIns[owner], let peer = self.hub.peers[owner.name], peer.epoch > owner.epoch,
             self.inheritsBacklog(of: owner), peer.outgoing.connects == 0, self.hub.peers[known.notice.node.name] == nil,
@@ -241,11 +247,13 @@ extension FailoverCoordinator {
         self.hub.gone[owner.name]?.epoch = owner.epoch
         let controls: [ByteBuffer] = self.hub.gone[owner.name]?.sender?.lastingControls ?? []
         self.hub.memberAlive(name: owner.name, epoch: peer.epoch, address: peer.outgoing.address)
-        // The new process may have asked for a marker over its own link. Without it, it ignores this node's messages.
+        // The new process may have requested a marker over its own link, and ignores this node's messages until it
+        // arrives.
         for body in controls { self.hub.send(control: body, to: owner.name, isLasting: true) }
     }
 
-    /// A node has begun anew, without what was kept for its last process. A stand-in may need that.
+    /// A member has restarted without its sessions. Sets the backlog of its previous process aside for a promoted
+    /// replica.
     func orphan(_ peer: GonePeer, of name: String) {
         var peer = peer
         peer.until = self.hub.loop.now + Self.orphanTime
@@ -268,11 +276,11 @@ extension FailoverCoordinator {
         }
     }
 
-    /// Whether a member is gone and may have messages for sessions of dead nodes.
+    /// Whether an unreachable member may be alive, and so may have messages for the sessions of dead nodes.
     var hasSilentMembers: Bool { self.hub.gone.values.contains(where: \.isSilent) }
 
-    /// Members that may have a stand-in or a newer copy of a node, and have not said so: they are silent, or have just come
-    /// back.
+    /// The members that may have a promoted or newer replica and have not reported it, because they are unreachable or
+    /// have only just returned.
     var untoldMembers: [NodeID] {
         self.hub.gone.filter(\.value.isSilent).map { NodeID(name: $0, epoch: $1.epoch) } + self.untoldPeers
     }
@@ -284,14 +292,14 @@ extension FailoverCoordinator {
         }.map { NodeID(name: $0.name, epoch: $0.epoch) }
     }
 
-    /// Makes the stand-in a peer, unless the member itself is one.
+    /// Makes the promoted replica a peer, unless its primary is one.
     func meetStandIn(of owner: NodeID) {
         self.reclaim(for: owner)
         guard let known = self.core.standIns[owner], !known.isOver, self.hub.peers[owner.name]?.epoch != owner.epoch,
             let address = self.address(of: known)
         else { return }
         let node = known.notice.node
-        // It is known already if its host was restarted.
+        // The promoted replica is already known if its host has restarted.
         if self.hub.peers[node.name] == nil, self.hub.gone[node.name]?.owner != owner {
             self.hub.gone[node.name] = self.inherit(from: owner, as: node, isOwnerDead: known.notice.isOwnerDead)
         }
@@ -310,7 +318,7 @@ extension FailoverCoordinator {
         return address
     }
 
-    /// What is kept for a gone member, for its stand-in.
+    /// Returns the state that a promoted replica inherits from its absent primary.
     private func inherit(from owner: NodeID, as node: NodeID, isOwnerDead: Bool) -> GonePeer? {
         self.collect(forOrphan: owner)
         if let orphan = self.orphaned.removeValue(forKey: owner) { return self.passOn(orphan, of: owner, to: node) }
@@ -325,7 +333,7 @@ extension FailoverCoordinator {
             self.backlogs.redirect(self.hub.gone[owner.name]?.sender, of: owner)
             return nil
         }
-        // If the owner lives it needs all of this, too. So does the next stand-in if this one dies.
+        // The primary needs the backlog too if it is alive, and so does the next replica if this one fails.
         let isKept = !isOwnerDead || self.hasSeveralCopies(owner.name)
         if isKept { self.hub.expect(owner.name) }
         guard let gone = self.hub.gone[owner.name] else { return nil }
@@ -350,10 +358,10 @@ extension FailoverCoordinator {
         )
     }
 
-    /// Routes of sessions that the stand-in's copy does not have, but that the owner has if it lives. A session that was on
-    /// its way there when the node fell silent is the most likely one.
+    /// The routes of sessions that the replica lacks, but that the primary has if it is alive. The likeliest case is a
+    /// session that was migrating there when the primary became unreachable.
     ///
-    /// - Parameter known: the routes that the stand-in has itself.
+    /// - Parameter known: the promoted replica's own routes.
     func additionalRoutes(of standIn: LinkPeer, besides known: [TableChange]) -> [TableChange] {
         guard let owner = standIn.outgoing.owner, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch,
             !gone.state.isDead
@@ -375,7 +383,7 @@ extension FailoverCoordinator {
         }
     }
 
-    /// The member was not dead: its messages are collected for itself again.
+    /// The primary is alive after all, so messages are collected for it again.
     func dismissStandIn(of owner: NodeID) {
         if !self.isStandIn(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
         if self.core.successors[owner.name]?.epoch == owner.epoch {
@@ -436,7 +444,7 @@ extension FailoverCoordinator {
         self.hub.gone[owner.name]?.hasOldRoutes = true
     }
 
-    /// From now on messages are collected for the member again, and not for its stand-in.
+    /// Collects messages for the primary again, instead of its promoted replica.
     private func takeBack(from standIn: String, for owner: NodeID) {
         var outlet: PeerOutlet?
         if let peer = self.hub.peers[standIn] {
@@ -458,9 +466,9 @@ extension FailoverCoordinator {
         }
         self.hub.gone[owner.name]?.outlet = outlet
         self.hub.gone[owner.name]?.state.onReclaimed()
-        // Both have counted the same messages since the outlet began to.
+        // The outlet and the sender have counted the same messages since the outlet was created.
         self.hub.gone[owner.name]?.takenBefore = taken - min(taken, outlet.appended)
-        // A stand-in gets QoS 0 too, but nobody wants it later.
+        // Drop the QoS 0 messages that were collected for the promoted replica, because they are not delivered late.
         self.hub.gone[owner.name]?.sender?.onPeerAway()
     }
 }

@@ -10,7 +10,7 @@ final class FailoverCoordinator {
     /// How long publishers wait for a promotion that a reachable member is expected to make.
     private static let promotionPatience: TimeAmount = .seconds(5)
     private static let mergePatience: TimeAmount = .seconds(5)
-    /// How long publishers wait for the stand-in of a member with several backups.
+    /// How long publishers wait for the promoted replica of a member with several replicas.
     static let standInPatience = TimeAmount.seconds(2)
 
     unowned let hub: LinkHub
@@ -30,7 +30,7 @@ final class FailoverCoordinator {
     var standsInFor: NodeID?
     /// The backlogs of dead processes whose nodes have restarted without their sessions.
     var orphaned: [NodeID: GonePeer] = [:]
-    /// Set while a restarted node waits to learn whether its sessions were taken over.
+    /// Set while a restarted node waits to learn whether its sessions were adopted.
     var firstWords: FirstWords?
     /// Set if they were.
     var takenOver: TakenOver?
@@ -45,7 +45,7 @@ final class FailoverCoordinator {
     var isMerging: () -> Bool = { false }
     /// An adoption can take minutes and, unlike a merge, cancels no will. Postponed wills do not wait for it.
     var isAdopting: () -> Bool = { false }
-    /// Whether a backlog is still on its way to a migrated session.
+    /// Whether a backlog is still being forwarded to a migrated session.
     var isForwarding: () -> Bool = { false }
     private var nextSweep: NIODeadline
     /// The boot epochs of processes that are proven dead, and when their postponed wills are released.

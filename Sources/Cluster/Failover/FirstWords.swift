@@ -1,32 +1,41 @@
 import DunlinClusterCore
 import NIOCore
 
-/// What a node waits for when it is back in a new boot epoch: that the others say, with their hellos, whether another node
-/// has taken over the sessions that it had stored. Until then it accepts no link and opens none.
+/// The state of a restarted node while it learns whether another node has adopted its stored sessions.
+///
+/// The node opens no links at first, and refuses its peers' hellos. Each hello carries the failover record for this
+/// node, if there is one. The node discards its sessions if the promoted replica contained everything that it had
+/// acknowledged. A replica that may be stale must have contained everything that it had stored. Otherwise the node
+/// keeps its sessions, and they are merged with those from the replica. The sessions whose clients were connected
+/// become provisional, so that their wills wait for the merge.
+///
+/// A replica reports batch 0 if it has been repaired, or was found at startup and was too large to verify. The primary
+/// then keeps its own sessions.
 struct FirstWords {
-    /// The boot epoch in which it had these sessions.
+    /// The boot epoch in which this node last had the sessions.
     let bootEpoch: UInt64
-    /// Those that have said hello.
+    /// The peers whose hellos have arrived.
     var heard: Set<String> = []
-    /// The newest copy that was opened; nil for none.
+    /// The newest replica that was promoted; nil if there is none.
     var successor: LinkHello.Successor?
     var promise: EventLoopPromise<LinkHello.Successor?>?
 
     mutating func onHello(_ hello: LinkHello) {
         self.heard.insert(hello.origin)
-        // The ring may have made the boot epoch higher than the stored one.
+        // Gossip may have raised the boot epoch above the stored one.
         guard let successor = hello.successor, successor.epoch >= self.bootEpoch else { return }
         if let known = self.successor, (known.epoch, known.batch) >= (successor.epoch, successor.batch) { return }
         self.successor = successor
     }
 }
 
-/// Another node has taken over the sessions that this one had stored. Members that do not know it yet would send what they
-/// have kept for these sessions here, so they have to wait.
+/// Another node has adopted the sessions that this node had stored. A member that does not know this yet would send its
+/// backlog for them here, so its link is refused for a short time. It keeps this node's old routes meanwhile, except
+/// those of share groups.
 struct TakenOver {
     static let patience = TimeAmount.milliseconds(500)
-    /// A stand-in that is still open waits for a member that its host cannot reach. With this node back, there is a relay
-    /// between the two, and gossip needs a few seconds to find that out.
+    /// A promoted replica that is still running may be waiting for a member that its host cannot reach. This node can
+    /// now relay between the two, but gossip needs a few seconds to discover that.
     static let patienceWithStandIn = TimeAmount.seconds(5)
 
     let successor: LinkHello.Successor
@@ -39,17 +48,17 @@ struct TakenOver {
 }
 
 extension FailoverCoordinator {
-    /// Whether a member's link is refused for now, as it would bring what is for the sessions that this node had.
+    /// Whether a member's link is refused for now, because it would deliver the backlog of this node's former sessions.
     func mustWait(_ hello: LinkHello) -> Bool {
         guard let takenOver = self.takenOver else { return false }
         let former = NodeID(name: self.hub.configuration.name, epoch: takenOver.successor.epoch)
         return takenOver.mustWait(hello, isStandInOpen: self.isStoodInFor(former), now: self.hub.loop.now)
     }
 
-    /// Waits until all members that are found have said hello.
+    /// Waits until all known members have sent their hellos.
     ///
     /// - Parameter patience: how long to wait for a first member; nil for `timeout`.
-    /// - Returns: the copy with which another node has taken over this one's sessions; nil for none.
+    /// - Returns: the record of the failover in which another node adopted this node's sessions; nil if there was none.
     func whenFirstWords(
         within timeout: TimeAmount,
         orAloneFor patience: TimeAmount?
@@ -78,7 +87,7 @@ extension FailoverCoordinator {
         self.firstWords?.promise.take()?.succeed(self.firstWords?.successor)
     }
 
-    /// Accepts links from now on, and opens them.
+    /// Opens and accepts links from now on.
     func beginLinks() {
         self.finishFirstWords()
         if let words = self.firstWords, let successor = words.successor {

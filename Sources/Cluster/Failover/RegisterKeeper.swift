@@ -21,7 +21,7 @@ final class RegisterKeeper {
     private var sent: MemberRegister = MemberRegister()
     /// Nil if this node has been in a cluster before.
     private var replacement: ReplacementChoice?
-    /// Until then, a member without a link may be running.
+    /// Until this is set, a member without a link may still be running.
     private var hasFoundLiveMembers: Bool = false
     /// The gossip addresses of the live members.
     var addresses: [String: String] = [:]

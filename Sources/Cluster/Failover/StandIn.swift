@@ -9,23 +9,23 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// A broker with the sessions of a dead node, in the process of the node that had a copy of them.
+/// A promoted replica: a broker with the sessions of a failed node, in the process of its replica node.
 ///
-/// To other nodes it is one more node: they send it what they have kept for the dead one, and claim its sessions when the
-/// clients connect to them. So nothing is special about these sessions.
+/// Peers treat it as another node. They send it their backlogs for the primary, and claim its sessions when the clients
+/// reconnect, so these sessions need no special handling. `Succession` describes the whole failover.
 final class StandIn: Sendable {
-    /// A member that it has to be linked with.
+    /// A member with which the promoted replica must link.
     struct Member: Hashable, Sendable {
         var node: NodeID
         var address: SocketAddress
     }
 
-    /// What its host knows of the cluster. It has no ring to learn that from.
+    /// What the host knows of the cluster. A promoted replica takes no part in gossip.
     struct View: Sendable {
         var members: Set<Member>
-        /// Members that are gone and may be alive. Others that are gone are dead.
+        /// The absent members that may be alive. All other absent members are dead.
         var silent: Set<String>
-        /// Whose sessions have been taken over, and whose are being taken over.
+        /// The completed failovers, and those in progress.
         var successors: [String: LinkHello.Successor]
         var open: [NodeID: LinkHello.Successor]
         var wantsSeveralReplicas: Bool = false
@@ -36,14 +36,15 @@ final class StandIn: Sendable {
         var gaps: Set<SegmentProgress.Gap>
     }
 
-    /// How long it waits for other nodes' subscriptions before it publishes wills and gives sessions out.
+    /// How long it waits for the other nodes' subscriptions before it responds to claims.
     private static let syncTimeMax = TimeAmount.seconds(1)
-    /// The same if it has wills. A member links with it only once that has declared the owner dead too, and its subscribers
-    /// would miss them. With the barrier this stays below the time that claims wait for a stand-in.
+    /// The same if it has wills. A member links with it only after declaring the primary dead, and that member's
+    /// subscribers would otherwise miss them. Together with the will barrier, this stays below the time for which
+    /// claims wait for a promoted replica.
     private static let syncTimeMaxForWills = TimeAmount.seconds(3)
     /// How long adoption waits for all members to link with it, which each does once it has declared the primary dead.
     private static let agreementTimeMax: TimeAmount = .seconds(5)
-    /// Another round of giving sessions away follows until none is left.
+    /// The limit for one round of handing over sessions. Rounds are repeated until no session is left.
     private static let roundTimeMax = TimeAmount.minutes(1)
     private static let pause = TimeAmount.milliseconds(50)
 
@@ -51,14 +52,15 @@ final class StandIn: Sendable {
     private let broker: Broker
     private let cluster: ClusterService
     private let clients: ClientIndex
-    /// Where its storage is; nil for memory.
+    /// The directory of its storage; nil if that is in memory.
     private let directory: String?
-    /// The tasks that use its event loop; nil once it stops. The loop ends with its broker, and must not be given anything after that.
+    /// The tasks that use its event loop; nil once it is stopping. The loop ends with its broker, and nothing may be
+    /// submitted to it afterwards.
     private let tasks = Mutex<[Task<Void, Never>]?>([])
 
     /// - Parameters:
-    ///   - copy: what the broker was made from.
-    ///   - isOwnerDead: that is certain, and not only likely.
+    ///   - copy: the replica from which the broker was created.
+    ///   - isOwnerDead: the primary counts as dead, and not merely unreachable.
     init(_ copy: StoredCopy, broker: Broker, cluster: ClusterService, isOwnerDead: Bool) {
         self.broker = broker
         self.cluster = cluster
@@ -77,8 +79,8 @@ final class StandIn: Sendable {
     /// How many sessions are left.
     var sessionCount: Int { self.broker.sessionCount }
 
-    /// No member has such a name by accident. Where a network is broken two nodes may open copies of the same process, and
-    /// their names differ. After a restart of the host it is the same again.
+    /// The name of a promoted replica, which no member has by accident. It includes the host, because two nodes may
+    /// promote replicas of the same process during a network partition. It stays the same if the host restarts.
     static func name(of owner: NodeID, at host: String) -> String {
         let suffix = "~" + String(owner.epoch, radix: 36) + Self.suffix(ofHost: host)
         var name = owner.name
@@ -95,7 +97,7 @@ final class StandIn: Sendable {
         return "~" + String(hash, radix: 36)
     }
 
-    /// Begins to take part. Until `serve`, other nodes' claims for its clients wait.
+    /// Begins to link with the members. Claims for its clients wait until `serve`.
     func begin(with view: View) {
         self.cluster.standIn(for: self.clients)
         self.follow(view)
@@ -105,7 +107,7 @@ final class StandIn: Sendable {
         self.tasks.withLock { if $0 != nil { self.cluster.follow(view, for: self.notice.owner) } }
     }
 
-    /// Begins work that `stop` cancels and waits for; nil if it has been called already.
+    /// Starts a task that `stop` cancels and awaits. Returns nil if `stop` has already been called.
     @discardableResult
     func start(on executor: (any TaskExecutor)?, _ work: @escaping @Sendable () async -> Void) -> Task<Void, Never>? {
         self.tasks.withLock { tasks in
@@ -116,7 +118,7 @@ final class StandIn: Sendable {
         }
     }
 
-    /// Publishes the wills that are due, and then gives sessions to the nodes that claim them.
+    /// Publishes the wills that are due, and then hands sessions to the nodes that claim them.
     func serve() async {
         let hasWills = await self.cluster.run { [broker] in broker.hasWills } == true
         let isInSync: Bool = await self.cluster.firstSync(
@@ -126,7 +128,7 @@ final class StandIn: Sendable {
         if !isInSync || self.notice.isOld {
             await self.cluster.run { [cluster] in cluster.state.value.failover.hasLackedRoutes = true }
         }
-        // Without links the wills would reach nobody.
+        // It is stopping, and without links the wills would reach no subscriber.
         guard !Task.isCancelled else { return }
         if self.notice.isOwnerDead {
             await self.broker.acceptClients()
@@ -143,13 +145,13 @@ final class StandIn: Sendable {
         await self.broker.acceptClients()
     }
 
-    /// Gives all sessions and the outbox to its host. Returns when none is left, or the task is cancelled.
+    /// Hands all sessions and the outbox to its host. Returns when nothing is left, or the task is cancelled.
     func giveAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {
         if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInStep } }
         while !Task.isCancelled {
             let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
-            // Nodes that were out of reach may still send something, which it has to pass on.
+            // Lagging peers may still send backlogs that it must forward.
             let isIdle: Bool = await self.cluster.isIdle
             if await self.cluster.moveOutbox(to: host), isIdle { return }
             guard await self.cluster.pause(for: Self.pause) else { return }
@@ -171,13 +173,13 @@ final class StandIn: Sendable {
     }
 
     func deleteStorage() {
-        // What cannot be deleted is deleted with the next copy.
+        // Files that cannot be deleted now are deleted when the next replica is complete.
         if let directory = self.directory { try? FileManager.default.removeItem(atPath: directory) }
     }
 }
 
 extension ClusterService {
-    /// Has the links follow a list of members, where there is no ring.
+    /// Updates a promoted replica's members from its host's view, in place of gossip.
     fileprivate func follow(_ view: StandIn.View, for owner: NodeID) {
         self.loop.execute {
             let hub = self.state.value.hub
@@ -206,7 +208,8 @@ extension ClusterService {
         }
     }
 
-    /// Runs something on the links' loop. Returns nil if that is gone: what is submitted to it then never ends.
+    /// Runs `body` on the link loop. Returns nil if the loop has shut down, in which case `submit` would never
+    /// complete.
     @discardableResult
     func run<Value: Sendable>(
         in time: TimeAmount = .zero,
@@ -215,7 +218,7 @@ extension ClusterService {
         try? await self.loop.scheduleTask(in: time, body).futureResult.get()
     }
 
-    /// Whether no session is on its way to this node or from it, and no will.
+    /// Whether no session is migrating to or from this node, and all wills have been delivered.
     fileprivate var isIdle: Bool {
         get async {
             await self.run {

@@ -2,20 +2,20 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Makes brokers for the sessions of dead nodes.
+/// Creates promoted replicas.
 protocol StandInMaker: Sendable {
-    /// Runs all tasks that stand-ins need; nil for the system's.
+    /// Runs all tasks of the promoted replicas; nil for the default executor.
     var executor: (any TaskExecutor)? { get }
     /// Nil unless replicas are kept in something other than a directory or memory.
     var replicaStorage: StoredCopy.StorageFactory? { get }
 
     /// - Parameters:
-    ///   - copy: what the dead node had stored.
-    ///   - willsHeldSeconds: how much later wills are due; 0 if the node is proven dead.
+    ///   - copy: the replica of the failed node's storage.
+    ///   - willsHeldSeconds: how long wills are postponed; 0 if the node is proven dead.
     func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn
 }
 
-/// Makes them in this process, each with a thread and a port of its own.
+/// Creates promoted replicas in this process, each with its own thread and link port.
 struct LocalStandInMaker: StandInMaker {
     /// This process's own node.
     let host: Broker
@@ -54,7 +54,7 @@ struct LocalStandInMaker: StandInMaker {
 }
 
 extension StandIn {
-    /// The links' settings are its host's.
+    /// A promoted replica uses its host's link settings.
     static func configuration(of identity: BrokerIdentity, from host: ClusterConfiguration) -> ClusterConfiguration {
         var configuration = host
         configuration.name = identity.name

@@ -96,7 +96,7 @@ extension Succession {
         if self.opened[owner]?.isAdopting == true { self.adopt(owner) }
     }
 
-    /// This node takes over the sessions for good.
+    /// The primary counts as dead, so this node adopts its sessions permanently.
     func settle(_ owner: NodeID) {
         guard let opened = self.opened[owner] else { return }
         opened.isOwnerDead = true
@@ -109,7 +109,8 @@ extension Succession {
     func adopt(_ owner: NodeID) {
         guard let opened = self.opened[owner] else { return }
         opened.isAdopting = true
-        // Before that it knows neither who subscribes to wills nor which sessions have moved already.
+        // Until it is serving, the promoted replica knows neither the subscribers of its wills nor which sessions have
+        // already migrated.
         guard let standIn = opened.standIn, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
@@ -124,12 +125,12 @@ extension Succession {
         }
     }
 
-    /// - Parameter isDone: all sessions have moved. Otherwise the owner has them.
+    /// - Parameter isDone: all sessions have migrated. Otherwise the primary has them.
     func close(_ owner: NodeID, isDone: Bool) {
         guard let opened = self.opened[owner], !opened.isClosing, !self.isStopping else { return }
         opened.isClosing = true
         opened.giving?.cancel()
-        // If it is not open yet, it ends as soon as it is.
+        // If the promotion is still running, `onOpened` ends it.
         guard let standIn = opened.standIn else { return }
         self.end(standIn, isDone: isDone)
     }

@@ -4,23 +4,64 @@ import LocalBroker
 import NIOCore
 import Support
 
-/// Opens copies of dead nodes as `SuccessionCore` decides, and tells other nodes where the stand-ins are.
+/// Promotes this node's replicas of failed nodes, as `SuccessionCore` decides, and announces them to the peers.
+///
+/// When a primary fails, its clients' sessions survive in a replica (see `BackupSet`). The replica node *promotes* that
+/// replica by starting a second broker from it, within its own process, and is then its *host*. The *promoted replica*
+/// (`StandIn`) has a name, a boot epoch and a link port like any node, but takes no part in gossip and accepts no
+/// connections from clients. Ordinary migrations move its sessions away. The host *adopts* those that no client claims.
+///
+/// ```text
+/// peers                    promoted replica               host
+///   │◀── stand-in ───────────────────────────────────────────│  on all current links, and on each new one
+///   │── the primary's backlog ───▶│                             its hello answer says where to resume
+///   │◀── wills, barrier ──────────│                             see `WillBarrierCore`
+///   │── claims ──────────────────▶│                             as clients reconnect
+///   │                             │── offers, outbox ───────▶│  the remaining sessions
+///   │◀── stand-in over ──────────────────────────────────────│  the failover is recorded, the replica deleted
+/// ```
+///
+/// The invariant: each acknowledged message is either in the replica or still in its sender's backlog. The replica
+/// includes the primary's position in each peer's stream, so peers treat the promoted replica as the restarted primary
+/// and continue those streams. This does not hold for a replica that may be stale (`isOld`). Peers then open new
+/// streams to it, and redirect the primary's backlog (`FailoverBacklogs`).
+///
+/// A primary is *proven dead* if its link port refuses connections or it has left gracefully. Without proof, it may
+/// still be serving clients behind a network partition. Its sessions are then *provisional*: their wills and expiry are
+/// postponed, and in a merge they yield to any copy that is not provisional. Adoption also waits until all members have
+/// linked with the promoted replica, for at most 5 s.
+///
+/// Each node announces which replicas it would promote (`heldReplicas`). Peers use this to make publishers wait for an
+/// expected promotion, and to delay their own startup until they know the sessions' subscriptions.
+///
+/// Failures:
+/// - The primary reappears with the same boot epoch. The promoted replica stops. If it has stored messages, it may hold
+///   their only copy, so it is *detached* and promoted again under a derived primary name. Its sessions are then
+///   adopted and merged. Its wills are deleted, unless the primary has restarted.
+/// - The primary restarts. It learns from its peers' hellos whether to discard its sessions (`FirstWords`). If it has
+///   less data than the replica, as after a restore from a backup, the replica is promoted instead of replaced.
+/// - The host restarts. The replica is still on its disk, and is promoted again, or detached if the sessions are
+///   already elsewhere.
+/// - The host fails or cannot promote. With several replicas, the next replica node takes its turn (`SuccessionOrder`).
+/// - Two replicas are promoted, on different sides of a partition. All nodes choose the same one
+///   (`FailoverCore.admit`), and the other stops.
+/// - A peer misses the end. The host repeats it on each new link, for its last `endedMax` promoted replicas.
 ///
 /// Owned by the link loop.
 final class Succession {
-    /// A copy that is open, or about to be.
+    /// A replica that is promoted, or about to be.
     final class Opened {
-        /// Who had sessions in it.
+        /// The clients that had sessions in it.
         let clients: ClientIndex
         var isOwnerDead: Bool
         var copy: StoredCopy?
         var standIn: StandIn?
-        /// Its sessions are to be handed to this node.
+        /// Its sessions are to be handed over to this node.
         var isAdopting: Bool = false
-        /// It has other nodes' tables, or has waited long enough for them.
+        /// It has the other nodes' subscription tables, or has waited long enough for them.
         var isServing = false
         var giving: Task<Void, Never>?
-        /// All its sessions are at this node or others.
+        /// All its sessions have migrated to this node or others.
         var isGiven = false
         var isClosing = false
         var ending: Task<Void, Never>?
@@ -32,7 +73,7 @@ final class Succession {
     }
 
     private static let timerDistance = TimeAmount.milliseconds(200)
-    /// How many ended stand-ins are remembered, the latest ones.
+    /// How many ended promoted replicas are remembered.
     static let endedMax = 100
 
     unowned let hub: LinkHub
@@ -43,21 +84,21 @@ final class Succession {
     var core: SuccessionCore
     var order: SuccessionOrder
     var opened: [NodeID: Opened] = [:]
-    /// Stand-ins that were here. A node that was taken for dead when they ended has not heard of it.
+    /// The promoted replicas that have ended here. A node that was declared dead at the time has not been told.
     var ended = Deque<(node: NodeID, isDone: Bool)>()
     private var timer: AlignedTimer?
     var isStopping = false
-    /// What an earlier process has left and this one opens before it serves clients.
+    /// The replicas from an earlier process that must be promoted before this node serves clients.
     private var awaited: (owners: Set<NodeID>, promise: EventLoopPromise<Void>)?
-    /// Tells whether a member has the sessions of its last boot epoch.
+    /// Whether a member has started with the sessions of its previous process.
     var goesOn: (String) -> Bool = { _ in true }
-    /// Whether a member has started with less than a replica of its earlier process has.
+    /// Whether a member has started with less data than a replica of its earlier process contains.
     var lacks: (_ batch: UInt64, _ process: NodeID) -> Bool = { _, _ in false }
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
     var unsafeMessages: UInt64 = 0
-    /// Up to which batch the backups of this node have its copy, if a member is none of them.
+    /// The last batch that this node's in-sync replicas have, unless the named member holds one of them.
     var copiedElsewhere: (String) -> UInt64? = { _ in nil }
-    /// This node's backups that are in step; nil if it wants only one.
+    /// This node's in-sync replica nodes; nil if it wants only one.
     var backups: (() -> [NodeID])?
 
     init(
@@ -78,7 +119,7 @@ final class Succession {
         self.timer = hub.timer(every: Self.timerDistance) { bound.value.onTime() }
     }
 
-    /// By owner.
+    /// Sorted by primary.
     var status: [ReplicaStatus.StandIn] {
         self.opened.compactMap { owner, opened in
             opened.standIn.map { ReplicaStatus.StandIn(owner: owner.name, sessions: $0.sessionCount) }
@@ -139,8 +180,8 @@ final class Succession {
         self.decide()
     }
 
-    /// Another node may have proven the death before this one could. If nobody listens at the address any more, the process
-    /// is dead, and not merely silent.
+    /// Another node may have proven the death before this one could. If the address refuses connections, the process is
+    /// dead and not merely unreachable.
     private func seekProof(of node: NodeID, at address: SocketAddress) {
         guard self.hub.mayConnect(to: address) else { return }
         self.hub.open(to: address) { [] }.whenComplete { [weak self] result in
@@ -156,7 +197,7 @@ final class Succession {
         }
     }
 
-    /// Tells a peer of all stand-ins here, and of those that were. Only nodes that can be backups know what they are.
+    /// Tells a newly linked peer about this node's replicas, its current and ended promotions, and all known failovers.
     func onLinkUp(_ peer: String) {
         for (node, isDone) in self.ended { self.send(.standInOver(node, isDone: isDone), to: peer) }
         for opened in self.opened.values {
@@ -168,7 +209,7 @@ final class Succession {
         if !absent.isEmpty { self.send(.absences(absent), to: peer) }
         let departed: [AbsentMember] = self.failover.core.earlierDepartures
         if !departed.isEmpty { self.send(.absences(departed), to: peer) }
-        // The peer will never hear of a stand-in that is just ending, so it must hear that its sessions have moved.
+        // The peer will never learn of a promoted replica that is just ending, so report its failover as complete.
         var successors = self.failover.core.successors
         for (owner, opened) in self.opened
         where opened.isClosing && opened.isGiven && self.failover.isStoodInFor(owner) {
@@ -189,7 +230,7 @@ final class Succession {
         }
     }
 
-    /// Former backups must not open what they still have.
+    /// Announces the current replica nodes, so that former ones do not promote their stale replicas.
     func tellOfBackups() {
         for peer in self.hub.peers.keys.sorted() { self.tellOfBackups(peer) }
     }
@@ -209,7 +250,7 @@ final class Succession {
         self.decide()
     }
 
-    /// Lets the next backup have its turn where the copy here is lost, or could not be opened.
+    /// Passes the turn to the next replica node if the replica here is lost or could not be promoted.
     private func declineLost() {
         let whole = self.keeper.wholeOwners
         for owner in self.order.duties
@@ -222,12 +263,13 @@ final class Succession {
         }
     }
 
-    /// Whether no other backup of the owner comes before this node.
+    /// Whether no live replica node of the primary precedes this node.
     private func isNext(for owner: NodeID) -> Bool {
         self.order.isNext(for: owner) { self.hub.peers[$0.name]?.epoch == $0.epoch }
     }
 
-    /// Another node may have opened a newer copy of the same owner, now or while this node was away.
+    /// Stops promotions and deletes replicas if another node has promoted a newer replica of the same primary, now or
+    /// while this node was absent.
     func closeOutdated() {
         for (owner, opened) in self.opened {
             guard let notice = opened.standIn?.notice else { continue }
@@ -248,13 +290,14 @@ final class Succession {
         return self.failover.core.isRecovered(owner, through: wasInSync ? 0 : self.keeper.batch(of: owner.name))
     }
 
-    /// Whether the copy of an owner is the newest one, as far as is known.
+    /// Whether this node's replica of the primary is the newest one known.
     private func isNewest(_ owner: NodeID) -> Bool {
         !self.isRecovered(owner) && !self.failover.isOpenElsewhere(owner, since: self.keeper.batch(of: owner.name))
     }
 
-    /// Owners that may have had another backup before they died, and members that could know it have not said so. Also those
-    /// with a backup that comes before this node and is only silent: it may be taking over on its side.
+    /// The dead primaries for which this node may not be the right one to promote. Either the primary may have chosen
+    /// another replica node before it died, and a member that could know this has not reported yet. Or an earlier
+    /// replica node in its list is merely unreachable, and may be promoting on its side of a partition.
     private var doubtful: Set<NodeID> {
         let untold = self.failover.untoldMembers
         return self.core.dead.filter { owner in
@@ -280,13 +323,13 @@ final class Succession {
             if opened.standIn?.sessionCount == 0 { self.failover.members.onAdopted(owner) }
         }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
-        // It is repaired and promoted again.
+        // A corrupt replica is closed, repaired and promoted again.
         for (owner, opened) in self.opened where opened.standIn != nil && opened.copy?.needsRepair == true {
             self.close(owner, isDone: false)
         }
     }
 
-    /// This node and its peers, for a stand-in. Stand-ins find each other through their hosts.
+    /// This node and its peers, for a promoted replica. Promoted replicas find each other through their hosts.
     var view: StandIn.View {
         var members: Set<StandIn.Member> = []
         for peer in self.hub.peers.values where !self.failover.isStandIn(peer.name) {
@@ -320,9 +363,9 @@ final class Succession {
 
     // MARK: Clients
 
-    /// A client has connected to this node or another one. Returns the nodes whose copies here have its session.
+    /// A client has connected to some node. Returns the primaries whose replicas here contain its session.
     func onClient(_ clientID: String) -> [NodeID] {
-        // One that another backup has opened may be needed yet, if that dies.
+        // A replica may still be needed after another node has promoted its own, in case that node dies.
         let kept = self.keeper.owners(of: clientID).filter {
             self.isNewest($0) || self.failover.hasSeveralCopies($0.name) && !self.failover.hasSuccessor($0)
         }
@@ -333,12 +376,12 @@ final class Succession {
         return (kept + opened).sorted()
     }
 
-    // MARK: Opening and closing
+    // MARK: Promoting and stopping
 
-    /// Opens the copies that an earlier process has left and whose owners are not there, as after a loss of power: what
-    /// clients publish here is for these sessions too.
+    /// Promotes the replicas from an earlier process whose primaries are absent, as after a power failure. Their
+    /// sessions must receive the messages that clients publish here.
     ///
-    /// - Returns: succeeds when they are open, or the time is over.
+    /// - Returns: a future that succeeds when they are promoted, or at the timeout.
     func openLeft(within timeout: TimeAmount) -> EventLoopFuture<Void> {
         let promise = self.hub.loop.makePromise(of: Void.self)
         let absent = self.keeper.wholeOwners.filter { self.hub.peers[$0.name] == nil }
@@ -370,9 +413,9 @@ final class Succession {
         }
     }
 
-    /// The node ends, and the stand-ins with it. What they have on the disk stays for the next start.
+    /// The node is stopping, and its promoted replicas with it. Their data stays on disk for the next start.
     ///
-    /// - Returns: what is to be stopped, and what is ending already.
+    /// - Returns: the promoted replicas that the caller must stop, and the tasks of those that are already ending.
     func stop() -> (standIns: [StandIn], endings: [Task<Void, Never>]) {
         self.isStopping = true
         self.timer.take()?.cancel()

@@ -1,7 +1,7 @@
 import DunlinClusterCore
 import NIOCore
 
-/// Asks a stand-in's peers as `WillBarrierCore` decides, and has others wait until its wills have arrived.
+/// Sends the requests of `WillBarrierCore`, and defers work until the published wills have reached their subscribers.
 ///
 /// Owned by the link loop.
 final class WillBarrier {
@@ -21,7 +21,7 @@ final class WillBarrier {
         self.wills = wills
     }
 
-    /// Calls `body` when the claim of a client of the dead node may be answered.
+    /// Calls `body` when this node may respond to a claim for one of the failed node's clients.
     func whenAnswerable(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced, _ body: @escaping () -> Void) {
         guard self.core.delays(claim, fenced) else { return body() }
         self.whenPassed { [weak self] in
@@ -30,7 +30,7 @@ final class WillBarrier {
         }
     }
 
-    /// Calls `body` when the wills so far have arrived.
+    /// Calls `body` when the wills published so far have been delivered.
     func whenPassed(_ body: @escaping () -> Void) {
         let wills = self.wills()
         guard wills > self.core.passed else { return body() }
@@ -38,7 +38,7 @@ final class WillBarrier {
         self.armTimer()
     }
 
-    /// Whether they have arrived. If not, it begins to find out.
+    /// Whether all published wills have been delivered. If not, this starts a round of the barrier.
     func isPassed() -> Bool {
         self.whenPassed {}
         return self.waiting.isEmpty

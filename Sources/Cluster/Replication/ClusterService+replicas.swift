@@ -1,12 +1,13 @@
 import LocalBroker
 package import NIOCore
 
-/// Copies of what this node stores, at other nodes, and the copies that it keeps for them.
+/// Starts and stops replication, both of this node's storage and of the replicas that it holds for others.
 extension ClusterService {
-    /// How long a stop waits for the backups: longer than it takes to give up a silent one.
+    /// How long a stopping node waits for its replicas. It exceeds the time after which an unresponsive one is given
+    /// up.
     private static let copiedTimeMax = TimeAmount.seconds(3)
 
-    /// Copies all that the broker stores from now on. Also opens what an earlier process has kept for others.
+    /// Sets up replication of the broker's storage, and opens the replicas that an earlier process has stored.
     static func beginCopies(
         of broker: Broker,
         _ links: NIOLoopBound<Links>,
@@ -24,8 +25,8 @@ extension ClusterService {
         }.get()
     }
 
-    /// Call it before clients are served, once other members are found. Copies that an earlier process has kept for members
-    /// that are not there are open when it returns, or the time is over.
+    /// Promotes the stored replicas of absent members, and returns when that is done or at the timeout. Call it after
+    /// discovering the other members, and before serving clients.
     package func openLeftCopies(within timeout: TimeAmount) async {
         // Fails only if the loop is gone.
         try? await self.loop.flatSubmit {
@@ -44,7 +45,7 @@ extension ClusterService {
         await self.run { self.state.value.failover.keeper?.isRefusing = refuses }
     }
 
-    /// Ends the stand-ins. What they have on the disk stays for the next start.
+    /// Stops the promoted replicas. Their data stays on disk for the next start.
     func endStandIns() async {
         // Fails only if the loop is gone, and the links with it.
         let open = try? await self.loop.submit { self.state.value.failover.succession?.stop() }.get()
@@ -52,8 +53,8 @@ extension ClusterService {
         for ending in open?.endings ?? [] { await ending.value }
     }
 
-    /// Waits until the backups have what is stored, closes the connections to them, and then the copies of others.
-    /// Nothing more comes from peers by then.
+    /// Waits until this node's replicas have everything that is stored, closes the connections to them, and then closes
+    /// the replicas of other nodes. Call it when the links are closed.
     func endCopies() async {
         // These fail only if the loop is gone, and the links with it.
         try? await self.broker.whenStored(within: Self.copiedTimeMax).get()
@@ -66,7 +67,7 @@ extension ClusterService {
 }
 
 extension ClusterService.Links {
-    /// - Parameter found: copies that an earlier process has kept.
+    /// - Parameter found: the replicas that an earlier process has stored.
     func beginCopies(
         of broker: Broker,
         _ configuration: ClusterConfiguration,
@@ -111,7 +112,7 @@ extension ClusterService.Links {
         self.failover.replication = { [weak shell] in shell?.status }
         hub.tellsHeld = replicas.isHeldEnough
         shell.beginCopies = { [unowned self, unowned shell, unowned broker] in
-            // Its clients may have sessions in a copy, whoever else is there.
+            // Clients may have sessions in a replica, so they need claims even without peers.
             self.host.onFirstPeer.take()?()
             broker.claimWithoutPeers()
             let writer = BackupWriter(loop: hub.loop, shell: NIOLoopBound(shell, eventLoop: hub.loop), gate: gate)
@@ -122,7 +123,7 @@ extension ClusterService.Links {
         self.failover.updateCondition()
     }
 
-    /// Other nodes need not wait for this one any more, and its own backups stay until the end.
+    /// Tells other primaries to stop waiting for this node. Its own replica nodes stay until the end.
     func beginEndingCopies() {
         // Losing the replicas would store the delivery histories. Do so now, so that the last batch includes them.
         if self.backups != nil { self.failover.onDisturbance() }

@@ -1,17 +1,17 @@
-/// How a node keeps copies of what it stores at other nodes.
+/// How a node replicates its storage to other nodes.
 package struct ReplicaConfiguration: Sendable, Hashable {
-    /// How many other nodes have a copy; 0 for none.
+    /// The number of replicas; 0 for none.
     package var count: Int
-    /// Nobody has asked for copies. So they begin only when another node can keep them and all can take part in a failover.
+    /// The operator has not configured replication. It begins only once another node can hold a replica.
     package var isAutomatic = false
     package var withoutReplica = WithoutReplica.degrade
-    /// Where the node is, such as a building or a power supply. Backups are sought in other zones first.
+    /// The node's failure domain, such as a building or a power supply. Replica nodes in other zones are preferred.
     package var zone: String?
-    /// Whether the node has a data directory. Then its backups need one too.
+    /// Whether the node has a data directory. If so, its replica nodes need one too.
     package var hasStorage: Bool
-    /// Where copies of other nodes' storage go; nil to keep them in memory.
+    /// Where the replicas of other nodes are stored; nil to keep them in memory.
     package var directory: String?
-    /// The boot epoch whose sessions the node goes on with; 0 for none.
+    /// The boot epoch whose sessions the node found in its storage at startup; 0 for none.
     package var lastBootEpoch: UInt64 = 0
     /// The last batch in its storage at startup. A replica that has later ones must not be discarded.
     package var lastBatch: UInt64 = 0
@@ -31,13 +31,13 @@ package struct ReplicaConfiguration: Sendable, Hashable {
     }
 }
 
-/// What a node does with what it must acknowledge while no other node has a whole copy.
+/// How a node handles messages that need an acknowledgement while no replica is in sync.
 package enum WithoutReplica: String, Sendable, CaseIterable {
-    /// It acknowledges what it alone has, logs that and counts it.
+    /// It acknowledges them although only it has them, and logs and counts that.
     case degrade
-    /// It acknowledges nothing until another node has it.
+    /// It acknowledges nothing until a replica has it.
     case wait
-    /// It tells clients after a moment that they are refused.
+    /// It rejects them after a short wait.
     case reject
 }
 
@@ -52,13 +52,13 @@ extension ReplicaConfiguration {
     /// The names of the tags that `tags` may have.
     package static let tagNames = [Self.countTag, Self.zoneTag, Self.storageTag, Self.lastBootEpochTag]
 
-    /// Whether a message is as safe with its publisher's node as with the backup. Not with a data directory: that node keeps it in
-    /// memory only.
+    /// Whether a message is as safe on its publisher's node as in a replica. With a data directory it is not, because
+    /// that node keeps it only in memory.
     var isHeldEnough: Bool {
         self.count == 1 && !self.hasStorage && self.zone == nil && self.withoutReplica == .degrade
     }
 
-    /// What other members must know of it, as tags of the ring.
+    /// The gossip tags that announce this configuration to the other members.
     package var tags: [String: String] {
         guard self.count > 0 else { return [:] }
         var tags = [Self.countTag: "\(self.count)"]

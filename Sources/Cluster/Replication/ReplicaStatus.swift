@@ -1,6 +1,6 @@
-/// The state of a node's copies at one moment.
+/// A snapshot of a node's replication state.
 package struct ReplicaStatus: Sendable, Equatable {
-    /// A node that has a copy of what this node stores, or gets one.
+    /// A node that has a replica of this node, or is receiving one.
     package struct Backup: Sendable, Equatable {
         package var name: String
         /// It has everything that this node has acknowledged.
@@ -15,7 +15,7 @@ package struct ReplicaStatus: Sendable, Equatable {
         }
     }
 
-    /// A copy that this node keeps for another one.
+    /// A replica that this node holds for another node.
     package struct Copy: Sendable, Equatable {
         package var owner: String
         package var isWhole: Bool
@@ -32,7 +32,7 @@ package struct ReplicaStatus: Sendable, Equatable {
         }
     }
 
-    /// A dead node whose sessions are served here until their clients or this node have taken them over.
+    /// A promoted replica on this node, which serves a failed node's sessions until they are claimed or adopted.
     package struct StandIn: Sendable, Equatable {
         package var owner: String
         /// How many sessions are left.
@@ -44,7 +44,7 @@ package struct ReplicaStatus: Sendable, Equatable {
         }
     }
 
-    /// How many backups there are to be.
+    /// The configured number of replicas.
     package var wanted = 0
     /// The last batch that this node has stored.
     package var batch: UInt64 = 0
@@ -54,7 +54,7 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var lacksZones: Bool = false
     package var copies: [Copy] = []
     package var standIns: [StandIn] = []
-    /// Answers to clients that went out while no backup was in step, and for how many seconds that was so.
+    /// The messages that were acknowledged while no replica was in sync, and for how many seconds none was.
     package var unsafeAnswers: UInt64 = 0
     package var aloneSeconds: UInt64 = 0
     /// Messages for the persistent sessions of unreachable nodes that are only in this node's memory.

@@ -8,9 +8,9 @@ package struct FailoverCore: Sendable {
     /// What to do about a newly announced promoted replica.
     package enum Admission: Sendable {
         case accept
-        /// It is better than this other one of the same primary.
+        /// It supersedes this other promoted replica of the same primary.
         case replace(KnownStandIn)
-        /// Another one is better, and this one counts only if that one fails.
+        /// Another promoted replica is preferred, and this one is used only if that one fails.
         case standBy
         /// The primary's sessions were already recovered from a replica that was at least as recent.
         case outdated
@@ -31,7 +31,7 @@ package struct FailoverCore: Sendable {
     package var successors: [String: LinkHello.Successor] = [:]
     /// Only for the members whose boot epochs do not show the order of their processes.
     package var processOrders: [String: ProcessOrder] = [:]
-    /// The node that completed it, if this node witnessed that.
+    /// The node that completed each of those failovers, if this node witnessed it.
     package private(set) var adopters: [String: String] = [:]
     /// Replicas that this node is about to promote. In a promoted replica, all that its host knows to be promoted.
     package var opening: [NodeID: LinkHello.Successor] = [:]
@@ -132,7 +132,7 @@ package struct FailoverCore: Sendable {
         return Set(self.openCopies.keys).union(expected)
     }
 
-    /// What to tell a node that has restarted.
+    /// The failover record to send to a node that has restarted.
     package func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
         (self.openCopies.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
             .filter { $0.epoch < epoch && !self.isSuperseded(NodeID(name: name, epoch: $0.epoch)) }

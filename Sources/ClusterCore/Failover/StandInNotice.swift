@@ -1,16 +1,16 @@
-/// Says where a stand-in is: a broker with the sessions of a dead node, in the process of the node that had a copy of them.
+/// Announces a promoted replica: a broker with the sessions of a failed node, in the process of its replica node.
 package struct StandInNotice: Hashable, Sendable {
-    /// The dead node.
+    /// The failed primary.
     package var owner: NodeID
-    /// The stand-in itself. To its peers it is one more node.
+    /// The promoted replica, which its peers treat as another node.
     package var node: NodeID
-    /// Where it accepts links, at the address of its host.
+    /// Its link port, at the address of its host.
     package var port: UInt16
-    /// The last batch that the copy had, by the owner's numbers.
+    /// The primary's number for the last batch in the replica.
     package var batch: UInt64
     /// The replica may lack acknowledged changes, because its host has restarted or it was out of sync.
     package var isOld: Bool
-    /// The owner's process is proven dead, and not merely silent.
+    /// The primary's process is proven dead, and not merely unreachable.
     package var isOwnerDead: Bool
 
     package init(owner: NodeID, node: NodeID, port: UInt16, batch: UInt64, isOld: Bool = false, isOwnerDead: Bool) {
@@ -22,20 +22,20 @@ package struct StandInNotice: Hashable, Sendable {
         self.isOwnerDead = isOwnerDead
     }
 
-    /// What the owner is told when it is back.
+    /// The failover record that the primary is sent when it returns.
     package var successor: LinkHello.Successor {
         LinkHello.Successor(epoch: self.owner.epoch, batch: self.batch, isOld: self.isOld)
     }
 }
 
-/// A stand-in as another node knows it.
+/// A node's record of a promoted replica.
 package struct KnownStandIn {
     package let notice: StandInNotice
-    /// The member in whose process it is.
+    /// The member in whose process it runs.
     package let host: String
     /// It has ended.
     package var isOver = false
-    /// Another one of the same owner, which counts if this one ends before it is done.
+    /// Another promoted replica of the same primary, which takes over if this one ends without completing the failover.
     package var rival: (notice: StandInNotice, host: String)?
 
     package init(

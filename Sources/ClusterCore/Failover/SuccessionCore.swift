@@ -1,21 +1,23 @@
 package import NIOCore
 
-/// Decides when this node opens a copy that it has of another one, the copy's owner.
+/// Decides when this node promotes a replica. `Succession` describes the whole failover.
 ///
-/// A primary that is proven dead is succeeded at once, unless another node may have a newer replica. One that is only
-/// unreachable may still serve its clients behind a network partition, so its sessions are adopted provisionally.
+/// The replica of a primary that is proven dead is promoted at once, unless another node may have a newer one. A
+/// primary that is merely unreachable may still serve its clients behind a network partition. In both of these
+/// uncertain cases, the replica is promoted after a short wait, and its sessions are adopted provisionally.
 ///
-/// A value without IO or clock.
+/// A value without I/O or clock.
 package struct SuccessionCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long a replica found at startup waits for its primary, unless one of its clients connects.
         package var silenceMax = TimeAmount.minutes(5)
-        /// After so long a silence it counts as dead: other nodes keep nothing for it any longer.
+        /// After this long an absence, a primary counts as dead, because other nodes no longer keep a backlog for it.
         package var goneMax = TimeAmount.minutes(30)
 
-        /// How long session expiry is postponed after early adoption, and wills at most, unless their delay is set.
+        /// How long provisional adoption postpones session expiry, and at most the wills that have no delay of their
+        /// own.
         package var willPostponement: TimeAmount = .minutes(10)
-        /// How long early adoption waits for proof of death, which spares wills their postponement.
+        /// How long provisional adoption waits for proof of death, which spares wills their postponement.
         package var proofTime: TimeAmount = .milliseconds(250)
         /// How long it waits for news of a newer replica.
         package var doubtTime: TimeAmount = .seconds(2)
@@ -24,36 +26,36 @@ package struct SuccessionCore: Sendable {
     }
 
     package enum Instruction: Hashable, Sendable {
-        /// - Parameter isOwnerDead: that is certain, and not only likely.
+        /// - Parameter isOwnerDead: the primary counts as dead, and not merely unreachable.
         case open(NodeID, isOwnerDead: Bool)
-        /// The owner is dead for certain: take its sessions over for good.
+        /// The primary is dead: adopt its sessions permanently.
         case settle(NodeID)
-        /// The owner may be alive: take its sessions over provisionally.
+        /// The primary may be alive: adopt its sessions provisionally.
         case adopt(NodeID)
-        /// The owner lives and has its sessions.
+        /// The primary is alive and has its sessions.
         case close(NodeID)
     }
 
-    /// An owner that is gone.
+    /// A primary that is absent.
     private struct Absence: Sendable {
         var since: NIODeadline
         var isDead: Bool
-        /// A client of it has come to this side of the network.
+        /// One of its clients has connected on this side of the network.
         var isWanted = false
-        /// This node has just started, and gossip may not have found the owner yet.
+        /// This node has just started, and gossip may not have found the primary yet.
         var isPresumed: Bool = false
     }
 
-    /// What becomes of a copy that was opened.
+    /// The state of a promoted replica.
     private enum Use: Sendable {
         case open
         case adopting
-        /// The sessions are being taken over for good.
+        /// The sessions are being adopted permanently.
         case settling
         case closing
     }
 
-    /// How long a client that has come counts though its node is not taken for gone yet.
+    /// How long a client's connection is remembered if its primary has not been declared dead yet.
     private static let clientTime = TimeAmount.seconds(30)
 
     private let settings: Settings
@@ -61,7 +63,7 @@ package struct SuccessionCore: Sendable {
     private var members: [String: UInt64] = [:]
     private var absences: [NodeID: Absence] = [:]
     private var opened: [NodeID: Use] = [:]
-    /// When clients of owners have come here last.
+    /// When a client of each primary last connected.
     private var clients: [NodeID: NIODeadline] = [:]
 
     package init(settings: Settings = Settings()) {
@@ -77,11 +79,12 @@ package struct SuccessionCore: Sendable {
 
     /// A node is a member, for the first time or again.
     ///
-    /// - Parameter goesOn: it has the sessions of its last boot epoch.
+    /// - Parameter goesOn: it has started with the sessions of its previous process.
     package mutating func onAlive(_ node: NodeID, goesOn: Bool) {
         self.members[node.name] = node.epoch
         self.absences[node] = nil
-        // Earlier processes of it are dead. What they had stored it has itself, unless that is open already.
+        // Its earlier processes are dead. Their replicas are not needed if it has kept their data, unless they are
+        // already promoted.
         for owner in self.absences.keys where owner.name == node.name {
             if goesOn, self.opened[owner] == nil {
                 self.absences[owner] = nil
@@ -91,7 +94,7 @@ package struct SuccessionCore: Sendable {
         }
     }
 
-    /// A node is gone, or a gone one is proven dead.
+    /// A node has failed or left, or an absent one is proven dead.
     package mutating func onGone(_ node: NodeID, isDead: Bool, now: NIODeadline) {
         if self.members[node.name] == node.epoch { self.members[node.name] = nil }
         let before = self.absences[node]
@@ -102,22 +105,23 @@ package struct SuccessionCore: Sendable {
         )
     }
 
-    /// A client has connected whose session is in a copy. The owner may not be taken for gone yet.
+    /// A client has connected whose session is in a replica. The primary may not have been declared dead yet.
     package mutating func onClient(of owner: NodeID, now: NIODeadline) {
         self.clients[owner] = now
         self.absences[owner]?.isWanted = true
     }
 
-    /// A copy that was open is open no more.
+    /// A promoted replica has ended.
     package mutating func onClosed(_ owner: NodeID) {
         self.opened[owner] = nil
     }
 
-    /// Call it after each event, and now and then.
+    /// Call it after each event, and regularly.
     ///
     /// - Parameters:
-    ///   - copies: the owners of which this node has whole copies that are not open.
-    ///   - doubtful: owners of which other nodes may have newer copies. Their death alone is no reason to use the ones here.
+    ///   - copies: the primaries of which this node has complete replicas that are not promoted.
+    ///   - doubtful: the primaries of which other nodes may have newer replicas. Their death alone does not justify an
+    ///     immediate promotion.
     package mutating func decide(copies: [NodeID], doubtful: Set<NodeID> = [], now: NIODeadline) -> [Instruction] {
         self.clients = self.clients.filter { now - $0.value < Self.clientTime }
         for (owner, absence) in self.absences where now - absence.since > self.settings.goneMax * 2 {
@@ -139,7 +143,7 @@ package struct SuccessionCore: Sendable {
             }
         }
         for owner in copies.sorted() where self.opened[owner] == nil {
-            // A copy from before this node's start: its owner is not there, and may come yet.
+            // The replica was found at startup. Its primary is absent, but may still appear.
             if self.absences[owner] == nil, self.members[owner.name] == nil {
                 self.onGone(owner, isDead: false, now: now)
                 self.absences[owner]?.isPresumed = true

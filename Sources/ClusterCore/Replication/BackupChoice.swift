@@ -1,12 +1,12 @@
 import DunlinClusterTypes
 package import NIOCore
 
-/// Chooses the backups of a node among the other members.
+/// Chooses a node's replica nodes among the other members.
 ///
 /// The members of each zone are ranked by a hash of their names. A node prefers those with its own rank in other zones, and
 /// then the next ones in its own zone. Zones of equal size therefore give every node the same number of replicas.
 package struct BackupChoice: Sendable {
-    /// Another member, as the owner knows it.
+    /// Another member, as the primary knows it.
     package struct Member: Hashable, Sendable {
         package var name: String
         package var epoch: UInt64 = 0
@@ -16,7 +16,7 @@ package struct BackupChoice: Sendable {
         package var isLinked: Bool
         package var hasReplicas: Bool
         package var isDraining: Bool
-        /// Whether it stores on a disk.
+        /// Whether it has a data directory.
         package var hasStorage: Bool
 
         package init(
@@ -36,9 +36,10 @@ package struct BackupChoice: Sendable {
         }
     }
 
-    /// How long a better choice must last until it is taken, unless it adds a zone: a new replica is a full transfer.
+    /// How long a better choice must persist before it is used, unless it adds a zone. A new replica is a full
+    /// transfer.
     package static let changeTime = TimeAmount.seconds(30)
-    /// How long a member that has failed as backup comes last, and the longest time for which it is not asked.
+    /// How long a member that has failed as a replica node ranks last, and the longest pause before it is asked again.
     package static let avoidTime = TimeAmount.seconds(30)
     /// How soon a member is asked again if it has refused before receiving anything.
     private static let retryTime: TimeAmount = .seconds(2)
@@ -61,7 +62,7 @@ package struct BackupChoice: Sendable {
     private var silent: [String: NIODeadline] = [:]
     private var refusing: [String: Refusal] = [:]
 
-    /// - Parameter count: how many backups the owner is to have.
+    /// - Parameter count: the configured number of replicas.
     package init(owner: Member, count: Int) {
         self.owner = owner
         self.count = count
@@ -83,7 +84,7 @@ package struct BackupChoice: Sendable {
         self.choose(now)
     }
 
-    /// A member has failed as backup. It may be chosen again, at once if nothing speaks against it.
+    /// A member has failed as a replica node. Depending on the reason, it may be chosen again at once.
     ///
     /// - Parameter hadData: it had stored part of the replica, which must now be transferred again.
     package mutating func onGivenUp(
@@ -110,7 +111,7 @@ package struct BackupChoice: Sendable {
         self.choose(now)
     }
 
-    /// Must be called now and then, as a better choice has to last for a time.
+    /// Call it regularly, because a better choice takes effect only after `changeTime`.
     package mutating func onTime(_ now: NIODeadline) {
         self.choose(now)
     }
@@ -119,7 +120,7 @@ package struct BackupChoice: Sendable {
         self.silent = self.silent.filter { now - $0.value < Self.avoidTime }
         self.refusing = self.refusing.filter { now - $0.value.until < Self.repetitionTime }
         let fitting = self.members.filter(self.fits)
-        // A backup stays while its link is broken for a moment. If that lasts, its sender gives it up.
+        // A replica node stays chosen while its link is briefly down. If that lasts, its sender gives it up.
         self.chosen.removeAll { name in !fitting.contains { $0.name == name } }
         let ready: [Member] = fitting.filter { (member: Member) -> Bool in
             let isRefusing: Bool = now < self.refusing[member.name]?.until ?? now
@@ -145,7 +146,7 @@ package struct BackupChoice: Sendable {
         self.better = nil
     }
 
-    /// Whether a node with a data directory begins with copies though nobody has asked for them.
+    /// Whether a node with a data directory can begin automatic replication.
     package static func allowsCopies(_ members: [Member]) -> Bool {
         members.contains { $0.hasReplicas && $0.hasStorage && $0.isLinked }
     }

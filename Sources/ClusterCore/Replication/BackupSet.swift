@@ -1,20 +1,59 @@
 package import DunlinStorage
 package import NIOCore
 
-/// The backups of a node: who is one, who is being filled, and up to which batch answers to clients may go out.
+/// A primary's replica nodes: which they are, which are in sync, and up to which batch clients may be acknowledged.
 ///
-/// A shell opens a connection for each backup, reads the storage, and carries the batches here. Answers wait for every
-/// backup that is in step. Without one `isAlone` is set, and they wait for none or for the next one, as configured. A backup
-/// that is replaced is waited for until the new one is in step.
+/// An acknowledged message must survive the loss of the node that acknowledged it. Each node, as a *primary*, therefore
+/// sends every *batch* that its storage writes to one or more *replica nodes*. A *replica* contains the sessions,
+/// subscriptions, messages, deliveries, QoS 2 receipts and wills, and the primary's position in each peer's stream. It
+/// omits retained messages, which every node has. Replication uses a connection of its own (`CopyLink`), so that it and
+/// the messages cannot block each other.
+///
+/// The invariant: a batch is *released*, which lets its acknowledgements go out, only when every in-sync replica has
+/// confirmed it. Any in-sync replica can thus be promoted without loss (see `Succession`).
+///
+/// ```text
+/// storage writer            primary's link loop              replica node
+///   │                             │◀── copied: no replica ─────│  `BackupChoice` has selected the node
+///   │── page 1 ──────────────────▶│── copy ───────────────────▶│  starts an empty replica
+///   │── batch 7 ─────────────────▶│── copy ───────────────────▶│  nothing waits for this replica yet
+///   │── last page ───────────────▶│── copy ───────────────────▶│  the replica is complete
+///   │                             │◀── copied ─────────────────│  and now in sync
+///   │── batch 8 ─────────────────▶│── copy ───────────────────▶│
+///   │◀── released ────────────────│◀── copied ─────────────────│  PUBACKs for batch 8 go out
+/// ```
+///
+/// Each attempt to build a replica is a *generation*, with its own `ReplicaSender`. On the replica node,
+/// `ReplicaKeeper` receives the frames and `ReplicaStore` writes them.
+///
+/// Failures:
+/// - The connection breaks. The primary keeps batches until they are confirmed, and resumes at the position that the
+///   replica node reports.
+/// - The replica falls behind. The storage writer pauses while `mayStore` is false.
+/// - The replica node is unresponsive or refuses, because it is short of disk or memory or is stopping. The primary
+///   gives it up and chooses again.
+/// - The replica lacks a batch, or differs from the primary's storage. A new generation rebuilds it. The replica node
+///   keeps its previous complete replica until then.
+/// - No replica is in sync (`isAlone`). Depending on `--without-replica`, batches are released at once or wait for the
+///   next replica.
+/// - A better replica node appears. The one that it replaces stays in use until the new one is in sync.
+///
+/// A former replica node must not promote its stale replica. Whenever a replica is complete, and on each new link, the
+/// primary therefore sends `copiedElsewhere` to the other members. A partitioned node can miss that. Proof of the
+/// primary's death thus triggers an immediate promotion only if the node has received a replication frame within the
+/// last 2 s, which is how long a primary waits for it, or if all other members have reported the failovers that they
+/// know of.
+///
+/// A value without I/O or clock. `BackupShell` opens the connections and reads the storage.
 package struct BackupSet: Sendable {
     package enum Instruction: Hashable, Sendable {
-        /// Open a connection for copies to this member, and open it again whenever it breaks.
+        /// Open a replication connection to this member, and reopen it whenever it breaks.
         case connect(String)
         case disconnect(String)
         case send(BatchCopy, to: String)
-        /// The answer must name the generation, and stand behind all batches that were written before.
+        /// Read a page. The result must name the generation, and follow all batches that were written before it.
         case read(StorageRead, generation: UInt64)
-        /// Whoever waits for these batches waits no longer.
+        /// Release the acknowledgements that wait for these batches.
         case copied(through: UInt64)
         case inStep(String)
         case givenUp(String, ReplicaSender.Ending)
@@ -27,19 +66,19 @@ package struct BackupSet: Sendable {
     }
 
     private let count: Int
-    /// Answers go out while there is no backup.
+    /// Acknowledgements go out even while no replica is in sync.
     private let mayBeAlone: Bool
     private let limits: ReplicaSender.Limits
     private var choice: BackupChoice
     private var backups: [Backup] = []
     private var generation: UInt64 = 0
-    /// The last batch that the storage has written, and the last one that nobody waits for any more.
+    /// The last batch that the storage has written, and the last one that has been released.
     private var stored: UInt64
     package private(set) var released: UInt64
 
     /// - Parameters:
-    ///   - count: how many backups there are to be.
-    ///   - mayBeAlone: whether answers go out while no backup is in step.
+    ///   - count: the configured number of replicas.
+    ///   - mayBeAlone: whether acknowledgements go out while no replica is in sync.
     ///   - stored: the last batch that the storage has written.
     package init(
         owner: BackupChoice.Member,
@@ -56,16 +95,16 @@ package struct BackupSet: Sendable {
         self.released = stored
     }
 
-    /// No backup is in step: what is acknowledged now is on this node only.
+    /// No replica is in sync, so a message that is acknowledged now exists only on this node.
     package var isAlone: Bool { !self.backups.contains(where: \.isInStep) }
 
     /// Whether the in-sync replicas span fewer zones than they could.
     package var lacksZones: Bool { self.choice.couldSpanMoreZones(than: self.backups.filter(\.isInStep).map(\.name)) }
 
-    /// Whether the storage may write the next batch. If not, it has to wait until this has changed.
+    /// Whether the storage may write the next batch. If not, it must wait for the replicas to catch up.
     package var mayStore: Bool { !self.backups.contains(where: \.sender.isFull) }
 
-    /// The members that have a copy or get one, and how far each is.
+    /// The members that have a replica or are receiving one, and the phase of each.
     package var phases: [(name: String, phase: ReplicaSender.Phase)] {
         self.backups.map { ($0.name, $0.sender.phase) }
     }
@@ -101,7 +140,7 @@ package struct BackupSet: Sendable {
         self.forEach(now) { $0.generation == generation ? $0.onRead(page, now: now) : [] }
     }
 
-    /// A *copied* frame has come, on the present connection to this member.
+    /// A *copied* frame has arrived on the current connection to this member.
     ///
     /// - Throws: `LinkError` if the connection must be closed.
     package mutating func onAnswer(
@@ -160,7 +199,7 @@ package struct BackupSet: Sendable {
         }
     }
 
-    /// Begins and ends copies as the choice wants it, and releases what nobody has to wait for.
+    /// Starts and ends replicas to match `choice`, and releases the batches that need not wait any longer.
     private mutating func update(_ now: NIODeadline) -> [Instruction] {
         var instructions: [Instruction] = []
         let chosen = self.choice.chosen

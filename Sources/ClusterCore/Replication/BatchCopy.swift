@@ -1,15 +1,15 @@
 package import DunlinStorage
 package import NIOCore
 
-/// How much of its owner's storage a copy has.
+/// How much of its primary's storage a replica has.
 ///
-/// Positions of a generation are in the order in which the owner sends.
+/// Within a generation, positions are ordered as the primary sends them.
 package struct CopyPosition: Hashable, Comparable, Sendable {
-    /// Counts the copies that an owner has begun since its start, whichever node has them; from 1.
+    /// Numbers the replicas that the primary's process has started on any node, from 1.
     package var generation: UInt64
-    /// The last batch, by the owner's numbers.
+    /// The primary's number for the last batch.
     package var batch: UInt64
-    /// How many pages of the owner's tables have come to fill the copy.
+    /// How many pages of the primary's tables the replica has received.
     package var page: UInt64
 
     package init(generation: UInt64, batch: UInt64, page: UInt64) {
@@ -23,14 +23,14 @@ package struct CopyPosition: Hashable, Comparable, Sendable {
     }
 }
 
-/// What an owner sends to its backup: a batch that its storage has written, a page of a table to fill the copy, or the
-/// keys of a page to compare it.
+/// What a primary sends to a replica node: a batch that its storage has written, a page of a table that fills the
+/// replica, or the keys of a page to compare.
 package struct BatchCopy: Hashable, Sendable {
-    /// Values that were there before the copy was begun.
+    /// Rows that the primary already had when the replica was started.
     package struct Page: Hashable, Sendable {
-        /// Counts the pages of the generation, from 1. The first one begins an empty copy.
+        /// Numbers the pages of a generation, from 1. The first page starts an empty replica.
         package var number: UInt64
-        /// The copy is whole with this page.
+        /// This page completes the replica.
         package var isLast: Bool
 
         package init(number: UInt64, isLast: Bool = false) {
@@ -39,12 +39,12 @@ package struct BatchCopy: Hashable, Sendable {
         }
     }
 
-    /// A page of a table whose keys the copy must have, and no others between them. The changes delete these keys.
+    /// A range of a table in which the replica must have exactly these keys. They are encoded as deletions.
     package struct Comparison: Hashable, Sendable {
         package var table: StorageTable
-        /// The table begins with the page. Otherwise the first key is the one before it.
+        /// The page starts the table. Otherwise its first key is the one that precedes the page.
         package var isFirst: Bool
-        /// The table ends with the page.
+        /// The page ends the table.
         package var isLast: Bool
 
         package init(table: StorageTable, isFirst: Bool, isLast: Bool) {
@@ -62,7 +62,7 @@ package struct BatchCopy: Hashable, Sendable {
             return table | (self.isFirst ? Self.first : 0) | (self.isLast ? Self.last : 0)
         }
 
-        /// Nil if the byte is impossible.
+        /// Nil if the byte is invalid.
         fileprivate init?(_ byte: UInt8) {
             let table = Int(byte & ~(Self.first | Self.last))
             guard CopiedChanges.tables.indices.contains(table) else { return nil }
@@ -75,11 +75,11 @@ package struct BatchCopy: Hashable, Sendable {
         }
     }
 
-    /// 0 if the owner has another backup, and this copy is to be deleted.
+    /// 0 if the primary has another replica node, and this replica is to be deleted.
     package var generation: UInt64
-    /// The batch, or the one behind which the page was read.
+    /// The batch number or, for a page or comparison, that of the preceding batch.
     package var batch: UInt64
-    /// Set for a page that fills the copy.
+    /// Set for a page that fills the replica.
     package var page: Page?
     /// Set for a comparison.
     package var comparison: Comparison?
@@ -104,7 +104,7 @@ package struct BatchCopy: Hashable, Sendable {
         self.changes = changes
     }
 
-    /// Tells a node that it is no backup any more.
+    /// Tells a node that it is no longer a replica node.
     package static let dismissal = BatchCopy(generation: 0, batch: 0)
 
     private enum Flag {
@@ -154,21 +154,21 @@ package struct BatchCopy: Hashable, Sendable {
     }
 }
 
-/// Why a node has no copy for an owner.
+/// Why a node has no replica of a primary.
 package enum CopyRefusal: UInt8, Hashable, Sendable {
     /// There is none yet, or only one of another boot epoch.
     case noCopy = 0
     /// A batch is missing.
     case missingBatch = 1
-    /// The disk is full or fails.
+    /// The disk is nearly full or failing.
     case diskShort = 2
     case memoryShort = 3
-    /// The node takes no copies now. Also stands for reasons of later releases.
+    /// The node does not accept replicas now. Unknown reasons from later releases are also mapped to this.
     case unwilling = 4
-    /// The copy was compared with the owner's storage, and lacks a value or has one too many.
+    /// A comparison with the primary's storage has found a missing or extra row.
     case different = 5
 
-    /// Whether a new copy can be begun there at once.
+    /// Whether a new replica can be started on that node at once.
     package var canBeFilled: Bool {
         switch self {
         case .noCopy, .missingBatch, .different: true
@@ -177,9 +177,9 @@ package enum CopyRefusal: UInt8, Hashable, Sendable {
     }
 }
 
-/// A backup's answer to its owner.
+/// A replica node's response to its primary.
 package enum CopyAnswer: Hashable, Sendable {
-    /// The backup has everything up to here.
+    /// The replica has everything up to this position.
     case copied(CopyPosition)
     case none(CopyRefusal)
 

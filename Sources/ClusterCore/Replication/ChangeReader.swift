@@ -2,8 +2,8 @@ import DunlinStorage
 import NIOCore
 import Protocol
 
-/// Reads the changes that `CopiedChanges` has written. Wrong bytes are an error, and memory is taken only for what is
-/// there.
+/// Reads the changes that `CopiedChanges` has encoded. Malformed input throws an error, and memory is allocated only
+/// for bytes that are present.
 struct ChangeReader {
     private var body: BodyReader
     private var lastSession: UInt64 = 0

@@ -2,18 +2,18 @@ import DunlinClusterTypes
 package import DunlinStorage
 package import NIOCore
 
-/// The changes of a storage batch as bytes, as an owner sends them to its backup.
+/// The encoding in which a primary sends the changes of a storage batch to a replica node.
 ///
-/// Retained messages are left out, as every node has them, and so are settings about the node itself. Each change is a
-/// byte with its kind and flags, and then its fields. Numbers of sessions and messages are given as the difference from
-/// the one before, as those of one batch are close together.
+/// It omits retained messages, which every node has, and the settings that describe the node itself. Each change is a
+/// byte with its kind and flags, followed by its fields. Session and message numbers are encoded as differences from
+/// the previous one, because those of one batch are close together.
 package enum CopiedChanges {
-    /// The tables that are copied, in the order in which a new copy is filled.
+    /// The replicated tables, in the order in which a new replica is filled.
     package static let tables: [StorageTable] = [
         .settings, .sessions, .subscriptions, .messages, .deliveries, .receipts, .wills,
     ]
 
-    /// Whether a backup gets the setting of this name.
+    /// Whether the setting with this name is replicated.
     package static func isCopied(setting name: String) -> Bool { ReplicatedSettings.contains(name) }
 
     package static func encode(_ changes: some Sequence<StorageChange>) -> ByteBuffer {
@@ -46,10 +46,10 @@ enum ChangeKind: UInt8 {
     case deleteDelivery = 11
     case deleteReceipt = 12
     case deleteWill = 13
-    /// Deletes a session with all that belongs to it.
+    /// Deletes a session with its subscriptions, deliveries, receipts and will.
     case endSession = 14
 
-    /// The upper four bits that the kind has a meaning for.
+    /// Those of the upper four bits that are defined for this kind.
     var flags: UInt8 {
         switch self {
         case .putSession, .putSubscription, .putWill: ChangeFlag.hasOptional
@@ -60,7 +60,7 @@ enum ChangeKind: UInt8 {
 }
 
 enum ChangeFlag {
-    /// The user name of a session, the next retained topic of a subscription, or the expiry of a will is there.
+    /// An optional field is present: a session's user name, a subscription's next retained topic, or a will's expiry.
     static let hasOptional: UInt8 = 0x10
     /// The QoS of a delivery is in bits 4 and 5.
     static let qosShift: UInt8 = 4
@@ -70,7 +70,7 @@ enum ChangeFlag {
 
 /// Appends changes to a buffer.
 private struct ChangeWriter {
-    /// A `ByteBuffer` takes much longer for a single byte.
+    /// An array, because appending single bytes to a `ByteBuffer` is much slower.
     var bytes: [UInt8] = []
     private var session: UInt64 = 0
     private var message: UInt64 = 0
@@ -195,7 +195,7 @@ private struct ChangeWriter {
         self.message = message
     }
 
-    /// Small for numbers that are close together, whichever is higher: the sign is in the lowest bit.
+    /// Zigzag encoding: the sign is in the lowest bit, so the result is small for close numbers in either order.
     private static func difference(_ number: UInt64, _ last: UInt64) -> UInt64 {
         let difference = Int64(bitPattern: number &- last)
         return UInt64(bitPattern: difference << 1 ^ difference >> 63)

@@ -1,26 +1,26 @@
 package import DunlinStorage
 
-/// The keys of a page of an owner's table, to be compared with those that a copy of it has there.
+/// The keys of a page of the primary's table, to be compared with the same range of a replica.
 ///
-/// Values are not compared: times in them are by the clock of the node that has them.
+/// Values are not compared, because the times in them refer to the clock of the node that stores them.
 package struct CopyComparison: Hashable, Sendable {
     package enum Difference: Hashable, Sendable {
-        /// The copy lacks a value.
+        /// The replica lacks a row.
         case missing(StorageKey)
-        /// It has one that its owner has not.
+        /// The replica has a row that the primary lacks.
         case surplus(StorageKey)
     }
 
-    /// The tables that are compared. Of the settings each node has some of its own.
+    /// The tables that are compared. Settings are excluded, because each node has some of its own.
     static let tables = CopiedChanges.tables.filter { $0 != .settings }
 
-    /// How much of the owner's storage the copy must have when it is compared.
+    /// The position that the replica must have when it is compared.
     package var position: CopyPosition
     package var table: StorageTable
-    /// The key before the page; nil if the table begins with it.
+    /// The key that precedes the page; nil if the page starts the table.
     package var after: StorageKey?
     package var keys: [StorageKey]
-    /// The table ends with the page.
+    /// The page ends the table.
     package var isLast: Bool
 
     /// - Parameter changes: those of the frame.
@@ -47,12 +47,12 @@ package struct CopyComparison: Hashable, Sendable {
         self.isLast = comparison.isLast
     }
 
-    /// So many values of the copy must be looked at. At the end of a table there must be none behind the page.
+    /// How many rows of the replica must be read. At the end of a table, one more shows whether any follow the page.
     package var count: Int { self.keys.count + (self.isLast ? 1 : 0) }
 
     /// The first difference; nil if there is none.
     ///
-    /// - Parameter found: the first `count` keys that the copy has behind `after`, or all if there are fewer.
+    /// - Parameter found: the replica's first `count` keys after `after`, or all of them if there are fewer.
     package func difference(from found: [StorageKey]) -> Difference? {
         for (index, key) in self.keys.enumerated() {
             guard index < found.count else { return .missing(key) }
@@ -65,7 +65,7 @@ package struct CopyComparison: Hashable, Sendable {
 }
 
 extension StorageKey {
-    /// Whether storages give it before another key of the same table.
+    /// Whether this key precedes another key of the same table in storage order.
     fileprivate func comes(before other: StorageKey) -> Bool {
         if let session = self.session, let otherSession = other.session, session != otherSession {
             return session < otherSession

@@ -1,13 +1,13 @@
 package import DunlinStorage
 package import NIOCore
 
-/// Values that were read, ready to be sent. Make it where the storage is read, not on the link loop.
+/// Rows that were read from storage, encoded for sending. Create it on the storage's task, not on the link loop.
 package struct CopyPage: Hashable, Sendable {
-    /// Of all values that were read, in the order of the table.
+    /// The keys of all rows that were read, in table order.
     package var keys: [StorageKey]
-    /// The table had no more.
+    /// The table has no further rows.
     package var isLast: Bool
-    /// The values that are copied.
+    /// The rows that are replicated.
     package var changes: ByteBuffer
 
     package init(_ values: [StoredValue], isLast: Bool = false) {
@@ -17,13 +17,13 @@ package struct CopyPage: Hashable, Sendable {
     }
 }
 
-/// Where the filling or the comparison of a copy is: goes through tables, a page at a time.
+/// The progress of filling or verifying a replica, which passes through the tables one page at a time.
 struct CopyCursor: Sendable {
-    /// A page has about this size, as records can be long.
+    /// The usual size of a page. A row count alone is no limit, because records can be long.
     static let pageBytes = 256 << 10
-    /// So much may be on its way besides what is written.
+    /// The largest page, which is in flight in addition to the batches.
     private static let pageBytesMax = 8 << 20
-    /// Nothing is known yet of the size of a table's values.
+    /// The number of rows in a table's first page, when their size is not known yet.
     private static let limitFirst = 100
 
     private var tables: ArraySlice<StorageTable>
@@ -42,8 +42,8 @@ struct CopyCursor: Sendable {
         self.tables.first.map { StorageRead(table: $0, after: self.after, limit: self.limit) }
     }
 
-    /// - Parameter written: the bytes that were written since the page before. The next page is at least twice as large:
-    ///   otherwise a table that grows would never be done.
+    /// - Parameter written: the bytes written since the previous page. The next page is at least twice as large, or
+    ///   else the filling would never catch up with a growing table.
     /// - Parameter target: the size of the next page if little was written.
     mutating func onRead(_ page: CopyPage, written: Int = 0, target: Int = CopyCursor.pageBytes) {
         guard !page.isLast else {

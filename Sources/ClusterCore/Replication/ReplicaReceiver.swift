@@ -1,47 +1,48 @@
 package import DunlinStorage
 import NIOCore
 
-/// A backup's view of the copy that it has for one owner: which batches go into it, and what to answer.
+/// The replica node's side of one primary's replica: decides which batches to apply, and how to respond.
 ///
-/// It outlives connections. The copy itself is the shell's: it carries out what `apply` says, in order, and reports each.
+/// It outlives connections. The shell owns the replica itself. It applies the batches in order, and reports each
+/// result.
 package struct ReplicaReceiver: Sendable {
     package enum Instruction: Equatable, Sendable {
         case nothing
         case answer(CopyAnswer)
         case apply(Batch)
-        /// Compare this with the copy when all batches before are applied, and report a difference.
+        /// Compare this with the replica once all earlier batches are applied, and report any difference.
         case compare(CopyComparison)
-        /// Delete all that is stored for the owner, then answer.
+        /// Delete everything that is stored for the primary, and then send the response.
         case delete(CopyAnswer?)
     }
 
-    /// Changes to be carried out together, or not at all. Their position must be stored with them.
+    /// Changes that must be applied atomically, together with their position.
     package struct Batch: Equatable, Sendable {
         package var position: CopyPosition
         package var changes: [StorageChange]
-        /// Begins an empty copy. An older one that is whole should be kept until the new one is whole, too.
+        /// Starts an empty replica. An older complete one should be kept until the new one is complete too.
         package var isFirst: Bool
-        /// The copy is whole with it.
+        /// Completes the replica.
         package var isLast: Bool
     }
 
-    /// The bytes of a batch that comes in several frames are bounded by this.
+    /// The size limit for a batch that arrives in several frames.
     package static let batchBytesMax = 256 << 20
 
-    /// The owner's boot epoch.
+    /// The primary's boot epoch.
     package private(set) var epoch: UInt64
-    /// Up to where the copy is applied; nil if there is none.
+    /// The position up to which the replica is applied; nil if there is no replica.
     package private(set) var applied: CopyPosition?
-    /// The copy has everything that the owner had at `applied`.
+    /// The replica has everything that the primary had at `applied`.
     package private(set) var isWhole: Bool
-    /// Up to where batches were given to the shell; nil if none is followed.
+    /// The position up to which batches were passed to the shell; nil if no replica is being updated.
     private var received: CopyPosition?
-    /// The parts of a batch that have come so far.
+    /// The parts of a batch that have arrived so far.
     private var begun: BatchCopy?
 
     /// - Parameters:
-    ///   - applied: what is stored of an earlier process; nil for nothing.
-    ///   - isWhole: whether that was ever filled.
+    ///   - applied: the position of a replica that an earlier process has stored; nil if there is none.
+    ///   - isWhole: whether that replica is complete.
     package init(epoch: UInt64, applied: CopyPosition? = nil, isWhole: Bool = false) {
         self.epoch = epoch
         self.applied = applied
@@ -49,10 +50,10 @@ package struct ReplicaReceiver: Sendable {
         self.isWhole = applied != nil && isWhole
     }
 
-    /// The owner has opened a connection.
+    /// The primary has opened a connection.
     ///
-    /// - Parameter shortage: why no copy can be taken now; nil if one can.
-    /// - Returns: what to send first.
+    /// - Parameter shortage: why this node cannot accept a replica now; nil if it can.
+    /// - Returns: the first response to send.
     package mutating func onConnected(epoch: UInt64, shortage: CopyRefusal? = nil) -> CopyAnswer {
         self.begun = nil
         if epoch != self.epoch {
@@ -63,10 +64,10 @@ package struct ReplicaReceiver: Sendable {
         return self.applied.map { .copied($0) } ?? .none(.noCopy)
     }
 
-    /// A *copy* frame has come.
+    /// A *copy* frame has arrived.
     ///
     /// - Parameter shortage: set if disk or memory runs short.
-    /// - Throws: `LinkError` if the connection must be closed. The copy is not followed any more then.
+    /// - Throws: `LinkError` if the connection must be closed. The replica is then no longer updated.
     package mutating func onCopy(_ copy: BatchCopy, shortage: CopyRefusal? = nil) throws(LinkError) -> Instruction {
         guard copy.generation > 0 else {
             self.forget()
@@ -74,17 +75,18 @@ package struct ReplicaReceiver: Sendable {
         }
         let isFirst = copy.page?.number == 1 && copy.generation > self.received?.generation ?? 0
         if !isFirst {
-            // After a refusal nothing counts until the owner begins anew.
+            // After a refusal, frames are ignored until the primary starts a new generation.
             guard let received = self.received, received.generation == copy.generation else { return .nothing }
             if self.has(copy, received) { return .answer(.copied(self.position(in: copy.generation))) }
             guard Self.isNext(copy, received) else { return self.refuse(.missingBatch) }
         }
-        // A comparison needs no room.
+        // A comparison needs no space.
         if let shortage, copy.comparison == nil { return self.refuse(shortage) }
         do throws(LinkError) {
             guard let whole = try self.join(copy) else {
                 let isTooLong = self.begun.map { $0.changes.readableBytes > Self.batchBytesMax } ?? false
-                // Each part is answered, so that a long batch on a slow link is not taken for silence.
+                // Respond to each part, so that a long batch on a slow link does not make this node appear
+                // unresponsive.
                 return isTooLong
                     ? self.refuse(.memoryShort) : .answer(.copied(self.position(in: copy.generation)))
             }
@@ -99,9 +101,9 @@ package struct ReplicaReceiver: Sendable {
         }
     }
 
-    /// The shell has carried out a batch.
+    /// The shell has applied a batch.
     ///
-    /// - Returns: what to send on the owner's present connection, if there is one.
+    /// - Returns: the response to send if the primary is connected.
     package mutating func onApplied(_ batch: Batch) -> CopyAnswer? {
         guard let received = self.received, received.generation == batch.position.generation else { return nil }
         if batch.isFirst { self.isWhole = false }
@@ -110,26 +112,26 @@ package struct ReplicaReceiver: Sendable {
         return .copied(batch.position)
     }
 
-    /// The shell could not carry out a batch, and will not carry out those behind it.
+    /// The shell could not apply a batch, and will not apply the following ones.
     ///
-    /// - Returns: what to send on the owner's present connection, if there is one.
+    /// - Returns: the response to send if the primary is connected.
     package mutating func onFailed(_ refusal: CopyRefusal) -> CopyAnswer {
         self.forget()
         return .none(refusal)
     }
 
-    /// The copy differs from its owner's storage, or could not be read.
+    /// The replica differs from the primary's storage, or could not be read.
     ///
-    /// - Returns: what to send on the owner's present connection, if there is one.
+    /// - Returns: the response to send if the primary is connected.
     package mutating func onCompared(_ comparison: CopyComparison, _ refusal: CopyRefusal) -> CopyAnswer? {
-        // The owner may have begun a new one since.
+        // The primary may have started a new generation since.
         guard self.received?.generation == comparison.position.generation else { return nil }
         return self.onFailed(refusal)
     }
 
     // MARK: Details
 
-    /// What the owner may know as confirmed of a generation.
+    /// The position that may be confirmed to the primary for a generation.
     private func position(in generation: UInt64) -> CopyPosition {
         guard let applied = self.applied, applied.generation == generation else {
             return CopyPosition(generation: generation, batch: 0, page: 0)
@@ -137,7 +139,7 @@ package struct ReplicaReceiver: Sendable {
         return applied
     }
 
-    /// Whether it was sent again, or only asks for a sign of life.
+    /// Whether the frame is a retransmission or a keep-alive.
     private func has(_ copy: BatchCopy, _ received: CopyPosition) -> Bool {
         guard copy.comparison == nil else { return false }
         return copy.page.map { $0.number <= received.page } ?? (copy.batch <= received.batch)
@@ -149,7 +151,7 @@ package struct ReplicaReceiver: Sendable {
         return copy.batch - 1 == received.batch
     }
 
-    /// - Returns: the whole batch; nil if there is more to come.
+    /// - Returns: the whole batch; nil if more parts will follow.
     private mutating func join(_ copy: BatchCopy) throws(LinkError) -> BatchCopy? {
         guard var whole = self.begun.take() else {
             if copy.hasMore { self.begun = copy }
@@ -173,7 +175,7 @@ package struct ReplicaReceiver: Sendable {
         return Batch(position: position, changes: changes, isFirst: isFirst, isLast: copy.page?.isLast ?? false)
     }
 
-    /// Follows the copy no longer. If it is only incomplete, it stays until there is a better one.
+    /// Stops updating the replica. If the primary can rebuild it here, it stays until the new one is complete.
     private mutating func refuse(_ refusal: CopyRefusal) -> Instruction {
         self.forget()
         return refusal.canBeFilled ? .answer(.none(refusal)) : .delete(.none(refusal))

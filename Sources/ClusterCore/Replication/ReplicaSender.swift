@@ -2,35 +2,38 @@ import DequeModule
 package import DunlinStorage
 package import NIOCore
 
-/// An owner's view of one backup: fills a new copy, and then keeps it in step with the storage.
+/// The primary's side of one replica: fills it, and then keeps it in sync with the storage. See `BackupSet`.
 ///
-/// Batches are sent in the order in which the storage has written them, and kept until the backup has confirmed them. To
-/// fill the copy, pages of all tables are sent between them, one at a time. So a page cannot bring back what was deleted
-/// after it was read.
+/// Batches are sent in the order in which the storage wrote them, and are kept until the replica node confirms them. To
+/// fill the replica, pages of all tables are sent one at a time. Each is read and sent between two batches, so a page
+/// cannot restore a row that was deleted after it was read. `CopyCursor` and `FillPace` size the pages.
 ///
-/// Then the copy is compared with the storage, a page at a time, again and again. That is confirmed only by silence: a
-/// comparison that is lost with a connection comes again when all tables had their turn.
+/// A complete replica is then verified continuously. The primary sends the keys of one page per second, and pauses
+/// after each pass through the tables. The replica node checks the same key range as of the same batch, and responds
+/// only if it differs. A comparison that is lost with its connection is not retransmitted, because the next pass covers
+/// it.
 ///
-/// There is one sender for each generation. After it has given up it does nothing more.
+/// There is one sender for each generation. It does nothing more after it has given up.
 package struct ReplicaSender: Sendable {
     package struct Limits: Hashable, Sendable {
-        /// From so many unconfirmed bytes on, the storage must not write further batches.
+        /// The storage must not write further batches while this many bytes are unconfirmed.
         package var bytesMax = 8 << 20
         /// Longer batches are sent in several frames.
         package var frameBytes = 256 << 10
         /// The same while a replica is filled. Each frame is acknowledged, so a slow link does not appear unresponsive.
         package var fillFrameBytes: Int = 32 << 10
-        /// A page has at most so many values.
+        /// The most rows in a page of the usual size.
         package var pageCountMax = 1_000
-        /// How long something may stay unconfirmed. Publishers' nodes wait 5 s for an answer, so this must be less.
+        /// How long the replica node may be unresponsive. Publishers' nodes wait 5 s for an acknowledgement, so this
+        /// must be less.
         package var silenceMax = TimeAmount.seconds(2)
-        /// The same for a backup that confirms something now and then, but too little.
+        /// How long a batch may stay unconfirmed if the replica node responds, but too slowly.
         package var lagMax = TimeAmount.seconds(4)
-        /// The same while a replica is filled and nobody waits for it. Creating its database takes about 20 syncs.
+        /// The same while a replica is filled and no client waits for it. Creating its database takes about 20 syncs.
         package var fillLagMax: TimeAmount = .seconds(60)
-        /// How long the first connection may take. Nobody waits for the backup yet.
+        /// How long the first connection may take. No client waits for the replica yet.
         package var connectMax = TimeAmount.seconds(10)
-        /// After this time without a batch the backup is asked for a sign of life.
+        /// After this time without a batch, the replica node is sent a keep-alive.
         package var idleMax = TimeAmount.seconds(1)
         /// The time between two pages that are compared.
         package var comparisonDistance = TimeAmount.seconds(1)
@@ -42,20 +45,20 @@ package struct ReplicaSender: Sendable {
     }
 
     package enum Phase: Hashable, Sendable {
-        /// Nothing is sent yet, or the sender has given up.
+        /// Nothing has been sent yet, or the sender has given up.
         case none
         case filling
-        /// The copy is whole. Answers to clients wait for it.
+        /// The replica is complete, and acknowledgements to clients wait for it.
         case inStep
     }
 
-    /// Why a copy was given up.
+    /// Why a replica was given up.
     package enum Ending: Hashable, Sendable {
         case refused(CopyRefusal)
-        /// The backup lacks a batch that is not kept any more.
+        /// The replica lacks a batch that the primary no longer has.
         case missingBatch
         case silent
-        /// The member is gone, or another one took its place.
+        /// The member is gone, or another one has replaced it.
         case dismissed
     }
 
@@ -76,34 +79,34 @@ package struct ReplicaSender: Sendable {
 
     package let generation: UInt64
     package private(set) var phase = Phase.none
-    /// What the backup has confirmed.
+    /// The position that the replica node has confirmed.
     package private(set) var copied: CopyPosition
-    /// What is sent and not confirmed.
+    /// The size of the batches and pages that are not confirmed yet.
     package private(set) var unconfirmedBytes = 0
 
     private let limits: Limits
     private var unconfirmed: Deque<Unconfirmed> = Deque()
     private var unconfirmedPeak: Int = 0
-    /// What the backup has when everything is confirmed.
+    /// The replica's position once everything is confirmed.
     private var last: CopyPosition
     private var cursor: CopyCursor
     private var pace: FillPace = FillPace()
-    /// What is compared next.
+    /// The next page to compare.
     private var compared: CopyCursor
     private var nextComparison: NIODeadline
     private var isReading = false
-    /// What was written since the last page, in bytes.
+    /// The number of bytes written since the last page.
     private var writtenBytes = 0
     private var isConnected = false
     private var hasGivenUp = false
-    /// Since when the backup owes a sign of life; nil if it owes none.
+    /// Since when a response from the replica node has been outstanding; nil if none is.
     private var waitingSince: NIODeadline?
     private var lastSent: NIODeadline
 
-    /// A member was chosen as backup.
+    /// A member has been chosen as a replica node.
     ///
     /// - Parameters:
-    ///   - generation: higher than all before.
+    ///   - generation: higher than all earlier ones.
     ///   - stored: the last batch that the storage has written.
     package init(generation: UInt64, stored: UInt64, limits: Limits = Limits(), now: NIODeadline) {
         self.generation = generation
@@ -124,7 +127,7 @@ package struct ReplicaSender: Sendable {
 
     /// The storage has written a batch. Batches are numbered without gaps.
     package mutating func onStored(batch: UInt64, changes: ByteBuffer, now: NIODeadline) -> [Instruction] {
-        // Later pages have what is written before the first one.
+        // The pages will contain everything that is written before the first of them is read.
         guard self.phase != .none else {
             self.last.batch = batch
             return []
@@ -135,13 +138,13 @@ package struct ReplicaSender: Sendable {
         return self.send(BatchCopy(generation: self.generation, batch: batch, changes: changes), now)
     }
 
-    /// A page was read, behind all batches that were handed over before.
+    /// A page has been read. It reflects all batches that were passed to `onStored` before.
     package mutating func onRead(_ page: CopyPage, now: NIODeadline) -> [Instruction] {
         guard self.isReading, !self.hasGivenUp else { return [] }
         if self.phase == .inStep { return self.compare(page, now) }
         self.cursor.onRead(page, written: self.writtenBytes, target: self.pace.pageBytes)
         self.writtenBytes = 0
-        // The first page is sent even if it is empty: it begins the copy. So is the last one, which ends it.
+        // Empty pages are skipped, except the first, which starts the replica, and the last, which completes it.
         if page.keys.isEmpty, self.last.page > 0, let next = self.cursor.next { return [.read(next)] }
         self.isReading = false
         let number = BatchCopy.Page(number: self.last.page + 1, isLast: self.cursor.next == nil)
@@ -178,12 +181,12 @@ package struct ReplicaSender: Sendable {
         self.unconfirmed.append(entry)
         self.unconfirmedBytes += entry.bytes
         self.waitingSince = self.waitingSince ?? now
-        // While the replica is filled, batches wait behind the page and do not replace a request for a sign of life.
+        // While the replica is filled, batches wait behind the page and do not replace a keep-alive.
         if self.phase == .inStep || copy.page != nil { self.lastSent = now }
         return self.isConnected ? self.frames(of: copy) : []
     }
 
-    /// The frames that carry a copy.
+    /// Splits a batch, page or comparison into frames.
     private func frames(of copy: BatchCopy) -> [Instruction] {
         var frames: [Instruction] = []
         var rest = copy.changes
@@ -198,18 +201,19 @@ package struct ReplicaSender: Sendable {
         return frames
     }
 
-    // MARK: The backup
+    // MARK: The replica node
 
-    /// The backup has answered. Its first answer on a connection says what it has; nothing is sent before.
+    /// The replica node has responded. Its first response on a connection reports its position, and nothing is sent
+    /// before that.
     ///
-    /// - Throws: `sequence` if it claims to have what was not sent.
+    /// - Throws: `sequence` if it confirms something that was not sent.
     package mutating func onAnswer(_ answer: CopyAnswer, now: NIODeadline) throws(LinkError) -> [Instruction] {
         guard !self.hasGivenUp else { return [] }
         guard self.isConnected else { return self.onConnected(answer, now) }
         switch answer {
         case .none(let refusal): return self.giveUp(.refused(refusal))
         case .copied(let position):
-            // The backup may still have been busy with an earlier copy.
+            // The response may still refer to an earlier generation.
             guard position.generation >= self.generation else { return [] }
             guard position <= self.last else {
                 throw LinkError(.sequence, "the peer acknowledged a replication batch that was not sent")
@@ -230,7 +234,7 @@ package struct ReplicaSender: Sendable {
         var held = CopyPosition(generation: self.generation, batch: 0, page: 0)
         if case .copied(let position) = answer, position.generation == self.generation { held = position }
         guard held >= self.copied, held <= self.last else { return self.giveUp(.missingBatch) }
-        // A connection alone is no progress: if it breaks again and again, nobody must wait longer for that.
+        // A new connection alone is no progress. Clients must not wait longer because it keeps breaking.
         if held > self.copied { self.waitingSince = now }
         self.confirm(held, now)
         if self.unconfirmed.isEmpty { self.waitingSince = nil }
@@ -251,7 +255,7 @@ package struct ReplicaSender: Sendable {
         self.copied = max(self.copied, position)
     }
 
-    /// Reads the next page once the one before is confirmed.
+    /// Reads the next page once the previous one is confirmed.
     private mutating func goOn() -> [Instruction] {
         guard self.phase != .inStep, !self.isReading, self.copied.page == self.last.page, let next = self.cursor.next
         else { return [] }
@@ -259,7 +263,7 @@ package struct ReplicaSender: Sendable {
         return [.read(next)]
     }
 
-    /// The connection is lost. The copy goes on with the next one if that comes in time.
+    /// The connection is lost. Replication resumes if the next one is established in time.
     package mutating func onDisconnected(now: NIODeadline) {
         self.isConnected = false
         self.waitingSince = self.waitingSince ?? now
@@ -282,7 +286,7 @@ package struct ReplicaSender: Sendable {
         guard isIdle, now - self.lastSent >= self.limits.idleMax else { return [] }
         self.waitingSince = self.waitingSince ?? now
         self.lastSent = now
-        // The backup has this batch already, and says so.
+        // The replica node already has this batch, and responds with its position.
         return [.send(BatchCopy(generation: self.generation, batch: self.copied.batch))]
     }
 

@@ -6,12 +6,12 @@ import Logging
 import NIOCore
 import Support
 
-/// Carries out what `BackupSet` decides: sends other nodes what this node's storage has written, and tells the storage
-/// when they have it.
+/// Carries out the decisions of `BackupSet`: sends the batches that this node's storage has written to the replica
+/// nodes, and tells the storage when they are confirmed.
 ///
 /// Owned by the link loop.
 final class BackupShell {
-    /// A batch that answers wait for.
+    /// A batch for which acknowledgements are waiting.
     private struct Waiting {
         var batch: UInt64
         var messages: Int
@@ -20,7 +20,7 @@ final class BackupShell {
     }
 
     private static let timerDistance = TimeAmount.milliseconds(200)
-    /// With `reject`, how long clients wait for a backup: another one may just be taking the place of one that is gone.
+    /// With `reject`, how long clients wait for a replica. Another node may be about to replace a lost replica node.
     private static let rejectTime = TimeAmount.seconds(1)
     /// How long replacing a replica node that stops gracefully may take without causing a warning.
     private static let replacementGrace: TimeAmount = .seconds(10)
@@ -28,7 +28,7 @@ final class BackupShell {
     private let hub: LinkHub
     private let failover: FailoverCoordinator
     private let gate: CopyGate
-    /// Has the storage ask for what is to be read.
+    /// Makes the storage writer check for a requested page.
     private let wakeStorage: () -> Void
     private let wanted: Int
     private let withoutReplica: WithoutReplica
@@ -43,23 +43,23 @@ final class BackupShell {
     private var timer: AlignedTimer?
     private var isStopping = false
     private var isOver = false
-    /// The backup that was won or lost last, for the log.
+    /// The replica node that last came into sync or was lost, for the log.
     private var lastChange: Logger.Metadata = [:]
     /// Whether the replica node that was lost last is stopping gracefully.
     private var isLossPlanned: Bool = false
     /// When a planned loss of the last in-sync replica becomes a warning.
     private var warningDue: NIODeadline?
 
-    /// Since when there has been no backup in step; nil if there is one.
+    /// Since when no replica has been in sync; nil if one is.
     private var aloneSince: NIODeadline?
     private var aloneBefore = TimeAmount.zero
     private var unsafeMessages: UInt64 = 0
     private var underReplicatedMessages: UInt64 = 0
 
-    /// Has the storage hand over its batches, and returns the number of the last one before them. Nil once it was called.
+    /// Makes the storage hand over its batches from now on, and returns the last earlier batch number. Nil once called.
     var beginCopies: (() -> UInt64)?
     private var hasBegun: Bool { self.beginCopies == nil }
-    /// The backups that are in step, the one that has been for longest first.
+    /// The in-sync replica nodes, in the order in which they came into sync.
     private(set) var inStep: [NodeID] = []
 
     init(
@@ -87,7 +87,7 @@ final class BackupShell {
 
     var violatedInvariant: String? { self.backups.violatedInvariant }
 
-    /// Looks for backups from now on.
+    /// Starts to look for replica nodes.
     func begin() {
         guard let stored = self.beginCopies.take()?() else { return }
         self.aloneSince = self.hub.loop.now
@@ -100,12 +100,12 @@ final class BackupShell {
         )
     }
 
-    /// The links are about to end. The backups stay.
+    /// The links are about to close. Membership changes are ignored from now on, so the replica nodes stay.
     func keepMembers() {
         self.isStopping = true
     }
 
-    /// Closes the connections for copies. From now on nobody waits for one.
+    /// Closes the replication connections, and refuses all batches that are still waiting.
     func stop() {
         self.keepMembers()
         self.timer.take()?.cancel()
@@ -130,10 +130,10 @@ final class BackupShell {
         self.tags[name] = tags
     }
 
-    /// Whether a member goes on with the sessions of its last boot epoch.
+    /// Whether a member has started with the sessions of its previous process.
     func goesOn(_ name: String) -> Bool { self.tags[name]?[ReplicaConfiguration.lastBootEpochTag] != nil }
 
-    /// Whether a member has started with less than a replica of its earlier process has.
+    /// Whether a member has started with less data than a replica of its earlier process contains.
     func lacks(batch: UInt64, of process: NodeID) -> Bool {
         guard !self.beginsAnew(process.name) else { return true }
         let tags: [String: String] = self.tags[process.name] ?? [:]
@@ -144,17 +144,17 @@ final class BackupShell {
         return epoch ?? .max < process.epoch || stored ?? .max < batch
     }
 
-    /// Whether a member that has copies has begun with nothing.
+    /// Whether a replicating member has started without stored sessions.
     func beginsAnew(_ name: String) -> Bool { self.hasCopies(name) && !self.goesOn(name) }
 
     func hasCopies(_ name: String) -> Bool { self.backupCount(of: name) > 0 }
 
-    /// How many backups a member wants. As long as this node waits with its copies, so do the others.
+    /// How many replicas a member wants. Until this node has begun to replicate, it assumes that no other has.
     func backupCount(of name: String) -> Int {
         self.hasBegun ? self.tags[name]?[ReplicaConfiguration.countTag].flatMap { Int($0) } ?? 0 : 0
     }
 
-    /// Takes over who is a member, and who is linked.
+    /// Passes the current members and the state of their links to `BackupSet`.
     func updateMembers() {
         guard !self.isStopping else { return }
         self.tags = self.tags.filter { self.hub.peers[$0.key] != nil || self.hub.gone[$0.key] != nil }
@@ -165,8 +165,8 @@ final class BackupShell {
         self.carryOut(self.backups.onMembers(members, now: self.hub.loop.now))
     }
 
-    /// Begins with copies that nobody has asked for, if they are possible or another node has begun. That must not wait for the
-    /// timer: until then this node would not have clients wait for the sessions of a member that dies.
+    /// Begins automatic replication if it is possible or another node has begun. This must not wait for the timer,
+    /// because until then this node would not make clients wait for the sessions of a member that dies.
     func beginIfDue() {
         guard !self.hasBegun, !self.isStopping else { return }
         if BackupChoice.allowsCopies(self.presentMembers) || self.failover.keeper?.stores.isEmpty == false {
@@ -196,7 +196,8 @@ final class BackupShell {
 
     /// - Parameters:
     ///   - messages: how many messages are in the batch.
-    ///   - copied: called with true when the backups in step have the batch, with false if it must not be acknowledged.
+    ///   - copied: called with true when the in-sync replicas have the batch, or with false if it must not be
+    ///     acknowledged.
     func onStored(batch: UInt64, changes: ByteBuffer, messages: Int, _ copied: @escaping @Sendable (Bool) -> Void) {
         self.waiting.append(Waiting(batch: batch, messages: messages, since: self.hub.loop.now, copied: copied))
         self.lastBatch = batch
@@ -209,7 +210,7 @@ final class BackupShell {
         self.carryOut(self.backups.onRead(page, generation: generation, now: self.hub.loop.now))
     }
 
-    // MARK: The backups
+    // MARK: The replica nodes
 
     func onAnswer(_ answer: CopyAnswer, from link: CopyLink) throws(LinkError) {
         guard self.links[link.name] === link else { return }
@@ -248,7 +249,7 @@ final class BackupShell {
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
                 let isDraining: Bool = self.tags[name]?[ClusterService.drainingTag] != nil
                 self.isLossPlanned = isDraining || ending == .refused(.unwilling)
-                // A copy that differs is a fault, of a disk or of this program.
+                // A replica that differs indicates a faulty disk or a bug.
                 if ending == .refused(.different) { self.failover.broker?.onReplicaDiffers() }
                 let level = ending == .refused(.different) ? Logger.Level.warning : .debug
                 self.hub.logger.log(level: level, "stopped replicating to a node", metadata: self.lastChange)
@@ -273,7 +274,7 @@ final class BackupShell {
         }
     }
 
-    /// Tells who has waited since then or longer that no backup has it.
+    /// Reports the batches that have been waiting since this time or longer as not replicated.
     private func refuse(since: NIODeadline) {
         while let first = self.waiting.first, first.since <= since {
             _ = self.waiting.popFirst()
@@ -281,7 +282,7 @@ final class BackupShell {
         }
     }
 
-    /// The last batch that the backups in step have, if there are any and this member is none.
+    /// The last batch that all in-sync replicas have; nil if there are none, or if this member holds one.
     func copied(elsewhereThan name: String) -> UInt64? {
         let copies = self.backups.copies.filter { $0.phase == .inStep }
         return copies.contains { $0.name == name } ? nil : copies.map(\.batch).min()
@@ -315,7 +316,7 @@ final class BackupShell {
         self.hub.logger.log(level: level, "no in-sync replica; \(consequence)", metadata: self.lastChange)
     }
 
-    /// Without the copies that this node keeps. Nil before copies have begun.
+    /// Excludes the replicas that this node holds for others. Nil until replication has begun.
     var status: ReplicaStatus? {
         guard self.hasBegun else { return nil }
         var status = ReplicaStatus()
@@ -341,7 +342,7 @@ extension BackupChoice.Member {
         self.init(
             name: peer.name,
             zone: tags[ReplicaConfiguration.zoneTag],
-            // One that only a relay reaches is no backup: copies do not go through other members.
+            // Replication is never relayed, so a member that only a relay reaches cannot be a replica node.
             isLinked: peer.outgoing.phase == .up && peer.outgoing.via == nil,
             hasReplicas: tags[ReplicaConfiguration.countTag] != nil,
             isDraining: tags[ClusterService.drainingTag] != nil,

@@ -2,7 +2,7 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Hands the link loop what the storage has written and read, in a form that can be sent.
+/// Encodes the batches and pages of the storage writer, and passes them to the link loop.
 struct BackupWriter: StorageCopies {
     let loop: any EventLoop
     let shell: NIOLoopBound<BackupShell>

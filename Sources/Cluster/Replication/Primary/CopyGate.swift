@@ -1,8 +1,8 @@
 import LocalBroker
 import Synchronization
 
-/// What the storage writer's task and the link loop tell each other: what is to be read for new copies, and whether the
-/// writer has to wait for the copies.
+/// The state shared by the storage writer's task and the link loop: which pages to read, and whether the writer must
+/// wait for the replicas.
 final class CopyGate: Sendable {
     private struct State {
         /// Bytes that were handed over and that the link loop has not taken yet.
@@ -10,7 +10,7 @@ final class CopyGate: Sendable {
         /// Too much is unconfirmed.
         var isFull = false
         var waiting: CheckedContinuation<Void, Never>?
-        /// The last batch that nobody waits for any more; nil while there is no copy to wait for.
+        /// The last released batch; nil while acknowledgements wait for no replica.
         var answered: UInt64?
         var reads: [(read: StorageRead, generation: UInt64)] = []
 
@@ -29,7 +29,7 @@ final class CopyGate: Sendable {
         self.state.withLock { $0.untaken += bytes }
     }
 
-    /// Waits as long as the copies are too far behind.
+    /// Waits while the replicas are too far behind.
     func pass() async {
         await withCheckedContinuation { continuation in
             let isShut = self.state.withLock { state in
@@ -44,9 +44,9 @@ final class CopyGate: Sendable {
 
     var wantedRead: StorageRead? { self.state.withLock { $0.reads.first?.read } }
 
-    /// What was wanted first is read.
+    /// The oldest requested page has been read.
     ///
-    /// - Returns: the generation of the copy that wants it.
+    /// - Returns: the generation that requested it.
     func onRead() -> UInt64? {
         self.state.withLock { $0.reads.isEmpty ? nil : $0.reads.removeFirst().generation }
     }

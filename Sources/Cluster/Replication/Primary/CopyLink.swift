@@ -3,10 +3,10 @@ import DunlinClusterCore
 import Logging
 import NIOCore
 
-/// The connection by which this node sends copies of what it stores to one backup. It is opened again whenever it
-/// breaks, for as long as the member is a backup.
+/// The connection over which this node replicates to one replica node. It is reopened whenever it breaks, for as long
+/// as that member is a replica node.
 ///
-/// It is apart from the link for messages, and neither harms the other. Nothing is sent through other members.
+/// It is separate from the link for messages, so that neither can block the other, and is never relayed.
 ///
 /// Owned by the link loop.
 final class CopyLink: LinkOpener {
@@ -18,11 +18,11 @@ final class CopyLink: LinkOpener {
         case stopped
     }
 
-    /// How much is sent before other tasks of the loop have their turn, and the pause between two turns: the loop looks
-    /// at its sockets only when no task is ready.
+    /// How much is sent in one turn of the event loop, and the pause between two turns. The loop polls its sockets only
+    /// when no task is ready.
     private static let turnBytes = 1 << 20
     private static let turnDistance = TimeAmount.microseconds(50)
-    /// How often the backup is told this node's clocks, which drift.
+    /// How often this node's clocks are sent again, because clocks drift.
     private static let clocksDistance = TimeAmount.minutes(1)
 
     let name: String
@@ -31,12 +31,12 @@ final class CopyLink: LinkOpener {
     private var phase = Phase.waiting
     private var connector = LinkConnector()
     private var keyChoice = LinkKeyChoice()
-    /// What is to be sent on the present connection.
+    /// The frames to send on the current connection.
     private var queue = Deque<BatchCopy>()
     private var isTurnScheduled = false
     private var clocksDue = NIODeadline.uptimeNanoseconds(0)
 
-    // The present connection.
+    // The current connection.
     private var epoch: UInt64 = 0
     private var credentials = LinkCredentials.none
     private var handler: OutgoingLinkHandler?
@@ -90,7 +90,7 @@ final class CopyLink: LinkOpener {
             return self.connect()
         }
         self.keyChoice.reset()
-        // The link for messages says in the log what is wrong.
+        // The link for messages logs the cause.
         self.onDown()
     }
 
@@ -131,24 +131,24 @@ final class CopyLink: LinkOpener {
         self.handler = nil
         self.channel = nil
         self.output = nil
-        // What is missing is sent anew on the next connection.
+        // The next connection retransmits whatever the replica lacks.
         self.queue.removeAll()
         channel?.close(promise: nil)
     }
 
-    /// Ends the connection for good.
+    /// Closes the connection permanently.
     func stop() {
         guard self.phase != .stopped else { return }
-        // If this cannot be sent any more, the backup misses only the reason.
+        // If this cannot be sent, the replica node only misses the reason.
         try? self.output?.send(.goodbye(.stopping))
         try? self.output?.flush()
         self.leaveConnection()
         self.phase = .stopped
     }
 
-    // MARK: Hearing
+    // MARK: Receiving
 
-    /// `ReplicaSender` notices silence.
+    /// `ReplicaSender` detects an unresponsive replica node.
     func onHeard() {}
 
     func onFrame(_ frame: LinkFrame) throws(LinkError) {
@@ -177,7 +177,7 @@ final class CopyLink: LinkOpener {
 
     func send(_ copy: BatchCopy) {
         guard self.phase == .up else { return }
-        // With a dismissal all before it is in vain.
+        // A dismissal makes all earlier frames pointless.
         if copy == .dismissal { self.queue.removeAll() }
         self.queue.append(copy)
         self.drain()

@@ -1,7 +1,7 @@
 import Synchronization
 
-/// Which clients have sessions in a copy, by hashes of their identifiers. If two share a hash, a client waits for a copy in
-/// vain.
+/// The clients that have sessions in a replica, by the hashes of their identifiers. If two share a hash, one may wait
+/// for the replica needlessly.
 final class ClientIndex: Sendable {
     private let counts = Mutex<[UInt64: Int]>([:])
 

@@ -3,10 +3,10 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// The batches of one owner that the disk has not taken yet, and which of them are confirmed all the same.
+/// One primary's batches that are not on disk yet, and which of them have been confirmed anyway.
 ///
-/// A memory card may stall for seconds, and the owner's clients must not wait for that. A copy has to outlive its owner, not
-/// this process, so it is enough that a batch is in memory here. A value without IO or clock.
+/// A memory card may stall for seconds, and the primary's clients must not wait for that. A replica must outlive its
+/// primary, not this process, so a batch in this node's memory is enough. A value without I/O or clock.
 struct CopyBacklog: Sendable {
     private struct Entry: Sendable {
         let number: UInt64
@@ -14,25 +14,26 @@ struct CopyBacklog: Sendable {
         let bytes: Int
         let since: NIODeadline
         let isOfWholeCopy: Bool
-        /// Who has a session in it, as `ClientIndex` names them.
+        /// The clients whose sessions the batch stores, hashed as in `ClientIndex`.
         let clients: [UInt64]
     }
 
     /// A disk that takes longer than this has stalled.
     static let patience = TimeAmount.milliseconds(20)
-    /// How much may be confirmed and not written. Beyond that the owner goes at the disk's pace, or gives this backup up.
+    /// How much may be confirmed without being written. Beyond that, the primary slows to the disk's pace or gives this
+    /// replica up.
     static let bytesMax = 8 << 20
-    /// About what a change takes in memory, besides its message.
+    /// The approximate memory use of a change, without its message.
     private static let changeBytes = 128
 
     private var confirmed = Deque<Entry>()
     private var confirmedBytes = 0
     private var unconfirmed = Deque<Entry>()
-    /// How often each client is in the entries.
+    /// How often each client occurs in the entries.
     private var counts: [UInt64: Int] = [:]
     private var lastNumber: UInt64 = 0
 
-    /// When the oldest batch came; nil if there is none.
+    /// When the oldest batch arrived; nil if there is none.
     var since: NIODeadline? { (self.confirmed.first ?? self.unconfirmed.first)?.since }
 
     /// The last batch that is confirmed and not written.
@@ -44,7 +45,7 @@ struct CopyBacklog: Sendable {
         return self.since.map { $0 + Self.patience }
     }
 
-    /// - Parameter isOfWholeCopy: only then do clients wait for it.
+    /// - Parameter isOfWholeCopy: the replica is complete. Only then do clients wait for the batch.
     /// - Returns: its number for `onWritten`.
     mutating func add(_ batch: ReplicaReceiver.Batch, isOfWholeCopy: Bool, now: NIODeadline) -> UInt64 {
         var bytes = (batch.changes.count + 1) * Self.changeBytes
@@ -71,7 +72,7 @@ struct CopyBacklog: Sendable {
         return self.lastNumber
     }
 
-    /// The last one of the batches that are to be confirmed now, though they are not written.
+    /// Marks the overdue batches as confirmed although they are not written, and returns the last of them.
     mutating func takeLate(now: NIODeadline) -> ReplicaReceiver.Batch? {
         var last: ReplicaReceiver.Batch?
         while let due = self.nextDue, due <= now, let entry = self.unconfirmed.popFirst() {
@@ -82,7 +83,7 @@ struct CopyBacklog: Sendable {
         return last
     }
 
-    /// The disk is done with all batches up to this one.
+    /// The store has finished all batches up to this one.
     ///
     /// - Returns: whether it was confirmed before.
     @discardableResult
@@ -101,7 +102,7 @@ struct CopyBacklog: Sendable {
         return wasConfirmed
     }
 
-    /// Whether a client has a session in what is not written.
+    /// Whether an unwritten batch contains a session for the client.
     func hasSession(of client: UInt64) -> Bool { self.counts[client] != nil }
 
     /// All such clients.

@@ -9,39 +9,39 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The copies of one owner's storage: the newest, and while that is being filled an older whole one.
+/// The replicas of one primary: the newest and, while that is being filled, the previous complete one.
 struct OwnerCopies: Sendable {
     let owner: String
-    /// Where each copy has a directory; nil for memory.
+    /// The parent of each replica's directory; nil if they are in memory.
     let directory: String?
     var factory: StoredCopy.StorageFactory?
     private(set) var newest: StoredCopy?
     private(set) var older: StoredCopy?
 
-    /// The directory of an earlier copy that is in use.
+    /// The directory of an earlier replica that is currently promoted.
     private let opened: String?
 
     /// - Parameters:
-    ///   - root: where each owner has a directory; nil for memory.
-    ///   - opened: the directory of a copy that was taken out, if it is still in use.
+    ///   - root: the parent of each primary's directory; nil if replicas are in memory.
+    ///   - opened: the directory of a replica that was handed out, if it is still in use.
     init(of owner: String, in root: String?, opened: String? = nil) {
         self.owner = owner
         self.opened = opened
         self.directory = root.map { "\($0)/\(Self.fileName(of: owner))" }
     }
 
-    /// The newest one that was ever filled.
+    /// The newest complete replica.
     var whole: StoredCopy? { self.newest?.head.isWhole == true ? self.newest : self.older }
 
-    /// The best one there is.
+    /// The newest complete replica, or else the one being filled.
     var best: StoredCopy? { self.newest?.head.isWhole == true ? self.newest : self.older ?? self.newest }
 
-    /// - Returns: false if the batch belongs to a copy that is given up.
+    /// - Returns: false if the batch belongs to a replica that has been given up.
     mutating func apply(_ batch: ReplicaReceiver.Batch, epoch: UInt64, shift: Int64 = 0) async throws -> Bool {
         if batch.isFirst { try await self.begin(batch.position.generation, epoch: epoch) }
         guard let head = self.newest?.head, head.epoch == epoch, head.position.generation == batch.position.generation
         else { return false }
-        // In place: a second reference would have its tables copied for each batch.
+        // Mutate in place, because a second reference would make each batch copy the replica's dictionaries.
         try await self.newest?.apply(batch, shift: shift)
         guard batch.isLast else { return true }
         // Otherwise a power failure could leave no complete replica.
@@ -50,7 +50,7 @@ struct OwnerCopies: Sendable {
         return true
     }
 
-    /// - Returns: nil also if there is no copy that is as far as its owner was.
+    /// - Returns: the first difference; nil if there is none, or if no replica is at the comparison's position.
     func difference(from page: CopyComparison, epoch: UInt64) async throws -> CopyComparison.Difference? {
         guard let copy = self.newest, copy.head.epoch == epoch, copy.head.position == page.position else { return nil }
         return try await copy.difference(from: page)
@@ -74,7 +74,7 @@ struct OwnerCopies: Sendable {
         )
     }
 
-    /// Deletes all but the newest copy, also what could not be opened.
+    /// Deletes all but the newest and the promoted replica, including files that could not be opened.
     private mutating func deleteOlder() async {
         await self.older.take()?.delete()
         guard let directory = self.directory else { return }
@@ -84,7 +84,7 @@ struct OwnerCopies: Sendable {
         }
     }
 
-    /// Hands out the whole copy, which is none of these any more.
+    /// Removes and returns the complete replica, and deletes the other one.
     mutating func takeOut() async -> StoredCopy? {
         guard let whole = self.whole else { return nil }
         if self.newest?.directory == whole.directory, self.newest?.head == whole.head {
@@ -97,7 +97,8 @@ struct OwnerCopies: Sendable {
         return whole
     }
 
-    /// Stops updating the newest replica after a failure. If it is the only complete one, it stays until it has a successor.
+    /// Stops updating the newest replica after a failure. If it is the only complete one, it stays until it is
+    /// replaced.
     mutating func abandonNewest() async {
         guard var copy: StoredCopy = self.newest.take() else { return }
         guard copy.head.isWhole, self.older == nil else { return await copy.delete() }
@@ -121,9 +122,9 @@ struct OwnerCopies: Sendable {
         await self.older?.close()
     }
 
-    // MARK: What another process has left
+    // MARK: Replicas from an earlier process
 
-    /// Opens all copies in a directory.
+    /// Opens all replicas in a directory.
     static func find(
         in root: String,
         _ logger: Logger,
@@ -186,11 +187,11 @@ struct OwnerCopies: Sendable {
     }
 
     private static func names(in directory: String) -> [String] {
-        // Without the directory there are none.
+        // A missing directory has no entries.
         ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).sorted()
     }
 
-    /// A file name that no other owner has. Nodes may have any name, also "..".
+    /// A file name that is unique to the primary. A node can have any name, even "..".
     static func fileName(of owner: String) -> String {
         var name = ""
         for byte in owner.utf8 {
@@ -199,7 +200,7 @@ struct OwnerCopies: Sendable {
                 UInt8(ascii: "_"):
                 name.unicodeScalars.append(Unicode.Scalar(byte))
             case UInt8(ascii: ".") where !name.isEmpty: name += "."
-            // Upper case too, as some file systems do not tell it from lower case.
+            // Escape upper case too, because some file systems are case-insensitive.
             default: name += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16)
             }
         }

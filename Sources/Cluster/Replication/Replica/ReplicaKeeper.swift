@@ -3,24 +3,24 @@ import LocalBroker
 import Logging
 import NIOCore
 
-/// The copies that this node keeps for others. `ReplicaReceiver` decides what becomes of a batch, and `ReplicaStore`
-/// stores it.
+/// The replicas that this node holds for other nodes. `ReplicaReceiver` decides what to do with each batch, and
+/// `ReplicaStore` stores it.
 ///
 /// Owned by the link loop.
 final class ReplicaKeeper: CopyLaneReceiver {
     private final class Kept {
         var receiver: ReplicaReceiver
         let store: ReplicaStore
-        /// The owner's present connection, and the boot epoch of who opened it.
+        /// The primary's current connection, and the boot epoch of the process that opened it.
         weak var link: IncomingLink?
         var linkEpoch: UInt64 = 0
-        /// Tells how far the owner's clock for message expiry is behind this node's.
+        /// Estimates how far the primary's clock for message expiry is behind this node's.
         var clock = PeerClock()
-        /// When the owner was heard last.
+        /// When the last replication frame arrived.
         var lastHeard: NIODeadline?
-        /// When it was last heard on the link for messages.
+        /// When the primary was last heard on the link for messages.
         var lastHeardOnLink: NIODeadline?
-        /// The store compares the copy with a page.
+        /// The store is comparing the replica with a page.
         var isComparing = false
         /// Another node has a newer replica, or has adopted the sessions.
         var isOutdated = false
@@ -51,7 +51,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
     private static let syncDelay: TimeAmount = .milliseconds(750)
 
     private let loop: any EventLoop
-    /// Where each owner has a directory; nil for memory.
+    /// The parent of each primary's directory; nil if replicas are in memory.
     let directory: String?
     private let logger: Logger
     private let executor: (any TaskExecutor)?
@@ -63,16 +63,17 @@ final class ReplicaKeeper: CopyLaneReceiver {
         didSet { if self.isRefusing, !oldValue { self.dismissOwners(.diskShort) } }
     }
     private var owners: [String: Kept] = [:]
-    /// The directories of copies that were taken out and are in use, by owner.
+    /// The directories of promoted replicas, by primary.
     private var opened: [String: String] = [:]
-    /// Owners whose copies are being taken out. Others of the same generation would have the same directories.
+    /// The primaries whose replicas are being handed out or deleted. A new replica of the same generation would use the
+    /// same directory.
     private var takingOut: Set<String> = []
     /// The stores that are still writing confirmed batches before their replicas are promoted.
     private var draining: [String: ReplicaStore] = [:]
 
     /// - Parameters:
-    ///   - found: what another process has left.
-    ///   - executor: runs the tasks that store copies; nil for the system's.
+    ///   - found: the replicas that an earlier process has stored.
+    ///   - executor: runs the tasks that store replicas; nil for the default.
     init(
         loop: any EventLoop,
         directory: String?,
@@ -102,14 +103,14 @@ final class ReplicaKeeper: CopyLaneReceiver {
 
     var stores: [ReplicaStore] { self.owners.values.map(\.store) + self.draining.values }
 
-    /// By owner.
+    /// Sorted by primary.
     var status: [ReplicaStatus.Copy] { self.stores.compactMap(\.status).sorted { $0.owner < $1.owner } }
 
     // MARK: Events
 
-    /// An owner has opened a connection. It waits for what this node has.
+    /// A primary has opened a connection, and waits for this node to report its position.
     func onConnected(_ link: IncomingLink, from owner: String, epoch: UInt64) {
-        // The owner connects again at once.
+        // The primary reconnects at once.
         guard !self.takingOut.contains(owner) else { return link.close(.superseded) }
         let kept =
             self.owners[owner]
@@ -128,7 +129,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         if self.room.shortage != nil, !kept.receiver.isWhole, kept.store.wholeOwner?.epoch == epoch {
             kept.store.delete {}
         }
-        // A new copy would only pile up behind what a stalled disk has not taken.
+        // A new replica would only queue up behind the batches that a stalled disk has not written.
         let isStalled =
             self.directory != nil
             && self.loop.now - (kept.backlog.since ?? self.loop.now) >= ReplicaSender.Limits().silenceMax
@@ -147,7 +148,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         kept.link = nil
     }
 
-    /// An owner has told its clocks.
+    /// A primary has sent its clocks.
     func onClocks(_ clocks: LinkClocks, own: LinkClocks, of owner: String) {
         self.owners[owner]?.clock.onTold(clocks, own: own)
     }
@@ -167,7 +168,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
             }
             self.confirmLate(kept)
         case .compare(let page):
-            // Pages come at the owner's pace. What a slow disk does not manage comes again.
+            // Pages arrive at the primary's pace. Those that a slow disk must skip come again in the next pass.
             guard !kept.isComparing else { break }
             kept.isComparing = true
             let bound = NIOLoopBound(kept, eventLoop: self.loop)
@@ -183,13 +184,13 @@ final class ReplicaKeeper: CopyLaneReceiver {
         case .delete(let answer):
             let bound = NIOLoopBound(kept, eventLoop: self.loop)
             kept.store.delete {
-                // Only now is there room again.
+                // Respond only now that the space is free again.
                 bound.eventLoop.execute { if let answer { bound.value.link?.send(.copied(answer)) } }
             }
         }
     }
 
-    /// Tells the primaries that this node takes no more batches.
+    /// Tells the primaries that this node accepts no more batches.
     func dismissOwners(_ refusal: CopyRefusal = .unwilling) {
         for kept in self.owners.values {
             guard let link = kept.link else { continue }
@@ -205,9 +206,9 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
-    // MARK: Opening
+    // MARK: Promotion
 
-    /// The owners of which there is a whole copy, as the processes that they were.
+    /// The processes of which this node has a complete replica.
     var wholeOwners: [NodeID] { self.owners.values.filter { !$0.isOutdated }.compactMap(\.store.wholeOwner) }
 
     /// Records when the primaries were last alive, which shows whether they have continued without their replicas.
@@ -220,18 +221,19 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
-    /// Whether an owner that has just died had this node as its backup to the end: an owner waits that long for a silent one.
+    /// Whether a primary that has just died was replicating to this node until the end. A primary waits `silenceMax`
+    /// for an unresponsive replica node before it continues without it.
     func wasFollowed(_ owner: String) -> Bool {
         guard let heard = self.owners[owner]?.lastHeard else { return false }
         return self.loop.now - heard < ReplicaSender.Limits().silenceMax
     }
 
-    /// An owner says that another node has a copy of all up to this batch.
+    /// A primary reports that another node has a replica of everything up to this batch.
     ///
-    /// - Parameter goesOn: whether it has the sessions of its last boot epoch, and counts its batches on.
+    /// - Parameter goesOn: whether it has the sessions of its previous process, and continues that one's batch numbers.
     func noteOtherBackup(of owner: NodeID, goesOn: Bool, _ batch: UInt64) {
-        // While there is a connection the copy here is being continued. That of a process whose host has lost power may seem
-        // to be there for minutes.
+        // While the primary is connected, the replica here is still being updated. The connection of an earlier process
+        // does not count: after a power failure it can appear open for minutes.
         guard let kept = self.owners[owner.name], kept.link == nil || kept.linkEpoch < owner.epoch,
             let copied = kept.store.wholeOwner, copied == owner || goesOn && copied.epoch < owner.epoch,
             self.batch(of: owner.name) <= batch
@@ -241,7 +243,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         self.remove(kept, of: owner.name)
     }
 
-    /// The last batch in the whole copy of an owner.
+    /// The last batch in the complete replica of a primary.
     func batch(of owner: String) -> UInt64 {
         self.owners[owner].flatMap { $0.backlog.lastConfirmed ?? $0.store.wholeHead?.position.batch } ?? 0
     }
@@ -257,7 +259,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         return alive - replicated > ReplicaSender.Limits().silenceMax
     }
 
-    /// The owners whose whole copies have a session of the client.
+    /// The primaries whose complete replicas contain a session for the client.
     func owners(of clientID: String) -> [NodeID] {
         guard !self.owners.isEmpty else { return [] }
         let client = StableHash.hash(clientID)
@@ -267,11 +269,11 @@ final class ReplicaKeeper: CopyLaneReceiver {
         .compactMap(\.store.wholeOwner)
     }
 
-    /// Who has sessions in the whole copy of an owner.
+    /// The clients that have sessions in the complete replica of a primary.
     func clients(of owner: String) -> ClientIndex { self.owners[owner]?.store.wholeClients ?? ClientIndex() }
 
-    /// Hands out the whole copy of an owner, to be used and deleted. What comes of that owner from now on begins a new
-    /// copy.
+    /// Hands out a primary's complete replica, which the caller promotes and then deletes. Further frames from that
+    /// primary start a new replica.
     ///
     /// - Parameter done: called on the link loop.
     func takeOut(_ owner: String, _ done: @escaping (StoredCopy?) -> Void) {
@@ -280,7 +282,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         kept.link?.close(.superseded)
         self.takingOut.insert(owner)
         self.draining[owner] = kept.store
-        // They will be in the copy when the disk is done, and must wait for it until then.
+        // These clients will be in the replica once the disk has caught up, so their claims must already wait for it.
         for client in kept.backlog.clients { kept.store.wholeClients?.add(client) }
         let bound = NIOLoopBound((self, done), eventLoop: self.loop)
         kept.store.takeOut { [lastHeard = kept.lastHeard] copy in
@@ -297,14 +299,14 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
-    /// Deletes the copy of an owner whose sessions other nodes have taken over.
+    /// Deletes the replica of a primary whose sessions other nodes have adopted.
     func discard(_ owner: String) {
         guard let kept = self.owners[owner], kept.link == nil else { return }
         kept.isOutdated = true
         kept.store.delete {}
     }
 
-    /// A copy that was taken out is deleted.
+    /// A replica that was handed out has been deleted.
     func onDeleted(_ owner: String) {
         self.opened[owner] = nil
         if self.owners[owner] == nil { OwnerCopies(of: owner, in: self.directory).removeEmptyFolder() }
@@ -333,7 +335,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
-    /// Confirms what a stalled disk holds up.
+    /// Confirms the batches that a stalled disk has not written in time.
     private func confirmLate(_ kept: Kept) {
         guard self.directory != nil else { return }
         if let batch = kept.backlog.takeLate(now: self.loop.now), let answer = kept.receiver.onApplied(batch) {
@@ -365,7 +367,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
     private func onApplied(_ batch: ReplicaReceiver.Batch, _ number: UInt64, _ refusal: CopyRefusal?, of kept: Kept) {
         defer { self.confirmLate(kept) }
         if refusal == nil { self.scheduleSync(of: kept) }
-        // After a failure the store says nothing of the batches behind it.
+        // After a failure, the store does not report the following batches.
         if kept.backlog.onWritten(refusal == nil ? number : .max) { return }
         let answer = refusal.map { kept.receiver.onFailed($0) } ?? kept.receiver.onApplied(batch)
         if kept.receiver.isWhole { kept.isOutdated = false }

@@ -4,20 +4,20 @@ import NIOCore
 import Support
 import Synchronization
 
-/// Watches whether there is room for copies. A copy must never cost its keeper its own storage, so copies go while there
-/// is still some room left.
+/// Monitors the space available for replicas. They must never crowd out this node's own storage, so they are deleted
+/// while some space is still left.
 final class ReplicaRoom: Sendable {
     private let found: Mutex<CopyRefusal?>
     private let timer: Mutex<AlignedTimer?> = Mutex(nil)
 
-    /// Looks never again.
+    /// Always reports the given result, without checking.
     init(always refusal: CopyRefusal?) {
         self.found = Mutex(refusal)
     }
 
     /// Checks at once, and then every second, because the system sends no notification when free space changes.
     ///
-    /// - Parameter directory: where copies are kept; nil for memory.
+    /// - Parameter directory: where replicas are stored; nil if they are in memory.
     init(in directory: String?, of broker: Broker) {
         let find: @Sendable () -> CopyRefusal? = { [weak broker] in
             guard let directory else { return broker?.isMemoryShort == true ? .memoryShort : nil }
@@ -31,11 +31,12 @@ final class ReplicaRoom: Sendable {
         self.timer.withLock { $0 = timer }
     }
 
-    /// Why no copy can be taken now; nil if one can.
+    /// Why this node cannot accept a replica now; nil if it can.
     var shortage: CopyRefusal? { self.found.withLock { $0 } }
 
     static func isDiskShort(_ directory: String) -> Bool {
-        // The directory comes with the first copy. If nothing can be said of the disk, writing will tell.
+        // The directory is created with the first replica. If the free space is unknown, a failed write will reveal a
+        // shortage.
         let parent = directory.lastIndex(of: "/").map { String(directory[...$0]) } ?? "."
         let volume: DiskSpace? = DiskSpace.volume(at: directory) ?? DiskSpace.volume(at: parent)
         return volume?.isTooLowForReplicas ?? false

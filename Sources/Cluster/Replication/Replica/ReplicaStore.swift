@@ -4,9 +4,27 @@ import Logging
 import Support
 import Synchronization
 
-/// Keeps the copies of one owner's storage, off the event loops.
+/// Stores the replicas of one primary. A dedicated task runs the operations in submission order, off the event loops.
 ///
-/// A task of its own does all in the order in which it was asked.
+/// `ReplicaKeeper` submits the operations from the link loop, and `BackupSet` describes replication as a whole. The
+/// task owns an `OwnerCopies`, which has up to two replicas: the newest generation and, while that is being filled, the
+/// previous complete one. A rebuild thus never leaves the primary without a replica to promote.
+///
+/// The link loop must not wait for the disk, so the task publishes a summary after each operation (`status` and the
+/// `whole…` properties). It publishes the complete replica before it reports a batch as applied, because the primary
+/// may die as soon as it has the confirmation.
+///
+/// Batches are written without a sync. `ReplicaKeeper` schedules one within a second.
+///
+/// A failure is reported as the `CopyRefusal` to send to the primary, and the remaining batches of that generation are
+/// ignored:
+/// - A comparison finds a difference, or the database is corrupt. The result is `different`, and the primary rebuilds
+///   the replica here at once.
+/// - A write fails and the disk is nearly full. All replicas of the primary are deleted, because this node needs the
+///   space. The result is `diskShort`.
+/// - A write fails for another reason. The result is also `diskShort`.
+///
+/// Unless the disk is nearly full, a failed replica is kept if it is the only complete one.
 final class ReplicaStore: Sendable {
     private enum Job: Sendable {
         case apply(ReplicaReceiver.Batch, epoch: UInt64, shift: Int64, done: @Sendable (CopyRefusal?) -> Void)
@@ -18,21 +36,22 @@ final class ReplicaStore: Sendable {
         case look(@Sendable (OwnerCopies) async -> Void)
     }
 
-    /// How often the size is looked at.
+    /// How often the size of the replica's files is measured.
     private static let statusTime = Duration.seconds(1)
 
     let owner: String
     private let jobs = AsyncStream.makeStream(of: Job.self)
     private let task = Mutex<Task<Void, Never>?>(nil)
     private let lastStatus: Mutex<ReplicaStatus.Copy?>
-    /// The last whole copy, and who has sessions in it.
+    /// The latest complete replica, and the clients that have sessions in it.
     private let lastWhole: Mutex<(head: CopyHead, clients: ClientIndex, storage: any Storage)?>
     /// A failure has been logged, and no replica has been completed since.
     private let hasReported = Atomic<Bool>(false)
     private let logger: Logger
     private let onCorruption: @Sendable (SQLiteStorage.Damage) -> Void
 
-    /// - Parameter executor: runs its task; nil for a `StorageExecutor`, or the system's for replicas in memory.
+    /// - Parameter executor: runs the task. With nil, replicas on disk use a `StorageExecutor`, and those in memory the
+    ///   default executor.
     init(
         _ copies: OwnerCopies,
         executor: (any TaskExecutor)? = nil,
@@ -48,25 +67,25 @@ final class ReplicaStore: Sendable {
         self.task.withLock { $0 = Task(executorPreference: preferred) { await self.run(copies) } }
     }
 
-    /// The best copy there is; nil for none.
+    /// The status of the complete replica, or else of the one being filled; nil if there is neither.
     var status: ReplicaStatus.Copy? { self.lastStatus.withLock { $0 } }
 
-    /// The process whose sessions are here as a whole; nil for none.
+    /// The process of which there is a complete replica; nil if there is none.
     var wholeOwner: NodeID? { self.wholeHead?.process }
 
-    /// What the whole copy says of itself.
+    /// The metadata of the complete replica.
     var wholeHead: CopyHead? { self.lastWhole.withLock { $0?.head } }
 
     /// For the simulator, which carries it over to the next process.
     var wholeStorage: (any Storage)? { self.lastWhole.withLock { $0?.storage } }
 
-    /// Who has sessions in the whole copy.
+    /// The clients that have sessions in the complete replica.
     var wholeClients: ClientIndex? { self.lastWhole.withLock { $0?.clients } }
 
     /// - Parameters:
-    ///   - shift: how far the owner's clock for message expiry is behind this node's.
-    ///   - done: called on any thread with why the batch could not be stored; nil if it is. Not called if an earlier
-    ///     batch of the same copy could not be stored.
+    ///   - shift: how far the primary's clock for message expiry is behind this node's.
+    ///   - done: called on any thread, with nil if the batch is stored and otherwise with the reason. It is not called
+    ///     if an earlier batch of the same generation has failed.
     func apply(
         _ batch: ReplicaReceiver.Batch,
         epoch: UInt64,
@@ -76,9 +95,9 @@ final class ReplicaStore: Sendable {
         self.jobs.continuation.yield(.apply(batch, epoch: epoch, shift: shift, done: done))
     }
 
-    /// Compares the copy with a page of its owner's storage.
+    /// Compares the replica with a page of the primary's storage.
     ///
-    /// - Parameter done: called on any thread with why the copy cannot be used any more; nil if it can.
+    /// - Parameter done: called on any thread, with nil if the replica is still usable and otherwise with the reason.
     func compare(_ page: CopyComparison, epoch: UInt64, done: @escaping @Sendable (CopyRefusal?) -> Void) {
         self.jobs.continuation.yield(.compare(page, epoch: epoch, done: done))
     }
@@ -90,12 +109,12 @@ final class ReplicaStore: Sendable {
         self.jobs.continuation.yield(.sync(done: done))
     }
 
-    /// Deletes all copies.
+    /// Deletes all replicas of the primary.
     func delete(done: @escaping @Sendable () -> Void) {
         self.jobs.continuation.yield(.delete(done: done))
     }
 
-    /// Hands out the whole copy, and deletes others. Nothing must be applied any more.
+    /// Hands out the complete replica for promotion, and deletes any other. The store accepts no further operations.
     ///
     /// - Parameter done: called on any thread.
     func takeOut(done: @escaping @Sendable (StoredCopy?) -> Void) {
@@ -103,7 +122,7 @@ final class ReplicaStore: Sendable {
         self.jobs.continuation.finish()
     }
 
-    /// For tests: calls `body` when all before is done.
+    /// For tests: calls `body` when all earlier operations have finished.
     func look<Result: Sendable>(_ body: @escaping @Sendable (OwnerCopies) async -> Result) async -> Result {
         await withCheckedContinuation { continuation in
             self.jobs.continuation.yield(.look { continuation.resume(returning: await body($0)) })
@@ -113,7 +132,7 @@ final class ReplicaStore: Sendable {
     /// Ends the task once its jobs are done.
     func finish() { self.jobs.continuation.finish() }
 
-    /// Returns when all that was asked for is done and the copies are closed. They stay.
+    /// Returns when all submitted operations have finished and the replicas are closed. They stay on disk.
     func stop() async {
         self.jobs.continuation.finish()
         await self.task.withLock { $0 }?.value
@@ -137,7 +156,7 @@ final class ReplicaStore: Sendable {
             }
             let isOld = ContinuousClock.now - statusAt >= Self.statusTime
             if isOld { statusAt = .now }
-            // Looking at files takes time.
+            // Measuring the files is slow, so reuse the last size in between.
             let bytes = isOld ? nil : self.status?.bytes
             let status = copies.best.map { $0.status(bytes: $0.directory == nil ? nil : bytes) }
             self.lastStatus.withLock { $0 = status }
@@ -149,7 +168,7 @@ final class ReplicaStore: Sendable {
     /// A replica that cannot be synced is kept, because its primary may already be dead.
     private func sync(_ copies: OwnerCopies) async -> Bool {
         do {
-            // A fault of the previous replica must not keep its successor from being built.
+            // A fault of the previous replica must not keep the new one from being built.
             try? await copies.older?.storage.write([], isDurable: true)
             if copies.newest?.head.isWhole == true { try await copies.newest?.storage.write([], isDurable: true) }
             return true
@@ -180,7 +199,7 @@ final class ReplicaStore: Sendable {
                 self.hasReported.store(false, ordering: .relaxed)
                 self.startScrubbing(copies.whole)
             }
-            // Its owner may die as soon as it has the answer.
+            // Publish the replica first, because the primary may die as soon as it has the confirmation.
             self.noteWhole(of: copies)
             done(nil)
         } catch {
@@ -204,7 +223,7 @@ final class ReplicaStore: Sendable {
             case .surplus(let key): metadata["surplus"] = "\(key.words)"
             }
             self.logger.warning("replica differs from its primary; it will be rebuilt", metadata: metadata)
-            // It stays until there is a better one.
+            // The replica is kept until the rebuilt one is complete.
             return .different
         } catch {
             return await self.onFailure(error, of: &copies)
@@ -228,7 +247,7 @@ final class ReplicaStore: Sendable {
         }
         self.report(error)
         if let directory: String = copies.directory, ReplicaRoom.isDiskShort(directory) {
-            // The node needs the room for its own storage.
+            // The node needs the space for its own storage.
             await copies.deleteAll()
         } else {
             await copies.abandonNewest()

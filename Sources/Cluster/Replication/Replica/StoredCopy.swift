@@ -8,16 +8,16 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// What a copy says of itself. Each write stores it together with the changes.
+/// A replica's metadata. Each write stores it together with the changes.
 struct CopyHead: Hashable, Sendable {
     static let settingName = "copy"
 
     var owner: String
-    /// The owner's boot epoch.
+    /// The primary's boot epoch.
     var epoch: UInt64
     var position: CopyPosition
     var isWhole: Bool
-    /// How far the owner's clock for message expiry was behind this node's.
+    /// How far the primary's clock for message expiry was behind this node's.
     var shift: Int64 = 0
     /// The replica may lack acknowledged batches, because an earlier process has left it and nothing has arrived since,
     /// or because it was out of sync when it was promoted. Not stored.
@@ -62,7 +62,7 @@ struct CopyHead: Hashable, Sendable {
     }
 }
 
-/// One copy of an owner's storage, whole or being filled.
+/// One replica of a primary's storage, either complete or being filled.
 struct StoredCopy: Sendable {
     typealias StorageFactory = @Sendable () -> any Storage
 
@@ -70,7 +70,7 @@ struct StoredCopy: Sendable {
 
     private(set) var head: CopyHead
     private(set) var storage: any Storage
-    /// Nil in memory.
+    /// Nil if the replica is in memory.
     let directory: String?
     /// Its database has been repaired, so it may lack anything. It claims no batch, and is merged with any other copy.
     private(set) var isDamaged = false
@@ -82,17 +82,17 @@ struct StoredCopy: Sendable {
     private var messages: [UInt64: Int] = [:]
     private var messageBytes = 0
 
-    /// What became free in the owner's storage since the copy was begun.
+    /// The identifiers that were freed in the primary's storage since the replica was started.
     private(set) var freed = FreedIdentifiers(after: .max)
 
-    /// How many of the owner's backups come before this node. Set when it is opened.
+    /// How many of the primary's replica nodes precede this node. Set at promotion.
     var turn = 0
-    /// When this process last heard from the primary. Set when it is opened.
+    /// When this process last heard from the primary. Set at promotion.
     var lastContact: NIODeadline?
 
-    /// Begins an empty one.
+    /// Creates an empty replica.
     ///
-    /// - Parameter directory: where to keep it; nil for memory. What is there is lost.
+    /// - Parameter directory: where to store it; nil for memory. Any existing contents are deleted.
     init(_ head: CopyHead, in directory: String?, factory: StorageFactory? = nil) async throws {
         self.head = head
         self.directory = directory
@@ -121,7 +121,7 @@ struct StoredCopy: Sendable {
         for parent in ["/../../..", "/../..", "/.."] { DurableFile.syncDirectoryIfPossible(directory + parent) }
     }
 
-    /// Opens one that another process has left; nil if it was not begun.
+    /// Opens a replica that an earlier process has stored; nil if nothing was written to it.
     init?(in directory: String, onCorruption: (SQLiteStorage.Damage) -> Void = { _ in }) async throws {
         let storage: SQLiteStorage = try await SQLiteStorage.open(directory: directory)
         if let damage: SQLiteStorage.Damage = storage.damage { onCorruption(damage) }
@@ -188,7 +188,7 @@ struct StoredCopy: Sendable {
         self.head.isOld = true
     }
 
-    /// Carries out all changes, or throws and carries out none.
+    /// Applies all changes, or throws and applies none.
     mutating func apply(_ batch: ReplicaReceiver.Batch, shift: Int64 = 0) async throws {
         var head = self.head
         head.shift = shift
@@ -206,7 +206,7 @@ struct StoredCopy: Sendable {
         }
     }
 
-    /// Reads the same page of the copy, and compares the keys.
+    /// Reads the same key range from the replica, and compares the keys.
     func difference(from page: CopyComparison) async throws -> CopyComparison.Difference? {
         var found: [StorageKey] = []
         while found.count < page.count {
@@ -247,20 +247,20 @@ struct StoredCopy: Sendable {
     /// The size of its files, or of the messages in memory.
     private var bytes: UInt64 {
         guard let directory = self.directory else { return UInt64(self.messageBytes) }
-        // It may be gone again.
+        // The directory may have been deleted.
         let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
         return names.reduce(0) { $0 + UInt64(FileCopy.size(of: "\(directory)/\($1)")) }
     }
 
-    /// Stops using it. It stays where it is.
+    /// Closes the storage without deleting it.
     func close() async {
-        // All that was confirmed is written.
+        // All confirmed batches have been written, so an error can be ignored.
         try? await self.storage.close()
     }
 
     func delete() async {
         await self.close()
-        // What cannot be removed is removed when the next copy is whole.
+        // Files that cannot be removed now are removed when the next replica is complete.
         if let directory = self.directory { try? FileManager.default.removeItem(atPath: directory) }
     }
 }
