@@ -19,7 +19,7 @@ final class AccessControl: Sendable {
     let listeners: ListenerAccess
     let directory: DirectoryAccess
     let tokens: TokenVerifier?
-    /// Whether clients from public addresses are served although nothing authenticates clients.
+    /// Whether clients from public addresses are accepted even though no authentication is configured.
     let allowsPublicAddresses: Bool
     let state: Mutex<State>
     let verifiedPasswords = VerifiedPasswords()
@@ -31,17 +31,17 @@ final class AccessControl: Sendable {
     let pool: NIOThreadPool?
     let turns: FairTurns
     let logins: DecisionPool
-    /// Logins that queue for the authentication service, so that they do not take the places of local users.
+    /// A separate pool for logins through the authentication service, so that they cannot crowd out local users.
     let serviceLogins: DecisionPool
     let questions: DecisionPool
-    /// Whether hooks or readers of events may ask about any client. Then each one that connects has a `ClientAccess` with a
-    /// complete `ClientInfo` from the start. Set it before clients come.
+    /// Whether hooks or event readers may need the details of any client. If so, every client gets a `ClientAccess`
+    /// with a complete `ClientInfo` when it connects. Set it before accepting clients.
     let keepsClientInfo = Atomic(false)
     private let hasWarnedAboutUsers = Atomic<Bool>(false)
 
     /// Reads the files.
     ///
-    /// - Throws: `BrokerError.cannotUse` for the first that is wrong.
+    /// - Throws: `BrokerError.cannotUse` for the first invalid file.
     init(_ configuration: BrokerConfiguration) throws(BrokerError) {
         var generator = SystemRandomNumberGenerator()
         let key = (0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
@@ -107,7 +107,7 @@ final class AccessControl: Sendable {
         self.state.withLock { ($0.passwords, $0.rules) }
     }
 
-    /// Has the files read again when they change.
+    /// Registers the files to be reloaded when they change.
     ///
     /// - Parameter onChange: called after a file's new content is in force, on any thread.
     func watchFiles(_ reloader: FileReloader, onChange: @escaping @Sendable () -> Void) {
@@ -151,7 +151,7 @@ final class AccessControl: Sendable {
 
     // MARK: Rules
 
-    /// Whether credentials may come with rights, in place of those of the file.
+    /// Whether credentials may carry permissions that replace those of the ACL file.
     var mayGrant: Bool {
         self.configuration.jwt != nil || self.configuration.authenticator != nil
             || !self.configuration.enhancedAuthenticators.isEmpty || self.configuration.service != nil
@@ -190,7 +190,7 @@ final class AccessControl: Sendable {
         return rules
     }
 
-    /// Whether the proof that a client gave still holds.
+    /// Whether the credentials with which a client authenticated are still valid.
     func isInForce(_ proof: ClientProof, userName: String?, passwords: AccessFile) -> Bool {
         switch proof.means {
         case .none: return true

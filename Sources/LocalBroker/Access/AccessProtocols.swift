@@ -13,7 +13,7 @@ public struct AuthenticationRequest: Sendable {
     public var version: ProtocolVersion
     /// The client's address, if known.
     public var remoteAddress: SocketAddress?
-    /// Whether a proxy with a public address, which may be anybody, has named the client's address.
+    /// Whether the client's address was reported by a proxy with a public address, which cannot be trusted.
     var isBehindPublicProxy = false
     /// The name of the listener that accepted the connection.
     public var listener: String
@@ -61,7 +61,7 @@ public struct AuthenticationRequest: Sendable {
         self.connect.password = nil
     }
 
-    /// A client whose connection is known.
+    /// Creates a request with the internal details of the client's connection.
     init(
         clientID: String,
         userName: String? = nil,
@@ -95,13 +95,13 @@ public struct AuthenticationRequest: Sendable {
     /// The user that the client's certificate names.
     var certificateUser: String? { self.isUserNameFromCertificate ? self.certificateName : nil }
 
-    /// Whether the client is in a private network, and so is the proxy that says so.
+    /// Whether the client is on a private network, as is any proxy that reported its address.
     var isFromPrivateAddress: Bool { !self.isBehindPublicProxy && AddressRule.isPrivate(self.remoteAddress) }
 
     /// The client's network address.
     var origin: AddressOrigin? { self.remoteAddress.flatMap { AddressOrigin($0) } }
 
-    /// Whether the client has no credentials. Many clients send fields that nobody has filled in as empty ones.
+    /// Whether the client has no credentials. Many clients send unset fields as empty ones.
     var isAnonymous: Bool { (self.userName ?? "").isEmpty && (self.password ?? []).isEmpty }
 }
 
@@ -154,8 +154,8 @@ public struct RefusalExplanation: Sendable, Hashable {
         self.server = server
     }
 
-    /// What may be sent with a reason: all of it if that is possible, else the first part that is. Where another server
-    /// is helps a client more than the text.
+    /// The variants to try, in order of preference: both values, then only the server reference, then only the text.
+    /// The server reference helps a client more than the text.
     func parts(for reason: ReasonCode) -> [RefusalExplanation] {
         let server = reason == .useAnotherServer || reason == .serverMoved ? self.server : nil
         return [

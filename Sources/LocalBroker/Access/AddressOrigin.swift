@@ -1,8 +1,8 @@
 package import NIOCore
 import Support
 
-/// The part of a client's network address that limits apply to: an IPv4 address, or the first half of an IPv6 address, as
-/// one client may have all of the other half.
+/// The part of a client's network address that limits apply to: an IPv4 address, or the /64 prefix of an IPv6 address,
+/// since one client may control that whole network.
 package struct AddressOrigin: Hashable, Sendable {
     var family: UInt8
     var bits: UInt64

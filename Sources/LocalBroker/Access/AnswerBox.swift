@@ -1,6 +1,6 @@
 import Synchronization
 
-/// An authorizer's answers so far. A question without an answer is denied.
+/// An authorizer's decisions so far. A topic without a decision is denied.
 final class AnswerBox: Sendable {
     private let answers = Mutex<[TopicQuestion: Bool]>([:])
 

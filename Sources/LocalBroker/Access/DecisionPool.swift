@@ -1,17 +1,17 @@
 import NIOCore
 import Synchronization
 
-/// Runs decisions that take time outside the event loops, a limited number at a time, each with a time limit.
+/// Runs slow access decisions outside the event loops, with a concurrency limit and a timeout for each.
 ///
-/// A decision keeps its place until it ends. If all places are taken and a client comes from another address, the
-/// address with the most places gives up its latest one. So no address can keep the others out, but many clients behind
-/// one address may have all places while nobody else needs them. A decision that is given up, or finds no place, is
-/// answered at once with no.
+/// A decision occupies a *place* until it ends. If all places are taken and a client connects from another address, the
+/// address with the most places loses its latest one. So no address can starve the others, but many clients behind one
+/// address may use all places while nobody else needs them. A decision that loses its place, or finds none, immediately
+/// gets the `busy` outcome.
 final class DecisionPool: Sendable {
     private struct Place {
         var origin: AddressOrigin?
         var task: Task<Void, Never>
-        /// Tells whoever waits that the place is gone.
+        /// Notifies the waiting caller that the decision has lost its place.
         var onGivenUp: @Sendable () -> Void
     }
 
@@ -23,7 +23,7 @@ final class DecisionPool: Sendable {
         /// Places that were given up although their work has not ended yet.
         var givenUp: Set<UInt64> = []
 
-        /// The place to give up for another address; nil if no address has more places than that one.
+        /// The place to give up for a new decision; nil unless some address has at least two more places than `origin`.
         func placeToGiveUp(for origin: AddressOrigin?) -> UInt64? {
             guard let (most, count) = self.counts.max(by: { $0.value < $1.value }),
                 count > self.counts[origin, default: 0] + 1
@@ -46,7 +46,7 @@ final class DecisionPool: Sendable {
     /// Held while an outcome is posted, as the loop must not be shut down meanwhile.
     private let isOpen = Mutex(true)
     private let hasClosed = Atomic(false)
-    /// Hooks have places of their own. Who finds none waits, and is not refused.
+    /// Hooks have their own places. A hook call that finds none waits instead of being refused.
     let hooks: HookPlaces
 
     init(pendingMax: Int, timeout: TimeAmount, timer: DecisionTimer = DecisionTimer()) {
@@ -114,7 +114,7 @@ final class DecisionPool: Sendable {
         let (task, givenUp) = self.state.withLock { state -> (Task<Void, Never>?, Place?) in
             var givenUp: Place?
             if isLimited, state.places.count >= self.pendingMax {
-                // Work may go on after it is cancelled, so the number of given up places is bounded too.
+                // Work may continue after it is cancelled, so the number of given-up places is bounded too.
                 guard state.givenUp.count < self.pendingMax, let number = state.placeToGiveUp(for: origin) else {
                     return (nil, nil)
                 }
@@ -145,7 +145,7 @@ final class DecisionPool: Sendable {
     /// How many decisions are pending.
     var pendingCount: Int { self.state.withLock { $0.places.count } }
 
-    /// Runs something on the loop, an outcome's continuation say.
+    /// Runs a closure on the loop, such as the handler of an outcome.
     ///
     /// - Returns: false if the loops are about to end, and it never runs.
     @discardableResult
@@ -156,7 +156,7 @@ final class DecisionPool: Sendable {
         }
     }
 
-    /// The loops are about to end: posts no outcome any more.
+    /// Stops posting outcomes, because the event loops are about to shut down.
     func close() {
         self.hasClosed.store(true, ordering: .relaxed)
         self.isOpen.withLock { $0 = false }
@@ -168,7 +168,7 @@ final class DecisionPool: Sendable {
 
 /// Measures the time limit of decisions: with the event loop, or with a test's own clock.
 struct DecisionTimer: Sendable {
-    /// Calls the closure on the loop after so much time.
+    /// Calls the closure on the loop after the given delay.
     var start: @Sendable (any EventLoop, TimeAmount, @escaping @Sendable () -> Void) -> Scheduled<Void> = {
         $0.scheduleTask(in: $1, $2)
     }

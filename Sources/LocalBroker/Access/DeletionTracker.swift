@@ -2,7 +2,7 @@ import NIOCore
 
 /// Detects deletions of users, even if the name was added again before this node heard of the deletion.
 struct DeletionTracker: Sendable {
-    /// Only of users that have ever been deleted.
+    /// The latest deletion stamp of each user that has ever been deleted.
     private var stamps: [UserName: Int64] = [:]
     private var hasSeenUsers: Bool = false
     /// The stamps whose deletions have been applied to the sessions; nil until the node has users.

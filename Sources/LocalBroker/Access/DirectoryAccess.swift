@@ -44,7 +44,8 @@ final class DirectoryAccess: Sendable {
         return self.contents.read { $0.hasHeldUsers ? $0.userCount > 0 : areAnnounced }
     }
 
-    /// A member reports users, whose records may take a while to arrive. Returns whether that is news.
+    /// Records that a member has announced users, whose records may take a while to arrive. Returns true the first
+    /// time.
     func onUsersAnnounced() -> Bool { !self.areUsersAnnounced.exchange(true, ordering: .acquiringAndReleasing) }
 
     /// Updates the derived state, and returns what the shards have to check.
@@ -117,7 +118,7 @@ final class DirectoryAccess: Sendable {
                 account.lockReason ?? "the user is restricted to another client ID"
             )
         }
-        // Serving the client without rights would drop its messages.
+        // Serving the client without its permissions would drop its messages.
         guard self.lacksRole(of: account) else { return nil }
         return Revocation(.serverBusy, "one of the user's roles has not reached this node yet")
     }
@@ -138,7 +139,7 @@ final class DirectoryAccess: Sendable {
         return self.account(named: user).map { !self.lacksRole(of: $0) } ?? false
     }
 
-    /// Whether a user's rights may depend on records that this node has yet to receive.
+    /// Whether a user's permissions may depend on records that this node has yet to receive.
     func awaitsRights(of user: String?) -> Bool {
         guard self.hasUsers else { return false }
         return self.account(named: user).map { self.lacksRole(of: $0) } ?? self.contents.read { $0.isEmpty }

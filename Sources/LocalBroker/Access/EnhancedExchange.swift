@@ -21,7 +21,7 @@ final class EnhancedExchange {
     private var verifier: SCRAMVerifier?
     /// The user that the client has named in SCRAM.
     private(set) var userName: String?
-    /// Whether the client has to answer a challenge. Else the embedder's next step is awaited.
+    /// Whether the exchange is waiting for the client's response to a challenge, rather than for the application.
     private var isAwaitingClient = false
 
     init(method: String, form: Form) {

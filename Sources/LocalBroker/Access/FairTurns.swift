@@ -1,8 +1,8 @@
 import NIOCore
 import Synchronization
 
-/// Shares expensive work fairly: only so much is done at a time, and the client addresses that wait take turns. So one
-/// login waits for at most one of each other address, however many logins those send.
+/// Schedules expensive work fairly. Concurrency is limited, and the waiting client addresses take turns. A login thus
+/// waits for at most one login of each other address, however many those addresses send.
 final class FairTurns: Sendable {
     private struct Waiter {
         var number: UInt64
@@ -21,7 +21,7 @@ final class FairTurns: Sendable {
             self.waiters[origin, default: CircularBuffer()].append(waiter)
         }
 
-        /// Takes out the next one.
+        /// Removes and returns the next waiter.
         mutating func next() -> Waiter? {
             guard let origin = self.order.popFirst(), let waiter = self.waiters[origin]?.popFirst() else { return nil }
             if self.waiters[origin]?.isEmpty == true {
@@ -32,7 +32,7 @@ final class FairTurns: Sendable {
             return waiter
         }
 
-        /// Takes out one that does not wait any more.
+        /// Removes a waiter that was cancelled.
         mutating func remove(_ number: UInt64, _ origin: AddressOrigin?) -> Waiter? {
             guard let index = self.waiters[origin]?.firstIndex(where: { $0.number == number }) else { return nil }
             let waiter = self.waiters[origin]?.remove(at: index)
@@ -46,15 +46,15 @@ final class FairTurns: Sendable {
 
     private let state: Mutex<State>
 
-    /// - Parameter count: how much work may be done at a time.
+    /// - Parameter count: the maximum number of concurrent jobs.
     init(count: Int) {
         self.state = Mutex(State(free: count))
     }
 
-    /// How many wait.
+    /// The number of waiting jobs.
     var waitingCount: Int { self.state.withLock { $0.waiters.values.reduce(0) { $0 + $1.count } } }
 
-    /// Does some work when its turn comes; nil if the task is cancelled before.
+    /// Runs `body` when its turn comes; nil if the task is cancelled first.
     func run<Value>(for origin: AddressOrigin?, _ body: () async -> Value) async -> Value? {
         guard await self.enter(origin) else { return nil }
         defer { self.leave() }
@@ -69,7 +69,7 @@ final class FairTurns: Sendable {
         return await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let mayGoOn: Bool? = self.state.withLock { state in
-                    // Check under the lock: whoever is cancelled later is found among those that wait.
+                    // Checked under the lock, so that a later cancellation finds the task among the waiters.
                     if Task.isCancelled { return false }
                     if state.free > 0 {
                         state.free -= 1

@@ -2,9 +2,9 @@ import NIOCore
 import Support
 import Synchronization
 
-/// What the hooks of all clients share: the places for their tasks, and the count of their failures.
+/// The state that the hooks of all clients share: the concurrency limit for their tasks, and their failure count.
 final class HookPlaces: Sendable {
-    /// Who finds no place waits for a turn.
+    /// A call beyond the concurrency limit waits for its turn.
     let turns: FairTurns
     /// Calls that have ended. While the number grows, it is worth waiting for a turn.
     private let ended = Atomic<UInt64>(0)
@@ -16,16 +16,16 @@ final class HookPlaces: Sendable {
     }
 
     var endedCount: UInt64 { self.ended.load(ordering: .relaxed) }
-    /// How often a hook gave no verdict.
+    /// How often a hook failed to return a decision.
     var failureCount: UInt64 { self.failures.load(ordering: .relaxed) }
 
     func noteEnd() {
         self.ended.add(1, ordering: .relaxed)
     }
 
-    /// Counts that a hook gave no verdict.
+    /// Counts a hook that failed to return a decision.
     ///
-    /// - Returns: nil if no log line is due; else how many failures none was written about.
+    /// - Returns: nil if no log line is due; otherwise the number of failures that were not logged.
     func noteFailure(_ now: NIODeadline) -> Int? {
         self.failures.add(1, ordering: .relaxed)
         return self.failureLines.withLock { $0.takeLine(now) }

@@ -1,10 +1,10 @@
 import Protocol
 
-/// What a client has proved: who it is, and by what.
+/// How a client authenticated, and the details that came with that.
 struct ClientProof: Sendable {
     /// How a client proved its user name. Checked again when the files have changed.
     enum Means: Hashable, Sendable {
-        /// Not by a file: the client is anonymous, or an authenticator or its certificate vouches for it.
+        /// No file is involved. The client is anonymous, or was accepted by an authenticator or by its certificate.
         case none
         /// By a password that matches these hashes. Only a directory user with conflicting versions has several.
         case password([PasswordHash])
@@ -15,7 +15,7 @@ struct ClientProof: Sendable {
     }
 
     var means: Means
-    /// The client as hooks see it; nil until somebody asks, or is expected to.
+    /// The client as hooks see it; nil until it is needed or expected to be.
     var info: ClientInfo?
     /// The external service that authorizes the client's topics.
     var topics: (any TopicService)?
@@ -34,7 +34,7 @@ enum LoginVerdict: Sendable {
     case accepted(AcceptedClient, ClientProof)
     /// The reason for the client, and the text for the log.
     case refused(ReasonCode, String)
-    /// As before, with what else the client is told.
+    /// Like `refused`, with an explanation for the client.
     case explained(ReasonCode, String, RefusalExplanation)
 
     static let anonymous = LoginVerdict.accepted(AcceptedClient(userName: nil), .none)

@@ -35,7 +35,7 @@ struct OrderedRules: Sendable, Equatable {
         self.rules.first { $0.decides(on: filter, qos: qos) }?.allows
     }
 
-    /// A wider subscription does not get around a denial.
+    /// Whether a topic may be read. A wider subscription does not bypass a denial.
     func allowsReading(_ topic: UnsafeRawBufferPointer) -> Bool? {
         self.rules.first { $0.allows ? $0.appliesToSubscribe && $0.overlaps(topic) : $0.hides(partOf: topic) }?.allows
     }

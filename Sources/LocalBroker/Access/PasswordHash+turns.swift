@@ -1,7 +1,7 @@
 /// For applications that keep the hashes of their users in a database of their own.
 ///
-/// Store `description`, and read it with `init(_:)`. Hashing takes about a tenth of a second of a core. Here it takes turns:
-/// only a few passwords are hashed at a time, on threads that nothing else needs.
+/// Store `description`, and read it with `init(_:)`. Hashing takes about 0.1 s of CPU time, so these methods hash only
+/// a few passwords at a time, on dedicated threads.
 extension PasswordHash {
     /// A hash that matches no password, and takes as long to verify as one with the default number of iterations.
     ///

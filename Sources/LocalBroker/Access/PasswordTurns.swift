@@ -1,14 +1,14 @@
 import NIOPosix
 
-/// Where passwords are hashed for the embedding application: on threads of its own, a bounded number at a time.
+/// Hashes passwords for the embedding application, on dedicated threads and a bounded number at a time.
 ///
-/// While an authenticator judges a client, the client's address takes its turn with the others. So whoever sends one wrong
-/// password after the other keeps nobody else waiting for long.
+/// Work that an authenticator starts for a client is scheduled fairly by the client's address. So a client that keeps
+/// sending wrong passwords does not delay others for long.
 final class PasswordTurns: Sendable {
-    /// For all of the process, which may have several brokers.
+    /// Shared by all brokers in the process.
     static let shared = PasswordTurns(threads: AccessControl.passwordThreads(cores: ProcessorCores.available))
 
-    /// The address of the client that is being judged; nil for what has nothing to do with a client.
+    /// The address of the client being authenticated; nil for work that concerns no client.
     @TaskLocal static var origin: AddressOrigin?
 
     private let turns: FairTurns

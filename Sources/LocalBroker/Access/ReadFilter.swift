@@ -1,15 +1,15 @@
 /// Which of the messages that match a session's subscriptions its client may read.
 enum ReadableTopics {
-    /// The client is away, and its rules have not been looked at since the session came here or they changed.
+    /// The client is offline, and its rules have not been evaluated since the session arrived or the rules changed.
     case unknown
-    /// The rules cover all subscriptions whole, so no message is looked at.
+    /// The rules fully cover all subscriptions, so messages need no check.
     case all
     case filtered(ReadFilter)
 
     var filter: ReadFilter? { if case .filtered(let filter) = self { filter } else { nil } }
 }
 
-/// Judges messages for one client by their topics.
+/// Authorizes messages for one client by their topics.
 final class ReadFilter: Sendable {
     /// One of them must allow the topic. An offline client whose listener is not known has rules for each ACL.
     private let rules: [TopicRules]

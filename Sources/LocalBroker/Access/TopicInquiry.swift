@@ -17,7 +17,7 @@ struct TopicInquiry: Sendable {
         return .seconds(Int64(max(0, seconds)))
     }
 
-    /// - Returns: whether every question was decided.
+    /// - Returns: whether every topic was decided.
     func ask(_ questions: [TopicQuestion], into answers: AnswerBox) async -> Bool {
         var remaining: [TopicQuestion] = []
         for question in questions where !Task.isCancelled {

@@ -1,14 +1,14 @@
 import Protocol
 
-/// A question to an authorizer, as a dictionary key.
+/// An authorization check of one topic or filter, usable as a dictionary key.
 struct TopicQuestion: Hashable, Sendable {
     static let subscribe: UInt8 = 0x80
-    /// Only answers about topics and filters up to this length are remembered, so that memory has a bound.
+    /// Decisions are cached only for topics and filters up to this length, which bounds the cache's memory.
     static let rememberedBytesMax: Int = 256
 
     var kind: UInt8
     var topic: [UInt8]
-    /// Sent to a `TopicService`. It is not part of the key, because a packet gets one answer for each filter.
+    /// Sent to a `TopicService`. It is not part of the key, because a packet gets one decision for each filter.
     var subscriptionQoS: UInt8 = 0
 
     static func == (left: TopicQuestion, right: TopicQuestion) -> Bool {

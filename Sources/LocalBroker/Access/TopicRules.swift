@@ -60,16 +60,17 @@ struct TopicRules: Sendable, Equatable {
         return (decision ?? (self.allowsOthers || self.subscribe.match(topic))) && !self.denied.match(topic)
     }
 
-    /// How much of what a subscription asks for the client may read.
+    /// How much of a subscription's filter the client may read.
     enum Coverage {
         case whole
-        /// The subscription is granted, and each message is judged.
+        /// The subscription is granted, and each message is checked.
         case part
         /// The subscription is refused.
         case nothing
     }
 
-    /// A shared subscription must be covered whole: what a member may not read would be lost to its group.
+    /// A shared subscription must be fully covered, because its group would lose the messages that a member may not
+    /// read.
     func coverage(of filter: [UInt8], qos: UInt8 = 0) -> Coverage {
         let part = Self.matchingPart(of: filter)
         return part.withUnsafeBytes { asked in

@@ -7,12 +7,12 @@ import Glibc
 import Darwin
 #endif
 
-/// A connected client's rights; there is no such object if nothing restricts the client. Owned by the connection's
-/// event loop.
+/// A connected client's permissions and credentials. An anonymous, unrestricted client normally has no such object.
+/// Owned by the connection's event loop.
 final class ClientAccess {
     static let answersMax = 32
 
-    /// An authorizer's answer for a topic.
+    /// An authorizer's decision about a topic.
     private struct Answer {
         var kind: UInt8
         var topic: [UInt8]
@@ -34,7 +34,7 @@ final class ClientAccess {
     let asksAboutTopics: Bool
     /// The method of enhanced authentication that CONNECT named.
     let method: String?
-    /// The client authenticates again while it is connected.
+    /// The exchange of a re-authentication in progress.
     var exchange: EnhancedExchange?
 
     /// Only such rules depend on a message's QoS and retain flag.
@@ -43,26 +43,26 @@ final class ClientAccess {
     @exclusivity(unchecked) private(set) var hasRules: Bool
     /// The application's hooks; nil if there are none, or as long as `mayHaveHooks`.
     @exclusivity(unchecked) private(set) var hooks: ClientHooks?
-    /// Whether hooks have yet to be looked for: see `Connection.hooks(of:)`. If there are some, the client's `ClientInfo` is made
-    /// when it connects.
+    /// Whether the hooks have yet to be looked up; see `Connection.hooks(of:)`. If the broker has hooks, the client's
+    /// `ClientInfo` is created when it connects.
     @exclusivity(unchecked) private(set) var mayHaveHooks: Bool
     /// The last topic that the client was allowed to publish to, with the kind of message and how long that holds.
     private var lastTopic: [UInt8] = []
     private var lastKind: UInt8 = 0
     private var lastUntil = NIODeadline.uptimeNanoseconds(0)
-    /// Earlier answers of the authorizer, and the index of the next one to replace.
+    /// Cached decisions of the authorizer, and the index of the next one to replace.
     private var answers: [Answer] = []
     private var nextAnswer = 0
-    /// Answers for the packet that waits for them.
+    /// The decisions for the packet that is waiting for them.
     @exclusivity(unchecked) private var heldAnswers: [TopicQuestion: Bool] = [:]
     /// The authorizer or a hook is being asked, and the client's packets wait.
     var isAsking = false
-    /// The authorizer timed out or was overloaded, so a denial among the held answers is not its decision.
+    /// The authorizer timed out or was overloaded, so a denial in `heldAnswers` is not its decision.
     var isUndecided: Bool = false
     var suspension = Suspension()
-    /// The client has closed, but its last packets wait for answers: until then at most.
+    /// How long the last packets of a closed connection may wait for their decisions.
     var endDeadline = NIODeadline.distantFuture
-    /// Until this second no denied message of the client is logged again.
+    /// The earliest second at which another denied message of this client is logged.
     var nextDenialLog = 0
 
     init(
@@ -105,7 +105,7 @@ final class ClientAccess {
         self.mayHaveHooks = false
     }
 
-    /// Whether anything is forbidden to the client, or must be asked about.
+    /// Whether any rules, authorizer or hooks may restrict the client.
     var isRestricted: Bool { self.hasRules || self.mayHaveHooks || self.hooks != nil }
 
     /// The client has authenticated again, or the files were read again.
@@ -181,7 +181,7 @@ final class ClientAccess {
 
     // MARK: Subscriptions
 
-    /// How much of a filter the client may subscribe to. Nothing if the authorizer was not asked about it.
+    /// How much of a filter the client may subscribe to; `nothing` if it needs an approval that has not been given.
     func coverage(of filter: [UInt8], qos: UInt8) -> TopicRules.Coverage {
         if let question = self.question(about: filter, qos: qos), self.heldAnswers[question] != true { return .nothing }
         return self.rules?.coverage(of: filter, qos: qos) ?? .whole
@@ -196,7 +196,7 @@ final class ClientAccess {
         return TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(part), subscriptionQoS: qos)
     }
 
-    /// The questions for the authorizer: filters that the rules allow and that it was not just asked about.
+    /// The checks for the authorizer: the filters that the rules allow and that have no decision for this packet yet.
     func questions(about filters: some Sequence<(filter: [UInt8], qos: UInt8)>) -> [TopicQuestion] {
         guard self.asksAboutTopics else { return [] }
         return filters.filter { self.rules?.coverage(of: $0.filter, qos: $0.qos) != .nothing }
@@ -204,9 +204,9 @@ final class ClientAccess {
             .filter { self.heldAnswers[$0] == nil }
     }
 
-    // MARK: Answers
+    // MARK: Decisions
 
-    /// Keeps the authorizer's answers for the packet that waits.
+    /// Keeps the authorizer's decisions for the waiting packet, and caches those about messages.
     func hold(_ answers: [TopicQuestion: Bool], until: NIODeadline) {
         self.heldAnswers.merge(answers) { $1 }
         if let service: ServiceAccess = self.service { return service.remember(answers, until: until) }
@@ -222,7 +222,7 @@ final class ClientAccess {
         }
     }
 
-    /// The packet that waited has been handled.
+    /// Discards the decisions for a packet that has been handled.
     @inline(__always)
     func releaseHeld() {
         guard !self.heldAnswers.isEmpty else { return }

@@ -5,7 +5,7 @@
 struct ClientAuthorization {
     /// Checks queued messages as they are sent; nil if all of them were checked against the present rules.
     private(set) var queueFilter: ReadFilter?
-    /// Nil if nothing restricts the client and it has proved nothing.
+    /// Nil for an anonymous client that nothing restricts.
     private(set) var access: ClientAccess?
     /// The client has no rules and no hook is running, so only messages to the hook's topics need to be checked.
     private(set) var dependsOnTopicOnly: Bool = false
@@ -58,7 +58,8 @@ struct ClientAuthorization {
         let isNeeded: Bool = hasUnapproved || access.rules?.coversAllSubscriptions(of: session) == false
         // Filtering never ends: messages for a subscription that has ended may still be in transit.
         session.readable = isNeeded || session.readable.filter != nil ? .filtered(filter) : .all
-        // Nobody was asked while the client was offline, and it may have unsubscribed since to avoid the question.
+        // No approval was requested while the client was offline, and it may have unsubscribed since to avoid the
+        // check.
         let needsApproval: Bool = hasUnapproved || access.service != nil
         self.queueFilter =
             session.state.log.hasUnsent

@@ -5,8 +5,8 @@ import Support
 
 /// Authorisation of a connected client.
 extension Connection {
-    /// What becomes of a message of a client that has to do with rules or hooks. Called before the message is stored or
-    /// acknowledged.
+    /// Decides what happens to a message from a client that is subject to rules or hooks. Called before the message is
+    /// stored or acknowledged.
     func permission(
         for message: MessageView,
         _ packet: PublishedPacket,
@@ -99,7 +99,7 @@ extension Connection {
         return false
     }
 
-    // MARK: Asking
+    // MARK: Calling the authorizer
 
     /// Stops reading until the authorizer has answered. Then the current packet is handled again.
     private func askAndHold(_ questions: [TopicQuestion], _ access: ClientAccess) {
@@ -132,15 +132,15 @@ extension Connection {
         if self.isEnding, !access.isAsking { self.onClosed() }
     }
 
-    /// Asks the authorizer. The answers are kept with the client's rights, and `then` gets them on the loop. A question
-    /// without an answer in time is denied, and `isComplete` is false.
+    /// Calls the authorizer, keeps its decisions in `access`, and passes them to `then` on the loop. A topic that is
+    /// not decided in time is denied, and `isComplete` is then false.
     func askAuthorizer(
         _ questions: [TopicQuestion],
         _ access: ClientAccess,
         then: @escaping (Connection, [TopicQuestion: Bool], _ isComplete: Bool) -> Void
     ) {
         self.inquire(questions, access) { answers, isComplete in
-            // Such a denial is for the current packet only. The next one asks again.
+            // A denial caused by a timeout applies only to the current packet, so it is not cached.
             access.hold(answers, until: self.shard.now + (isComplete ? self.cacheTime(access) : .zero))
             access.isUndecided = !isComplete
             then(self, answers, isComplete)
@@ -151,7 +151,7 @@ extension Connection {
         access.inquiry().cacheTime(authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds)
     }
 
-    /// Like `askAuthorizer`, but keeps no answers, so the client's packets need not wait for it.
+    /// Like `askAuthorizer`, but keeps no decisions, so the client's packets need not wait for it.
     func inquire(
         _ questions: [TopicQuestion],
         _ access: ClientAccess,

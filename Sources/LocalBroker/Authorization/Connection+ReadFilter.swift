@@ -1,4 +1,4 @@
-/// Keeps messages from a client that it may not read.
+/// Withholds the messages that a client may not read.
 extension Connection {
     /// New subscriptions have been approved.
     func onSubscribed(_ change: SubscriptionChange, byApplication: Bool = false) {
@@ -8,7 +8,8 @@ extension Connection {
         self.judgeMessages()
     }
 
-    /// The rules have changed, or the session has subscriptions or messages that they were not asked about.
+    /// Updates the read filters after the rules have changed, or the session has gained unchecked subscriptions or
+    /// messages.
     func judgeMessages() {
         guard let session = self.session else { return }
         session.listener = self.listener
@@ -56,7 +57,7 @@ extension Shard {
     /// Empty if the client may read everything that it subscribes to; nil if its rules are not known.
     private func rulesWhileOffline(_ session: Session) -> [TopicRules]? {
         let access = self.shared.access
-        // Rights that come with credentials are known only when the client is back.
+        // Permissions that come with credentials are known only when the client reconnects.
         guard session.feed == nil, !session.clientID.isReserved, !access.mayGrant else { return nil }
         if access.directory.awaitsRights(of: session.state.userName?.text) { return nil }
         // The listener of a restored or migrated session is not known. It queues what any listener's ACL allows, and

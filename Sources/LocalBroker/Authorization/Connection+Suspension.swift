@@ -27,7 +27,7 @@ extension Connection {
     func endSuspension() {
         guard let suspension: Suspension = self.clientAccess?.suspension else { return }
         if suspension.hasWill { self.will = nil }
-        // The next login may bring the permission back, so the offline session must not go by this one.
+        // The next login may restore the permission, so the offline session must not keep this connection's filter.
         if !suspension.filters.isEmpty { self.session?.readable = .unknown }
     }
 

@@ -6,7 +6,7 @@ import Synchronization
 ///
 /// Owned by the event loop that `Broker.bridgeEventLoop(for:)` returns.
 package final class BridgeLink {
-    /// Merging two copies of a session assumes that no more messages were in flight.
+    /// The largest window. Merging two copies of a session assumes that no more messages than this were in flight.
     package static let windowMax: Int = 1_024
 
     /// The bridge's end. Closing it leaves the session offline.

@@ -65,7 +65,7 @@ struct BridgeQueue {
         return self.residentBytes / 2 + min(max(0, excess), Self.excessPageBytesMax)
     }
 
-    /// Whether another copy of the queue, of this size, may have dropped messages without a link.
+    /// Whether another copy of the queue, of this size, may have dropped messages while it was disconnected.
     func mayHaveShrunk(to bytes: Int) -> Bool {
         guard let policy = self.bridge.policy else { return true }
         return policy.maximumAgeSeconds != nil || (policy.dropsOldest && bytes > self.bytesMax / 2)

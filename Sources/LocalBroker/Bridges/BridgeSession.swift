@@ -22,7 +22,7 @@ final class BridgeSession {
     var unstored: UnstoredBacklog = UnstoredBacklog()
     /// The message being queued was published at QoS 0, so no publisher waits for its write.
     var isQueuingUnacknowledged: Bool = false
-    /// The same holds for all stored messages from this number on.
+    /// All stored messages from this number on were published at QoS 0.
     var firstUnacknowledged: UInt64 = .max
     var dropLines: Allowance = Allowance(in: .seconds(60))
     /// Storage does not record what was sent, so the remote may hold the identifiers of this many waiting messages.

@@ -46,7 +46,7 @@ extension Broker {
         return sessions.values.sorted { $0.key < $1.key }
     }
 
-    /// A session that is being handed over has several parts, of which the largest is its queue.
+    /// A session that is moving between shards is reported several times. The largest report has its queue.
     private static func add(_ status: BridgeSessionStatus, to sessions: inout [String: BridgeSessionStatus]) {
         guard let known = sessions.updateValue(status, forKey: status.key) else { return }
         if known.queuedMessages > status.queuedMessages { sessions[status.key] = known }

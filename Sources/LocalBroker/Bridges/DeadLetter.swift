@@ -9,7 +9,7 @@ package struct DeadLetter: Sendable {
     private static let propertyStart: [UInt8] = [0x26, 0, 15] + "dunlin-rejected".utf8
     private static let textBytesMax: Int = 256
 
-    /// Cut to 256 bytes.
+    /// Truncated to 256 bytes.
     package let topic: String
     package let payloadBytes: Int
     package let qos: QoS

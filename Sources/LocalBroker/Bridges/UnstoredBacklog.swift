@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Bounds the memory of upgraded QoS 0 messages on their way to storage. Their publishers wait for no acknowledgement,
-/// and can be much faster than the disk.
+/// Bounds the memory of upgraded QoS 0 messages that are waiting to be stored. Their publishers wait for no
+/// acknowledgement, and can be much faster than the disk.
 struct UnstoredBacklog {
     /// Storage is asked for a confirmation after this many bytes.
     static let stepBytes: Int = 256 << 10

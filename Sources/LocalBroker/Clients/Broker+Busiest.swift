@@ -1,21 +1,21 @@
 import NIOCore
 
-/// By what clients are compared, the greatest first.
+/// The measure by which clients are ranked, highest first.
 package enum ClientRanking: String, Sendable, CaseIterable {
-    /// Bytes that come from them.
+    /// Bytes received from the client.
     case received
-    /// Bytes that go to them.
+    /// Bytes sent to the client.
     case sent
-    /// Messages that wait for them.
+    /// Messages queued for the client.
     case queued
-    /// Messages that they have not got since they connected.
+    /// Messages dropped for the client since it connected.
     case dropped
 }
 
-/// A client with what it sends and gets.
+/// A client with its traffic.
 package struct BusyClient: Sendable, Equatable {
     package var client: ClientStatus
-    /// Nil while the client is away.
+    /// Nil while the client is offline.
     package var traffic: ClientTraffic?
 
     package func amount(_ order: ClientRanking) -> Double {
@@ -38,12 +38,12 @@ package struct BusyClient: Sendable, Equatable {
     }
 }
 
-/// The first clients in an order. A value without IO.
+/// Collects the top clients of a ranking. A value without I/O.
 private struct BusiestClients: Sendable {
     let order: ClientRanking
     let countMax: Int
     private(set) var clients: [BusyClient] = []
-    /// The last client that is among the first for certain; nil as long as there is room.
+    /// The lowest-ranked client of the top list so far; nil while the list has room.
     private var last: (amount: Double, id: ClientID)?
 
     init(_ order: ClientRanking, countMax: Int) {
@@ -51,7 +51,7 @@ private struct BusiestClients: Sendable {
         self.countMax = countMax
     }
 
-    /// Whether a client with this amount may be among the first. Nearly all are not, and need no description.
+    /// Whether a client with this amount may reach the top list. Almost none do, which saves describing them.
     func mayTake(_ amount: Double, _ id: ClientID) -> Bool {
         guard let last else { return true }
         return amount == last.amount ? !(last.id < id) : amount > last.amount
@@ -59,7 +59,7 @@ private struct BusiestClients: Sendable {
 
     mutating func add(_ clients: [BusyClient]) {
         self.clients += clients
-        // Only now and then, as sorting costs more than searching.
+        // Sorting costs more than searching, so it is done only occasionally.
         if self.clients.count >= 2 * self.countMax { self.reduce() }
     }
 
@@ -79,7 +79,8 @@ private struct BusiestClients: Sendable {
 }
 
 extension Broker {
-    /// The first clients of this node in that order. Takes time in proportion to all sessions, but blocks no event loop.
+    /// The top clients of this node in a ranking. Takes time proportional to the number of sessions, but blocks no
+    /// event loop.
     ///
     /// - Parameter query: which clients count, and how many to return.
     package func busiest(_ order: ClientRanking, _ query: ClientQuery) async throws(BrokerStopped) -> [BusyClient] {
@@ -134,7 +135,7 @@ extension Shard {
         return (clients, next)
     }
 
-    /// Nil while the client is away.
+    /// Nil while the client is offline.
     func traffic(of session: Session) -> ClientTraffic? {
         guard let connection = session.connection else { return nil }
         let now = self.shared.wallClock()

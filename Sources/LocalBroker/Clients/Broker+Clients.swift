@@ -4,9 +4,9 @@ extension Broker {
     /// Lists clients of this node, ordered by the bytes of their identifiers. Takes time in proportion to all sessions,
     /// but blocks no event loop.
     ///
-    /// A client is in the answer if it is connected, or its session is kept, during the whole call, even if it connects
-    /// again meanwhile. Going on after the last identifier gives each such client once, as it keeps its place in the
-    /// order. A client that comes later is found if its place is still ahead.
+    /// A client is listed if it has a session throughout the call, even if it reconnects meanwhile. Continuing after
+    /// the last identifier returns each such client exactly once, because its position in the order does not change. A
+    /// new client is listed if its position has not been passed yet.
     package func clients(_ query: ClientQuery) async throws(BrokerStopped) -> ClientPage {
         guard let page = await self.page(query) else { throw BrokerStopped() }
         return page
@@ -52,10 +52,11 @@ extension Broker {
         return selection
     }
 
-    /// After so many clients a search goes back to its caller, who sorts them off the loop and narrows the filter.
+    /// After finding this many clients, a search returns to its caller, which sorts them off the loop and narrows the
+    /// filter.
     private static let foundMax = 256
 
-    /// Searches a shard's sessions from a slot on, up to the last one or until some clients are found.
+    /// Searches a shard's sessions from a slot on, until the end or until it has found `foundMax` clients.
     ///
     /// - Parameter slice: searches for the time of a `LoopSlice`.
     /// - Returns: nil if the broker has been stopped.
@@ -91,13 +92,14 @@ package struct BrokerStopped: Error, CustomStringConvertible {
 enum Found<Value: Sendable>: Sendable {
     /// Nil if the session has ended.
     case here(Value?)
-    /// The session has moved on.
+    /// The session has moved to another shard or slot.
     case elsewhere
 }
 
 /// A listing of a shard's clients in progress. Owned by the shard's event loop.
 final class ClientListing {
-    /// Sessions made since it began. Their clients may have had others, in slots that were still to be searched.
+    /// The sessions created since the listing began. Each may replace a session in a slot that had not been searched
+    /// yet.
     var newcomers: [Session] = []
 }
 
@@ -109,7 +111,8 @@ extension Shard {
     static let listingStep = 4096
     /// What describing a client costs, in slots searched.
     static let descriptionCost = 8
-    /// How many bytes of an identifier cost as much to search as a slot: clients may choose very long ones.
+    /// The number of identifier bytes that cost as much to search as one slot. Clients may choose very long
+    /// identifiers.
     private static let searchedBytes = 32
 
     func beginListing() -> NIOLoopBound<ClientListing> {
@@ -120,7 +123,7 @@ extension Shard {
 
     /// Finds clients that match a filter, from a slot on.
     ///
-    /// - Returns: these clients, and the slot to go on with; nil if there is none.
+    /// - Returns: the clients, and the next slot to search; nil at the end.
     func findClients(
         fromSlot first: Int,
         _ filter: ClientSelection.Filter
@@ -135,14 +138,14 @@ extension Shard {
         return (clients, next)
     }
 
-    /// Ends a listing, and returns what it has still to say of this shard.
+    /// Ends a listing, and returns the matching clients whose sessions were created during it.
     func endListing(_ listing: ClientListing, _ filter: ClientSelection.Filter) -> [ClientStatus] {
         self.sessions.end(listing)
         return listing.newcomers.compactMap { self.describe($0, filter) }
     }
 
-    /// Describes a session's client; nil if it does not match or the session has ended. A client counts as absent while
-    /// its session moves or it waits for CONNACK.
+    /// Describes a session's client; nil if it does not match or the session has ended. A client counts as offline
+    /// while its session is migrating or it is waiting for CONNACK.
     func describe(_ session: Session, _ filter: ClientSelection.Filter) -> ClientStatus? {
         let connection = session.connection
         guard filter.wants(session.clientID, isConnected: connection != nil) else { return nil }
@@ -152,7 +155,7 @@ extension Shard {
             address: connection?.remoteAddress
         )
         if isMatch == false { return nil }
-        // This session is being fetched for one that is here already.
+        // An incoming migration is fetching this session for a client that already has one here.
         if session.crossing?.side == .arriving { return nil }
         guard connection != nil || session.phase != .departing || self.goesOn(session) else { return nil }
         let exposure = self.exposure(of: session)
@@ -186,12 +189,12 @@ extension Shard {
     /// Whether the client of a departing session has another session on this node.
     private func goesOn(_ session: Session) -> Bool {
         guard let owner = self.shared.directory.owner(of: session.clientID) else { return false }
-        // A session on its way to another node is still this one's until that has it.
+        // A migrating session belongs to the source until the destination has it.
         if let crossing = session.crossing { return !crossing.isLeft }
         return owner != session.owner
     }
 
-    /// The wall clock's time so many milliseconds ago.
+    /// The wall clock's time a number of milliseconds ago.
     func wallTime(ago milliseconds: UInt64) -> UInt64 {
         let now = self.shared.wallClock()
         return now - min(milliseconds, now)

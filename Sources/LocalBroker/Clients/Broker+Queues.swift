@@ -54,7 +54,7 @@ extension Session {
             self.state.log.withBytes(of: entry) { time = MessageRecord.read($0).flatMap(PublicationTime.of) ?? .max }
             seconds = max(seconds, Int((shard.wallMilliseconds - min(time, shard.wallMilliseconds)) / 1_000))
         }
-        // It is not behind on what was queued while it was offline until it has had time for that.
+        // Time spent offline does not count, so the delay is at most the age of the connection.
         return min(seconds, Int((shard.wallMilliseconds - min(self.since, shard.wallMilliseconds)) / 1_000))
     }
 }

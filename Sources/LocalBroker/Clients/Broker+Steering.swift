@@ -2,7 +2,7 @@ import NIOCore
 public import Protocol
 import Synchronization
 
-/// What the application does with the clients of this node.
+/// The application's actions on this node's clients.
 extension Broker {
     /// Disconnects a client.
     ///
@@ -44,7 +44,7 @@ extension Broker {
     /// server. The change applies to CONNECT packets that arrive after this method returns.
     public func setAccepting(_ isAccepting: Bool) async {
         self.shared.takesClients.store(isAccepting, ordering: .relaxed)
-        // A loop may just have read the old value.
+        // Waits for each loop, since one may have just read the old value.
         for shard in self.shards.indices { _ = await self.ask(shard) { _ in true } }
     }
 }

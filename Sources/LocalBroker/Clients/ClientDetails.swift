@@ -2,13 +2,13 @@ package import Protocol
 
 /// All that is known of a client.
 package struct ClientDetails: Sendable {
-    /// Of a client with more subscriptions these are listed.
+    /// The maximum number of subscriptions listed.
     package static let subscriptionsMax = 1000
 
     package var client: ClientStatus
-    /// Nil while the client is away.
+    /// Nil while the client is offline.
     package var traffic: ClientTraffic?
-    /// 0 if it may be silent for any time; nil while the client is away.
+    /// 0 if keep alive is disabled; nil while the client is offline.
     package var keepAliveSeconds: Int?
     /// How long the session outlives the connection; `UInt32.max` for ever.
     package var sessionExpirySeconds: UInt32
@@ -62,7 +62,7 @@ extension Shard {
 }
 
 extension Subscription {
-    /// What a session keeps of a subscription. How retained messages were asked for is not known any more.
+    /// Converts a session's subscription. Its Retain Handling option is not kept, so that has the default value.
     init(_ filter: FilterKey, _ held: HeldSubscription) {
         self.init(
             filter: String(decoding: filter.bytes, as: UTF8.self),

@@ -7,7 +7,7 @@ public struct ClientList: AsyncSequence, Sendable {
     public typealias Element = ClientStatus
     public typealias Failure = Never
 
-    /// How many are read at a time. Each part takes time in proportion to all sessions, so it should not be small.
+    /// The page size. Each page takes time proportional to the number of sessions, so it should not be small.
     private static let partCount = 10_000
 
     private let broker: Broker
@@ -22,7 +22,7 @@ public struct ClientList: AsyncSequence, Sendable {
     public struct AsyncIterator: AsyncIteratorProtocol {
         private let broker: Broker
         private var query: ClientQuery
-        /// The clients of the last part, and how many of them were given.
+        /// The current page, and how many of its clients have been returned.
         private var part = ClientPage(clients: [], hasMore: true)
         private var given = 0
 

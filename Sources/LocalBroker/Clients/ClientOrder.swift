@@ -1,10 +1,10 @@
 import NIOCore
 import Protocol
 
-/// What the application wants done with one client of this node.
+/// An action of the application on one client of this node.
 ///
-/// It goes the way of a connection that asks for the session (`HandOver`), and so waits while that moves or its client
-/// is still connecting.
+/// It takes the same path as a connection that requests the session (`HandOver`), and so waits while the session is
+/// moving or its client is still connecting.
 struct ClientOrder: Sendable {
     var farewell: Farewell
     /// The session ends as well.
@@ -14,7 +14,7 @@ struct ClientOrder: Sendable {
 }
 
 extension Shard {
-    /// The session is here and at rest, with its client or without.
+    /// Performs the action on a session that is on this shard and not moving. Its client may be connected or offline.
     func carryOut(_ order: ClientOrder, on session: Session) {
         guard order.isDeletion else {
             session.connection?.disconnect(order.farewell)
@@ -29,7 +29,7 @@ extension Shard {
 }
 
 extension Broker {
-    /// Has the shard carry out an order that has the client's session.
+    /// Performs an action on the shard that has the client's session.
     ///
     /// - Returns: false if the client has no session at this node, or the broker has been stopped.
     func carryOut(_ id: String, _ farewell: Farewell, isDeletion: Bool) async -> Bool {
@@ -40,7 +40,7 @@ extension Broker {
                 let request = HandOver(
                     clientID: clientID,
                     previous: owner,
-                    // Nobody takes the session over, so there is no place for it.
+                    // No connection takes over the session, so the target is a placeholder.
                     target: SubscriberID(shard: 0, slot: 0, kind: .session),
                     discards: false,
                     newcomer: .application(order)
@@ -50,7 +50,7 @@ extension Broker {
                 self.shared.mailboxes[owner.shard].post(.command { $0.handOver(request) })
             }
             guard let isDone else { return false }
-            // Otherwise the session has ended or got another owner meanwhile: look again.
+            // Otherwise the session has ended or moved to another shard meanwhile, so look again.
             if isDone { return true }
         }
         return false

@@ -18,7 +18,7 @@ struct ClientSelection: Sendable {
         var prefix: ClientID?
         var isConnected: Bool?
         var after: ClientID?
-        /// The last client that may be.
+        /// The last identifier that can be on the page.
         var last: ClientID?
 
         func wants(_ clientID: ClientID, isConnected: Bool) -> Bool {
@@ -46,16 +46,16 @@ struct ClientSelection: Sendable {
         self.countMax = max(1, query.countMax)
     }
 
-    /// Adds clients that match the filter, or an earlier one.
+    /// Adds clients that match the current filter or an earlier one.
     mutating func add(_ clients: [ClientStatus]) {
         self.found += clients
-        // Only now and then: sorting costs more than searching.
+        // Sorting costs more than searching, so it is done only occasionally.
         if self.found.count > 2 * self.countMax { self.reduce() }
     }
 
     mutating func add(_ other: ClientSelection) { self.add(other.found) }
 
-    /// Keeps the first clients, each once, and one more as a sign that this is not the last page.
+    /// Keeps one page of distinct clients, and one more to show that another page follows.
     private mutating func reduce() {
         var first: [ClientStatus] = []
         for client in self.found.sorted(by: Self.precedes) {

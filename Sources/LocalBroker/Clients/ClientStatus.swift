@@ -70,7 +70,7 @@ package struct ClientQuery: Sendable {
     package var search: ClientSearch?
     /// What identifiers must begin with.
     var prefix = ""
-    /// Whether to list only connected clients (true) or only absent ones (false); nil for both.
+    /// Whether to list only connected clients (true) or only offline ones (false); nil for both.
     package var isConnected: Bool?
     /// List only clients after this identifier.
     package var after: String?

@@ -1,20 +1,19 @@
 import NIOCore
 import Support
 
-/// How much a client sends and gets.
+/// A client's traffic rates and dropped messages.
 package struct ClientTraffic: Sendable, Equatable {
-    /// Messages and bytes that came from the client, and bytes that it took: each second since the last look, which is at least
-    /// a second ago, or since it connected.
+    /// Per-second rates since the previous sample, which is at least a second old, or since the client connected.
     package var receivedMessages = 0.0
     package var receivedBytes = 0.0
     package var sentBytes = 0.0
-    /// Messages that the client has not got since it connected.
+    /// The messages dropped for the client since it connected.
     package var droppedMessages: UInt64 = 0
 
     package init() {}
 }
 
-/// Counts what a connection carries. Rates cost nothing until somebody looks.
+/// Counts a connection's traffic. Rates are computed only on request.
 struct TrafficMeter {
     private struct Counts {
         var messages: UInt64 = 0
@@ -22,7 +21,7 @@ struct TrafficMeter {
         var sentBytes: UInt64 = 0
     }
 
-    /// What was there at the last look.
+    /// The counts and rates at the last sample.
     private final class Look {
         var counts = Counts()
         var at: NIODeadline
@@ -33,7 +32,7 @@ struct TrafficMeter {
         }
     }
 
-    /// Many may look at a time, and a rate needs a while.
+    /// The minimum time between samples. Requests may come in quick succession, and a rate needs a longer interval.
     private static let lookDistance = TimeAmount.seconds(1)
 
     private var messages: UInt64 = 0
@@ -45,7 +44,7 @@ struct TrafficMeter {
     /// True at most once a minute.
     mutating func mayLogDrop(now: NIODeadline) -> Bool { self.dropLines.take(now) }
 
-    /// Once a read, not for each message.
+    /// Called once per read, not for each message.
     @inline(__always)
     mutating func onRead(bytes: Int, messages: UInt64) {
         self.bytes &+= UInt64(bytes)
@@ -53,7 +52,7 @@ struct TrafficMeter {
     }
 
     /// - Parameters:
-    ///   - sentBytes: all that the client has taken so far.
+    ///   - sentBytes: the total bytes sent to the client.
     ///   - begin: when it connected.
     mutating func traffic(sentBytes: UInt64, since begin: NIODeadline, now: NIODeadline) -> ClientTraffic {
         let look = self.look ?? Look(at: begin)

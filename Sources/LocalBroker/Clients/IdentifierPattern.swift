@@ -1,5 +1,5 @@
-/// A search text for client identifiers: matches a part of them. With `*` (any characters) or `?` (one character) it is
-/// a pattern for the whole identifier. Case matters, as it does for MQTT.
+/// A search pattern for client identifiers. Plain text matches any part of an identifier. With `*` (any characters) or
+/// `?` (one character), the pattern must match the whole identifier. Matching is case-sensitive, as in MQTT.
 package struct IdentifierPattern: Sendable {
     private enum Element: Equatable {
         case byte(UInt8)
@@ -26,7 +26,7 @@ package struct IdentifierPattern: Sendable {
     func matches(_ identifier: UnsafeRawBufferPointer) -> Bool {
         var element = 0
         var position = 0
-        /// After the last `*`: the element to go on with, and how far the `*` reaches.
+        /// After the last `*`: the element to continue with, and how far the `*` reaches.
         var retry: (element: Int, position: Int)?
         while position < identifier.count {
             switch element < self.elements.count ? self.elements[element] : nil {

@@ -1,12 +1,12 @@
 import NIOCore
 
-/// A short part of a long search through a loop's sessions. Clients' messages wait meanwhile, so the search pauses when it is
-/// over.
+/// One short slice of a long search through a loop's sessions. Clients' messages wait during a slice, so the search
+/// pauses after each one.
 struct LoopSlice {
     private static let time = TimeAmount.microseconds(20)
-    /// How long to wait before the next one. A loop reads its sockets only when no task is ready.
+    /// The pause between slices. A loop reads its sockets only when no task is ready.
     fileprivate static let pause = TimeAmount.microseconds(5)
-    /// The clock is read once for so many steps.
+    /// The number of steps between two readings of the clock.
     private static let stepsUnwatched = 16
 
     private let end = NIODeadline.now() + Self.time
@@ -27,11 +27,11 @@ struct LoopSlice {
 }
 
 extension Shard {
-    /// Repeats a slice of work, and serves clients in between. No other thread is woken for that: on a small machine it would
-    /// take a core from them.
+    /// Repeats a slice of work, and serves clients in between. It wakes no other thread, which on a small machine would
+    /// take a core from the clients.
     ///
     /// - Parameter slice: returns the result, or nil if there is more to do.
-    /// - Returns: fails if the loop ends before.
+    /// - Returns: a future that fails if the loop shuts down first.
     func inSlices<Result: Sendable>(_ slice: @escaping () -> Result?) -> EventLoopFuture<Result> {
         let promise = self.eventLoop.makePromise(of: Result.self)
         SlicedWork(loop: self.eventLoop, slice: NIOLoopBound(slice, eventLoop: self.eventLoop), promise: promise).goOn()

@@ -4,7 +4,7 @@ package import Protocol
 package struct QueueScan: Sendable {
     /// How far a scan has come.
     package struct Position: Codable, Equatable, Sendable {
-        /// In a stored queue, the number of the last message examined. In another one, how many were examined.
+        /// For a stored queue, the number of the last message examined. Otherwise, the count of messages examined.
         var after: UInt64
         /// The number of the newest message at the start. Later ones are ignored, so that a scan ends.
         var through: UInt64

@@ -112,7 +112,7 @@ final class QueueScanStep {
         self.onDeleted(releasing: released)
     }
 
-    /// The client would mistake a later message with the same packet identifier for a duplicate.
+    /// Whether the client may hold the packet identifier, and so would mistake a later message for a duplicate.
     private func mayBeHeldByClient(_ entry: OutboundLog.Entry) -> Bool {
         guard entry.qos == .exactlyOnce, entry.packetID != 0 else { return false }
         return entry.state == .awaitingReceived || self.session.bridge?.mayHaveSentWaiting == true

@@ -2,7 +2,7 @@ extension Shard {
     /// Visits sessions from a slot on, for the time of a `LoopSlice`.
     ///
     /// - Parameter visit: returns the steps that it took beyond the first.
-    /// - Returns: the slot to go on with; nil if there is none.
+    /// - Returns: the next slot to visit; nil at the end.
     @inline(__always)
     func walkSessions(from first: Int, stepsMax: Int, _ visit: (Session) -> Int) -> Int? {
         let slots = self.sessions.slots

@@ -13,21 +13,22 @@ package struct TopicReceiver: Sendable {
     package var delaySeconds: Int
 }
 
-/// Who gets the messages of a topic, or has a filter.
+/// The clients that receive a topic's messages, or that subscribe to a filter.
 package struct TopicReceivers: Sendable {
-    /// So many are listed.
+    /// The maximum number of clients listed.
     package static let countMax = 1000
 
     /// In the order of their identifiers.
     package var clients: [TopicReceiver] = []
-    /// There are more.
+    /// Whether further clients were omitted.
     package var hasMore = false
 }
 
 extension Broker {
-    /// The clients of this node that subscribe to a topic. Of a share group all members are among them, of which one gets it.
+    /// The clients of this node that subscribe to a topic. All members of a share group are listed, although only one
+    /// receives each message.
     ///
-    /// - Parameter topic: nobody gets one that is not valid.
+    /// - Parameter topic: an invalid topic has no receivers.
     package func receivers(of topic: String) async -> TopicReceivers {
         guard TopicName.isValid(topic) else { return TopicReceivers() }
         let bytes = Array(topic.utf8)
@@ -39,16 +40,17 @@ extension Broker {
         }
     }
 
-    /// The clients of this node that have subscribed to this very filter.
+    /// The clients of this node that subscribe to exactly this filter.
     package func subscribers(to filter: String) async -> TopicReceivers {
         let bytes = Array(filter.utf8)
-        // Read as a topic, a filter matches itself. Others match it too, so many may have to be looked through.
+        // Treated as a topic, a filter matches itself. Other filters match it too, so many sessions may have to be
+        // checked.
         return await self.receivers(of: RouteTrie.sharedFilter(bytes) ?? bytes, isFilter: true, countMax: .max) {
             $0 == bytes
         }
     }
 
-    /// - Parameter countMax: no more subscribers of the topic are looked through.
+    /// - Parameter countMax: the maximum number of subscribers to examine.
     private func receivers(
         of topic: [UInt8],
         isFilter: Bool = false,
@@ -70,7 +72,7 @@ extension Broker {
 }
 
 extension Shard {
-    /// The sessions of all shards that subscribe to a topic, and perhaps more than can be listed.
+    /// The sessions of all shards that subscribe to a topic, up to one more than `countMax`.
     fileprivate func subscribers(to topic: [UInt8], countMax: Int) -> Set<SubscriberID> {
         self.enterTable()
         var matches = RouteMatches()
@@ -93,7 +95,7 @@ extension Shard {
         return found
     }
 
-    /// - Returns: one more than can be listed at most.
+    /// - Returns: at most one more receiver than can be listed.
     fileprivate func receivers(
         in places: [SubscriberID],
         reading topic: [UInt8]?,

@@ -1,11 +1,11 @@
 import Logging
 import NIOCore
 
-/// Notices when somebody sets the wall clock of a running broker, and decides when to store the clocks.
+/// Detects changes to the wall clock of a running broker, and decides when to store the clocks.
 ///
 /// A value without a clock of its own.
 struct ClockWatch: Sendable {
-    /// Larger steps than this are not those of normal time synchronisation.
+    /// The smallest step that counts as a change, in milliseconds. Normal time synchronisation makes smaller ones.
     static let stepMin: Int64 = 1_000
     /// How often an idle broker stores the clocks. A busy one stores them with its other changes.
     static let storingInterval: UInt64 = 3_600_000

@@ -1,7 +1,7 @@
 /// Decides how long the machine was off before this boot. Only the date can tell, and it is often wrong at first.
 ///
-/// A message that is delivered after its expiry can do harm, so messages age by any moderate downtime at once. A session
-/// that ends too late does none, so sessions age only when the date is confirmed.
+/// Delivering an expired message can do harm, so messages age by any moderate downtime immediately. Ending a session
+/// too late does no harm, so sessions age only once the date is confirmed.
 ///
 /// A value without a clock. All times are in milliseconds.
 struct Downtime: Sendable {
@@ -24,7 +24,7 @@ struct Downtime: Sendable {
 
     /// The date that was stored last; nil if there is nothing to decide.
     private var lastDate: UInt64?
-    /// The downtime according to the present date, and since when that has been so.
+    /// The downtime implied by the current date, and since when the date has implied it.
     private var claim: (milliseconds: UInt64, since: UInt64, isCorrection: Bool) = (0, 0, false)
     private var counted = Increase()
     /// The downtime by which the broker's clock has advanced.

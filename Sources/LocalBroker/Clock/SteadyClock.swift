@@ -1,12 +1,12 @@
 package import NIOCore
 
-/// The broker's clock for everything that lasts: expiry of messages and sessions, delays of wills, tombstones.
+/// The broker's monotonic clock for all durations: message and session expiry, will delays and tombstones.
 ///
-/// It shows milliseconds since the Unix epoch. It begins with the wall clock's time and continues with the monotonic
-/// clock, so setting the wall clock of a running node makes nothing expire or come back. The wall clock counts only for
-/// comparisons with others: stamps of retained messages, tokens, certificates.
+/// It shows milliseconds since the Unix epoch. It starts from the wall clock's time and then follows the system's
+/// monotonic clock, so setting the wall clock of a running node neither expires nor revives anything. The wall clock is
+/// used only for comparisons with other systems: retained message timestamps, tokens and certificates.
 package struct SteadyClock: Sendable, Hashable {
-    /// What it showed at the given moment of the monotonic clock.
+    /// The clock's value at the uptime `start`.
     let startMilliseconds: UInt64
     let start: NIODeadline
 

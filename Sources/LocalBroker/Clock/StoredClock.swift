@@ -14,7 +14,7 @@ extension ClockReading {
         ClockReading(boot: Self.bootID, uptime: .now(), wallMilliseconds: BrokerShared.wallClock())
     }
 
-    /// Linux names each boot.
+    /// The identifier that Linux gives to the current boot.
     static let bootID: String? = {
         guard let file = fopen("/proc/sys/kernel/random/boot_id", "r") else { return nil }
         defer { fclose(file) }
@@ -28,7 +28,7 @@ extension ClockReading {
 /// What the broker's clock and the machine's clocks showed, stored so that the broker's clock continues after a
 /// restart.
 ///
-/// Unless the machine was rebooted, its monotonic clock tells how long the broker was away, whatever the wall clock
+/// Unless the machine was rebooted, its monotonic clock tells how long the broker was stopped, whatever the wall clock
 /// says. After a reboot, `Downtime` decides.
 struct StoredClock: Sendable, Hashable {
     static let settingName = "clock"

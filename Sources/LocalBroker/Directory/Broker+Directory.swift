@@ -7,7 +7,7 @@ extension Broker {
     /// Whether the node's data or its cluster has users, although the node was not told to apply them.
     package var ignoresUsers: Bool { self.shared.access.directory.ignoresUsers }
 
-    /// Closes an open node as soon as a member reports users, without waiting for their records.
+    /// Stops admitting unauthenticated clients as soon as a member announces users, without waiting for their records.
     package func onUsersAnnounced() {
         guard self.shared.access.directory.onUsersAnnounced(), self.ignoresUsers else { return }
         self.shared.access.warnAboutIgnoredUsers()

@@ -30,14 +30,14 @@ extension Connection {
         }
     }
 
-    /// Refuses an MQTT 5 client with an explanation, or with as much of it as the client takes. [MQTT-3.2.2-19]
+    /// Refuses an MQTT 5 client with as much of an explanation as fits its maximum packet size. [MQTT-3.2.2-19]
     private func refuse(_ reason: ReasonCode, _ text: String, _ explanation: RefusalExplanation) {
         for part in explanation.parts(for: reason) {
             var answer = ConnAck(sessionPresent: false, reason: reason)
             answer.properties.reasonString = part.text
             answer.properties.serverReference = part.server
             var bytes = ByteBuffer()
-            // This throws if the application's words are no MQTT string.
+            // This throws if the application's text is not a valid MQTT string.
             guard (try? Packet.connAck(answer).encode(into: &bytes, version: .v5)) != nil,
                 bytes.readableBytes <= self.maximumPacketSize
             else { continue }
@@ -133,8 +133,8 @@ extension Connection {
         }
     }
 
-    /// A bridge's will reports its state. If the rules say nothing of that topic, the bridge connects without the
-    /// report, as with mosquitto. Any other client relies on its will, and is refused.
+    /// Drops a forbidden will if it only reports a bridge's state, so that the bridge can connect, as with mosquitto.
+    /// Any other client relies on its will, and is refused.
     private func goesOnWithoutWill() -> Bool {
         guard let will = self.will, will.isConnectionState else { return false }
         self.will = nil
@@ -155,7 +155,7 @@ extension Connection {
         try self.onAuthAgain(auth, access, method)
     }
 
-    /// Authenticates a connected client again. Its messages go on meanwhile. [MQTT-4.12.1-1]
+    /// Re-authenticates a connected client. Its messages continue meanwhile. [MQTT-4.12.1-1]
     private func onAuthAgain(_ auth: Auth, _ access: ClientAccess, _ method: String) throws(ProtocolError) {
         let exchange: EnhancedExchange
         if let going = access.exchange {
@@ -236,7 +236,7 @@ extension Connection {
         self.answer(.auth(auth))
     }
 
-    /// Disconnects a client that has lost the right to be connected.
+    /// Disconnects a client that is no longer allowed to be connected.
     func endForAccess(_ reason: ReasonCode, _ explanation: String) {
         self.shard.logger.notice("disconnecting client: \(explanation)", metadata: self.metadata)
         self.disconnect(reason)

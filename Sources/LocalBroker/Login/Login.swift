@@ -10,7 +10,7 @@ final class Login {
         case challenge(method: String, data: [UInt8]?)
         /// - Parameter text: for the log.
         case refuse(ReasonCode, text: String, level: Logger.Level = .warning, RefusalExplanation? = nil)
-        /// - Parameter method: that of enhanced authentication.
+        /// - Parameter method: the method of enhanced authentication, if any.
         case accept(AcceptedClient, ClientProof, method: String?)
     }
 
@@ -185,7 +185,7 @@ final class Login {
         }
     }
 
-    /// The client must have proved to be the user that its certificate names or, without one, that CONNECT names.
+    /// The authenticated user must match the one named by the certificate or, without one, by CONNECT.
     private func onExchangeVerdict(_ verdict: LoginVerdict) {
         guard case .accepted(let client, _) = verdict,
             let asked: String = self.request.certificateUser ?? self.request.userName, !asked.isEmpty,
