@@ -11,7 +11,7 @@ import Testing
 
 @Suite("A client and a broker", .timeLimit(.minutes(2)))
 struct ClientTests {
-    /// Sends a message of each QoS to itself.
+    /// Makes a client send itself one message at each QoS.
     private static func talk(_ configuration: MQTTClientConfiguration) async throws {
         try await MQTTClient.withClient(configuration) { client in
             try await client.subscribe(to: Subscription(filter: "a/+", maximumQoS: .exactlyOnce)) { messages in
@@ -27,7 +27,10 @@ struct ClientTests {
         }
     }
 
-    @Test("speak every version", arguments: [MQTTClientConfiguration.Version.v31, .v311, .v5, .newest])
+    @Test(
+        "the client exchanges messages in every MQTT version",
+        arguments: [MQTTClientConfiguration.Version.v31, .v311, .v5, .newest]
+    )
     func versions(version: MQTTClientConfiguration.Version) async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
@@ -36,7 +39,7 @@ struct ClientTests {
         }
     }
 
-    @Test("speak over TLS, WebSocket and both")
+    @Test("the client connects over TLS, WebSocket and secure WebSocket, and rejects an untrusted server")
     func transports() async throws {
         try await TestCertificates.run { certificates in
             let tls = BrokerConfiguration.Listener.TLSOptions(
@@ -58,7 +61,7 @@ struct ClientTests {
                     configuration.tls.trustFile = certificates.authorityFile
                     try await Self.talk(configuration)
                 }
-                // A server that nobody trusted has vouched for is none.
+                // A server whose certificate has no trusted CA is rejected.
                 var stranger = server.client("c", listener: "tls", over: .tls)
                 stranger.reconnect.isOn = false
                 let error = await #expect(throws: MQTTError.self) { try await Self.talk(stranger) }
@@ -68,7 +71,7 @@ struct ClientTests {
         }
     }
 
-    @Test("show their certificate")
+    @Test("the client presents its certificate to a server that requires one")
     func certificate() async throws {
         try await TestCertificates.run { certificates in
             var tls = BrokerConfiguration.Listener.TLSOptions(
@@ -86,7 +89,7 @@ struct ClientTests {
                 var configuration = server.client("c", over: .tls)
                 configuration.tls.trustFile = certificates.authorityFile
                 configuration.reconnect.isOn = false
-                // Without one the server hears nothing of the client.
+                // Without a certificate, the connection fails.
                 await #expect(throws: MQTTError.self) { try await Self.talk(configuration) }
                 configuration.tls.certificateFile = certificates.path("client.pem")
                 configuration.tls.privateKeyFile = certificates.path("client-key.pem")
@@ -95,7 +98,7 @@ struct ClientTests {
         }
     }
 
-    @Test("keep the session over a connection that the server ends")
+    @Test("the client resumes its session when the server closes the connection")
     func reconnects() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
@@ -115,7 +118,7 @@ struct ClientTests {
         }
     }
 
-    @Test("subscribe again if the server has lost the session, and say so")
+    @Test("the client subscribes again and reports a gap if the server has lost the session")
     func lostSession() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
@@ -124,7 +127,7 @@ struct ClientTests {
                 try await client.subscribe(to: Subscription(filter: "a", maximumQoS: .atLeastOnce)) { messages in
                     var iterator = messages.makeAsyncIterator()
                     #expect(await server.broker.deleteSession("c"))
-                    // Until the client has subscribed again nobody gets what is published.
+                    // Messages are lost until the client has subscribed again, so keep publishing.
                     let publishing = Task {
                         while !Task.isCancelled {
                             try await server.broker.publish(Message("a", "x", qos: .atLeastOnce))
@@ -139,7 +142,7 @@ struct ClientTests {
         }
     }
 
-    @Test("end with the server's answer if no further attempt can change it")
+    @Test("the client stops with the server's reason code if a retry cannot succeed")
     func finalAnswer() async throws {
         struct Nobody: Authenticator {
             func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
@@ -164,7 +167,7 @@ struct ClientTests {
         }
     }
 
-    @Test("prove their password without sending it, and end if it is wrong")
+    @Test("the client logs in with SCRAM, and fails with a wrong password or without MQTT 5")
     func scram() async throws {
         try await TemporaryDirectory.with { directory in
             let path = directory + "/passwords"
@@ -186,7 +189,7 @@ struct ClientTests {
         }
     }
 
-    @Test("go on at another member of the cluster, of which the server has told")
+    @Test("the client fails over to another cluster member that the server has announced")
     func members() async throws {
         try await TestServer.run { other in
             let address = "127.0.0.1:\(other.broker.address(ofListener: "mqtt")?.port ?? 0)"
@@ -201,9 +204,9 @@ struct ClientTests {
         }
     }
 
-    @Test("publish what was enqueued before there was a server")
+    @Test("the client queues QoS 1 messages while offline, and publishes once a server appears")
     func offline() async throws {
-        // Nobody else takes a port of this address meanwhile.
+        // No other test uses this address, so the port stays free between the two servers.
         let host = "127.0.0.77"
         var port = 0
         try await TestServer.run {
@@ -223,14 +226,14 @@ struct ClientTests {
                 $0.listeners[0].host = host
                 $0.listeners[0].port = port
             } _: { server in
-                // The client may be there before this reader, so the last message is retained.
+                // The client may connect before a subscriber could, so the last message is retained.
                 try await client.publish(Message("a", "last", qos: .atLeastOnce, retain: true))
                 #expect(await server.broker.retainedMessage("a")?.text == "last")
             }
         }
     }
 
-    @Test("refuse what cannot be sent, at once")
+    @Test("the client refuses an invalid topic or filter at once")
     func invalid() async throws {
         try await TestServer.run { server in
             try await MQTTClient.withClient(server.client("c")) { client in
@@ -246,7 +249,7 @@ struct ClientTests {
         }
     }
 
-    @Test("answer pings while the reader is busy")
+    @Test("the client keeps sending pings while the reader is busy")
     func slowReader() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
@@ -256,7 +259,7 @@ struct ClientTests {
                     for number in 0..<2 { try await client.publish(Message("a", "\(number)", qos: .atLeastOnce)) }
                     var iterator = messages.makeAsyncIterator()
                     #expect(try await iterator.next()?.text == "0")
-                    // Longer than the server waits for a client that is silent.
+                    // Three pings take longer than the server would wait for an idle client.
                     let pings = try await server.broker.status().packetsReceived
                     try await eventually("three pings") {
                         try await server.broker.status().packetsReceived >= pings + 3
@@ -268,7 +271,7 @@ struct ClientTests {
         }
     }
 
-    @Test("ask, and are answered")
+    @Test("concurrent requests each get their own response")
     func requests() async throws {
         try await TestServer.run { server in
             try await MQTTClient.withClient(server.client("asking")) { asking in
@@ -299,7 +302,7 @@ struct ClientTests {
         }
     }
 
-    @Test("get again what a reader has not finished")
+    @Test("a message that a reader has not finished is delivered again to the next client process")
     func unfinished() async throws {
         struct Failure: Error {}
         try await TestServer.run { server in
@@ -316,7 +319,7 @@ struct ClientTests {
                     }
                 }
             }
-            // The next process.
+            // This client stands for the next process.
             try await MQTTClient.withClient(configuration) { client in
                 try await client.subscribe(to: orders) { messages in
                     var iterator = messages.makeAsyncIterator()
@@ -329,7 +332,7 @@ struct ClientTests {
         }
     }
 
-    @Test("acknowledge by hand, in the order of the messages")
+    @Test("manual acknowledgements are sent in message order")
     func manual() async throws {
         try await TestServer.run { server in
             var configuration = server.client("c")
@@ -341,7 +344,7 @@ struct ClientTests {
                     var iterator = messages.makeAsyncIterator()
                     let first = try #require(try await iterator.next())
                     let second = try #require(try await iterator.next())
-                    // The server has room for no more until the first one is done.
+                    // The server's window stays full until the first message is acknowledged.
                     #expect(await second.acknowledge())
                     #expect(try await server.broker.status().publishesSent == 2)
                     #expect(await first.acknowledge())
@@ -351,11 +354,11 @@ struct ClientTests {
         }
     }
 
-    @Test("send what is left before they say goodbye")
+    @Test("the client sends its queued messages before DISCONNECT")
     func goodbye() async throws {
         try await TestServer.run { server in
             try await MQTTClient.withClient(server.client("c")) { client in
-                // Until there is a connection QoS 0 is refused.
+                // QoS 0 is refused until there is a connection, so wait for one with a QoS 1 message.
                 try await client.publish(Message("first", "x", qos: .atLeastOnce))
                 for number in 0..<2000 {
                     try await client.enqueue(
@@ -367,7 +370,7 @@ struct ClientTests {
         }
     }
 
-    @Test("do not wait for a server in a task that was cancelled before it published")
+    @Test("a publish in a cancelled task fails without waiting for a server")
     func cancelled() async throws {
         let client = MQTTClient(MQTTClientConfiguration(servers: ["mqtt://127.0.0.1:1"]))
         let publishing = Task {

@@ -15,7 +15,7 @@ struct DiskQueueTests {
         return configuration
     }
 
-    @Test("what was published without a server is sent by the next process, in order")
+    @Test("messages that were enqueued offline are sent in order by the next process")
     func nextProcess() async throws {
         try await TemporaryDirectory.with { directory in
             try await TestServer.run { server in
@@ -45,7 +45,7 @@ struct DiskQueueTests {
         }
     }
 
-    @Test("a directory belongs to one client at a time, and needs a session that is kept")
+    @Test("a queue directory belongs to one client at a time, and requires a persistent session")
     func oneClient() async throws {
         try await TemporaryDirectory.with { directory in
             try await TestServer.run { server in

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Testing
 
-/// What client and server send each other, and what must have become of it.
+/// The messages that client and server exchange in a test, and the check that they have arrived.
 enum Exchange {
     static let sent = (0..<8).map { index in
         Message("t/\(index)", "m\(index)", qos: index % 3 == 0 ? .atLeastOnce : .exactlyOnce)
@@ -13,9 +13,9 @@ enum Exchange {
         return Publish(topic: "o", payload: ByteBuffer(string: "o\(index)"), qos: qos, packetID: UInt16(index + 1))
     }
 
-    /// QoS 1 has arrived, QoS 2 has arrived once, and both in order.
+    /// Expects that QoS 1 messages arrived at least once and QoS 2 messages exactly once, both in order.
     ///
-    /// - Parameter moment: when the connection or the process has ended.
+    /// - Parameter moment: when the connection or the process ended, for the failure message.
     static func expectAll(taken: [Publish], read: [String], _ moment: String) {
         Self.check(taken.map { String(buffer: $0.payload) }, of: Self.sent.map { ($0.text, $0.qos) }, "sent, \(moment)")
         Self.check(read, of: Self.received.map { (String(buffer: $0.payload), $0.qos) }, "received, \(moment)")

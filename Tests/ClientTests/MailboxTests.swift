@@ -6,14 +6,14 @@ import Testing
 
 @Suite("The mailbox of a client", .timeLimit(.minutes(1)))
 struct MailboxTests {
-    @Test("waking the event loop costs the same each time, however often that was done")
+    @Test("the cost of waking the event loop does not grow with the number of wake-ups")
     func wakes() {
         let loop = EmbeddedEventLoop()
         let mailbox = Mailbox(OfflineQueue(), on: loop)
         let count = Atomic(0)
         mailbox.setOnWake { count.add(1, ordering: .relaxed) }
         var wishes: [Mailbox.Wish] = []
-        // A closure that grew with each of them would fill the stack.
+        // A closure that grew with each wake-up would overflow the stack.
         for _ in 0..<200_000 {
             _ = mailbox.post(.call { _ in })
             loop.run()

@@ -13,7 +13,7 @@ struct MessageBatchesTests {
     }
 
     @Test(
-        "they come in order, whichever way they are handed on, and are counted",
+        "messages keep their order and count through any mix of appending, dropping and popping",
         arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...20)
     )
     func order(seed: UInt64) {

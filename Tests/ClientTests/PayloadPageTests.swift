@@ -4,9 +4,9 @@ import Testing
 
 @testable import DunlinClient
 
-@Suite("Payloads that come together")
+@Suite("Payloads that share a buffer")
 struct PayloadPageTests {
-    @Test("each message has its own, in memory that is not much larger than all of them")
+    @Test("each message gets its own payload, in a shared buffer of bounded size")
     func pages() {
         var page = PayloadPage()
         var received = MessageBatches()
@@ -30,7 +30,7 @@ struct PayloadPageTests {
         #expect(count == 2)
     }
 
-    @Test("a single one takes no more than itself")
+    @Test("a single small payload does not occupy a whole page")
     func single() {
         var page = PayloadPage()
         _ = [1, 2, 3 as UInt8].withUnsafeBufferPointer { page.add(UnsafeRawBufferPointer($0), of: 0) }

@@ -4,12 +4,12 @@ import Testing
 
 @testable import DunlinClient
 
-@Suite("A session over many processes")
+@Suite("A session across process restarts")
 struct QueueLogTests {
-    /// What a queue has written, without a disk.
+    /// The files that a queue has written, in memory.
     private struct Disk {
         var files: [UInt64: ByteBuffer] = [:]
-        /// How many bytes are still written; nil for all.
+        /// The number of bytes that can be written before the process is killed, or nil for no limit.
         var bytesLeft: Int?
 
         /// - Returns: false if the process was killed meanwhile.
@@ -29,13 +29,13 @@ struct QueueLogTests {
         }
     }
 
-    /// One session of a client whose process is killed, and of a server that goes on.
+    /// One session between a client whose process is killed and a server that keeps running.
     private struct Line {
         var disk = Disk()
         var client = ClientSession(filtersPerPacket: 100)
         var queue = ClientQueue()
         var server: ServerModel
-        /// What readers have finished, as far as the disk knows of it.
+        /// The messages that readers have finished, as far as that is recorded on disk.
         var read: [String] = []
         private var finished: [String] = []
 
@@ -43,20 +43,20 @@ struct QueueLogTests {
             self.server = ServerModel(sends: others)
             try self.start()
             for message in messages { self.queue.append(OutgoingMessage(message)) }
-            // Only what was written counts as published.
+            // A message counts as published only once it is written.
             let isWritten = self.write()
             #expect(isWritten)
             self.disk.bytesLeft = bytes
         }
 
-        /// Begins a process.
+        /// Starts a new client process from the contents of the disk.
         private mutating func start() throws {
             let contents = try self.disk.read()
             self.client = ClientSession(filtersPerPacket: 100)
             self.client.subscriptions.add([Subscription(filter: "#", maximumQoS: .exactlyOnce)], for: 1)
             self.client.restore(contents)
             self.queue = ClientQueue()
-            // So small that there are many files.
+            // The size limit is small, so that there are many files.
             self.queue.begin(QueueLog(clientID: "c", contents, fileBytesMax: 64), contents.waiting)
             self.finished = []
         }
@@ -82,7 +82,7 @@ struct QueueLogTests {
             try self.server.onConnected(isFirst: !hasSession)
         }
 
-        /// Lets client and server talk until neither has anything to say.
+        /// Exchanges packets until neither client nor server has anything to send.
         ///
         /// - Returns: how many bytes were written to the disk meanwhile.
         mutating func run() throws -> Int {
@@ -95,7 +95,7 @@ struct QueueLogTests {
                 self.client.output = ByteBuffer()
                 let left = self.disk.bytesLeft
                 guard self.write() else {
-                    // The next process finds what is there.
+                    // The next process recovers from what was written.
                     self.disk.bytesLeft = nil
                     self.server.onDisconnected()
                     try self.start()
@@ -118,7 +118,7 @@ struct QueueLogTests {
         }
     }
 
-    @Test("wherever the log is torn, QoS 1 arrives, QoS 2 arrives once, and both in order")
+    @Test("after a crash at any byte of the log, QoS 1 arrives and QoS 2 arrives once, both in order")
     func torn() throws {
         var whole = try Line(Exchange.sent, receives: Exchange.received, killedAfter: 1_000_000)
         let count = try whole.run()
@@ -129,14 +129,14 @@ struct QueueLogTests {
             _ = try line.run()
             Exchange.expectAll(taken: line.server.taken, read: line.read, "killed after \(bytes) bytes")
             #expect(line.server.isDone, "killed after \(bytes) bytes")
-            // All is done: the last file has nothing but identifiers.
+            // Everything is finished, so the last file has only packet identifiers.
             #expect(line.disk.files.count <= 2)
             let left = try line.disk.read()
             #expect(left.waiting.isEmpty && left.inFlight.isEmpty)
         }
     }
 
-    @Test("a message keeps all it has, and the time at which it expires")
+    @Test("a stored message keeps its fields, its properties and its expiry time")
     func wholeMessage() throws {
         var message = Message("a/b", "payload", qos: .exactlyOnce, retain: true)
         message.properties.contentType = "text"
@@ -159,7 +159,7 @@ struct QueueLogTests {
         #expect(found.message[userProperty: "name"] == "value")
     }
 
-    @Test("the files of another client, and of a later release, are left alone")
+    @Test("the files of another client or of a later release are refused")
     func otherFiles() throws {
         var log = QueueLog(clientID: "a")
         var message = OutgoingMessage(Message("t", "x"))

@@ -9,7 +9,7 @@ struct SCRAMClientTests {
     private static let challenge =
         "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
 
-    @Test("the example of RFC 7677")
+    @Test("the exchange matches the example of RFC 7677")
     func example() throws {
         var client = SCRAMClient(userName: "user", password: "pencil", nonce: Self.nonce)
         #expect(client.firstMessage == Array("n,,n=user,r=\(Self.nonce)".utf8))
@@ -24,14 +24,14 @@ struct SCRAMClientTests {
         #expect(!client.isProof([]))
     }
 
-    @Test("signs in a user name are written out")
+    @Test("equals signs and commas in a user name are escaped")
     func userName() {
         let client = SCRAMClient(userName: "a=b,c", password: "", nonce: "n")
         #expect(client.firstMessage == Array("n,,n=a=3Db=2Cc,r=n".utf8))
     }
 
     @Test(
-        "a server that does not do its part is refused",
+        "a challenge with an invalid nonce, salt or iteration count is refused",
         arguments: [
             "", "r=other,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096", "r=rOprNGfwEbeRWgbNEkqO,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
             "r=rOprNGfwEbeRWgbNEkqOx,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=1",

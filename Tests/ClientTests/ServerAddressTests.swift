@@ -5,7 +5,7 @@ import Testing
 @Suite("Addresses of servers")
 struct ServerAddressTests {
     @Test(
-        "are read as people write them",
+        "an address is parsed from its usual spellings, with default scheme, port and path",
         arguments: [
             ("gateway-1", "mqtt://gateway-1:1883"),
             ("gateway-1:1884", "mqtt://gateway-1:1884"),
@@ -23,7 +23,7 @@ struct ServerAddressTests {
     }
 
     @Test(
-        "are refused with what is wrong",
+        "an invalid address is refused as a configuration error",
         arguments: ["", "http://a", "a:0", "a:b:c", "mqtt://a/b", "unix:run", "a b"]
     )
     func invalid(text: String) {

@@ -1,17 +1,17 @@
 import NIOCore
 import Protocol
 
-/// A server as the specification has it, without sockets: it keeps one session over all connections.
+/// A model of a conforming server, without sockets. It keeps one session across all connections.
 struct ServerModel {
-    /// What the client has published, in the order in which it was taken.
+    /// The messages that the client has published, in the order of their acceptance.
     private(set) var taken: [Publish] = []
     /// QoS 2 identifiers that the client has not released.
     private var held: Set<UInt16> = []
-    /// What the client is to get, until it has acknowledged it.
+    /// The messages for the client that it has not yet acknowledged.
     private var owed: [Publish]
     private var released: Set<UInt16> = []
     private var input = ByteBuffer()
-    /// For the client.
+    /// The bytes to send to the client.
     var output = ByteBuffer()
 
     init(sends messages: [Publish]) {

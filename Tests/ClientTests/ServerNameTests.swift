@@ -5,7 +5,7 @@ import Testing
 @Suite("Names of certificates")
 struct ServerNameTests {
     @Test(
-        "a name is for one host, or for all that have another first part",
+        "a certificate name matches one host, and a wildcard matches only the first label",
         arguments: [
             ("gateway-1", "gateway-1", true), ("Gateway-1", "gateway-1", true),
             ("a.example.com", "a.example.com.", true),

@@ -3,11 +3,11 @@ import Testing
 
 @testable import DunlinClient
 
-@Suite("The next server")
+@Suite("Choosing the next server")
 struct ServerPlanTests {
     private static let servers: [ServerAddress] = ["a", "b", "c"]
 
-    @Test("each is tried once a round, and the pause before a round doubles up to a limit")
+    @Test("each server is tried once per round, and the pause before a round doubles up to a limit")
     func rounds() {
         var longest = [0.0, 0, 0, 0, 0]
         for seed in 0..<200 as Range<UInt64> {
@@ -30,7 +30,7 @@ struct ServerPlanTests {
         for (found, limit) in zip(longest, [0, 0.5, 1, 2, 2]) { #expect(found <= limit && found >= limit * 0.9) }
     }
 
-    @Test("after a connection that has lasted there is no pause")
+    @Test("there is no pause after a long-lived connection")
     func lasting() {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(Self.servers, Reconnect())
@@ -41,7 +41,7 @@ struct ServerPlanTests {
         #expect(plan.next(using: &generator).pause == 0)
     }
 
-    @Test("where a server sends the client comes first, over the same transport")
+    @Test("the servers in a redirect are tried first, over the same transport")
     func reference() {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(["mqtts://a"], Reconnect())

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("A session over many connections")
 struct SessionTests {
-    /// Hears what becomes of the messages.
+    /// Records the delivery outcomes of the messages.
     private final class Outcomes: DeliveryReceipt {
         // Used by one thread only.
         nonisolated(unsafe) var delivered = 0
@@ -17,16 +17,16 @@ struct SessionTests {
         }
     }
 
-    /// A client and a server with a line between them that breaks after so many bytes.
+    /// A client and a server whose connection breaks after a given number of bytes.
     private struct Line {
         var client = ClientSession(filtersPerPacket: 100)
         var queue = ClientQueue()
         var server: ServerModel
-        /// How many bytes of either side still arrive; nil if the line holds.
+        /// The number of bytes, from both sides, that arrive before the connection breaks, or nil if it holds.
         var bytesLeft: Int?
-        /// What readers were given, and have finished.
+        /// The payloads that were given to readers.
         var read: [String] = []
-        /// Readers finish a message when the next one has come.
+        /// The messages that readers have not finished. A reader finishes a message when the next one arrives.
         private var unfinished: [Arrival] = []
         let outcomes = Outcomes()
 
@@ -37,9 +37,9 @@ struct SessionTests {
             self.client.subscriptions.add([Subscription(filter: "#", maximumQoS: .exactlyOnce)], for: 1)
         }
 
-        /// Lets the two talk until neither has anything to say.
+        /// Exchanges packets until neither side has anything to send.
         ///
-        /// - Returns: how many bytes went over the line.
+        /// - Returns: the number of bytes sent.
         mutating func run() throws -> Int {
             var count = 0
             try self.connect(hasSession: false)
@@ -56,7 +56,7 @@ struct SessionTests {
                     continue
                 }
                 count += requests.readableBytes + answers.readableBytes
-                // Whole packets that arrive before the line breaks are taken.
+                // Complete packets that arrive before the break are processed.
                 try self.server.read(self.arriving(requests))
                 try self.read(self.arriving(answers))
                 guard let bytesLeft, bytesLeft < 0 else { continue }
@@ -100,7 +100,7 @@ struct SessionTests {
         }
     }
 
-    @Test("wherever the connection breaks, QoS 1 arrives, QoS 2 arrives once, and both in order")
+    @Test("after a connection break at any byte, QoS 1 arrives and QoS 2 arrives once, both in order")
     func breaks() throws {
         var whole = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: nil)
         let count = try whole.run()
@@ -115,7 +115,7 @@ struct SessionTests {
         }
     }
 
-    @Test("topics that look alike have aliases of their own")
+    @Test("topics that differ only in Unicode normalization get separate aliases")
     func aliases() {
         var aliases = TopicAliases(maximum: 2)
         func alias(_ topic: String) -> (UInt16, Bool)? {
@@ -127,7 +127,7 @@ struct SessionTests {
         #expect(alias(decomposed).map { $0 == (2, false) } == true)
         #expect(alias(composed).map { $0 == (1, true) } == true)
         #expect(alias(composed).map { $0 == (1, true) } == true)
-        // The server takes no more, and short topics need none.
+        // The server's alias maximum is reached, and short topics need no alias.
         #expect(alias("plant/other") == nil)
         #expect(alias("short") == nil)
     }

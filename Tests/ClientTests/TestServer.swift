@@ -8,8 +8,8 @@ struct TestServer {
     let broker: Broker
 
     /// - Parameters:
-    ///   - members: what it tells of its cluster.
-    ///   - configure: may change what it serves.
+    ///   - members: the cluster addresses that it announces in `$SYS`.
+    ///   - configure: changes the broker's configuration.
     static func run(
         members: String? = nil,
         _ configure: (inout BrokerConfiguration) -> Void = { _ in },

@@ -84,7 +84,10 @@ struct HTTPAuthServiceTests {
         }
     }
 
-    @Test("a client error denies only where the status is the decision", arguments: HTTPAuthFormat.allCases)
+    @Test(
+        "a 4xx status denies a login only in the format that uses the status as its decision",
+        arguments: HTTPAuthFormat.allCases
+    )
     func statuses(format: HTTPAuthFormat) async throws {
         for status in [302, 400, 401, 403, 404, 408, 429, 500, 503] {
             let login = try await Script((status, "ok")).service(format).logIn(self.login)
@@ -117,7 +120,7 @@ struct HTTPAuthServiceTests {
     }
 
     @Test(
-        "any other acl refuses the login",
+        "an EMQX response with an unsupported or invalid acl denies the login",
         arguments: [
             "[1]", "[{}]", #"[{"permission":"deny","action":"all","topic":"${cert_subject}"}]"#,
             #"[{"permission":"allow","action":"all","topic":"t","ipaddr":"::1"}]"#,

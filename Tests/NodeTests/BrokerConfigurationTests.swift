@@ -15,7 +15,7 @@ struct BrokerConfigurationTests {
         return configuration
     }
 
-    @Test("limits may be numbers, rates, shares and sizes")
+    @Test("limits given as numbers, rates, percentages and sizes reach the broker's configuration")
     func limits() throws {
         let configuration = try Self.configuration(
             "--max-connections=10",
@@ -46,7 +46,7 @@ struct BrokerConfigurationTests {
         #expect(try Self.configuration("--max-queued-bytes=1024G").maximumQueuedBytes == 1 << 40)
     }
 
-    @Test("what MQTT lets a broker choose is handed on")
+    @Test("the MQTT protocol options reach the broker's configuration")
     func mqtt() throws {
         let configuration = try Self.configuration(
             "--max-session-expiry=60",
@@ -66,7 +66,7 @@ struct BrokerConfigurationTests {
         #expect(configuration.shareStrategy == .roundRobin)
     }
 
-    @Test("access is handed on")
+    @Test("the access options reach the broker's configuration")
     func access() throws {
         let configuration = try Self.configuration(
             "--password-file=p",
@@ -90,7 +90,7 @@ struct BrokerConfigurationTests {
         #expect((tokens.userClaim, tokens.audience, tokens.issuer) == ("u", "x", "y"))
     }
 
-    @Test("without keys no tokens are taken, and the defaults are the library's")
+    @Test("without flags, JWT authentication is off and the defaults are the library's")
     func defaults() throws {
         let configuration = try Self.configuration()
         let standard = BrokerConfiguration()

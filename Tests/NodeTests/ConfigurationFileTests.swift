@@ -23,14 +23,17 @@ struct ConfigurationFileTests {
         #expect(layer.entries.map(\.values) == [["5"]])
     }
 
-    @Test("no settings are no mistake", arguments: ["", "# nothing\n", "---\n", "~", "{}", "gossip:\n", "join: []"])
+    @Test(
+        "a file without settings is valid",
+        arguments: ["", "# nothing\n", "---\n", "~", "{}", "gossip:\n", "join: []"]
+    )
     func empty(yaml: String) throws {
         let layer = try Self.read(yaml)
         #expect(layer.problems == [])
         #expect(layer.entries.allSatisfy { $0.values.isEmpty })
     }
 
-    @Test("words that YAML takes for something else are texts here")
+    @Test("values that YAML would read as booleans or numbers stay strings")
     func words() throws {
         let layer = try Self.read("gossip-port: off\nname: 007\nlink: {compression: off}\nlog-level: debug")
         #expect(layer.problems == [])
@@ -38,7 +41,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "mistakes are told with their line and what to do",
+        "an error gives its line and says how to fix it",
         arguments: [
             ("bind: 127.0.0.1\nmqtt-prot: 1", "f line 2: unknown setting mqtt-prot; did you mean mqtt-port?"),
             ("gossip:\n  prot: 1", "f line 2: unknown setting gossip-prot; did you mean gossip-port?"),
@@ -83,7 +86,7 @@ struct ConfigurationFileTests {
         #expect(layer.problems == [problem])
     }
 
-    @Test("a wrong value is judged like the flag's")
+    @Test("an invalid value is validated like the flag's value")
     func wrongValue() throws {
         let layer = try Self.read("\nmax-packet-size: 12")
         let problem = try #require(layer.problems.first)
@@ -92,7 +95,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "a number that lacks its unit is told with it",
+        "a number that seems to lack its unit is refused with a suggestion",
         arguments: [
             ("memory-mark: 80", "80%"), ("memory-mark: 0.8", "80%"), ("memory-mark: 512", "512M"),
             ("max-queued-bytes: 64", "64K or 64M"),
@@ -105,7 +108,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "sizes that make sense are taken, with a unit and without",
+        "plausible sizes are accepted with or without a unit",
         arguments: [
             "memory-mark: 16M", "memory-mark: 1%", "memory-mark: 1073741824", "max-retained-bytes: 0",
             "max-retained-bytes: 512", "client-byte-rate: 512",
@@ -116,7 +119,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "what is no YAML is told with its line",
+        "invalid YAML gives a single one-line error that names the file",
         arguments: ["a: [1", "a: b: c", "\tx: 1", "*x", "a: &x 1\n--- \nb: 2"]
     )
     func notYAML(yaml: String) throws {
@@ -128,7 +131,7 @@ struct ConfigurationFileTests {
     }
 
     @Test(
-        "other spaces than YAML's count as such, as indentation, behind keys and at the ends of values",
+        "Unicode spaces count as spaces in indentation, after keys and around values",
         arguments: [
             "mqtt:\n\u{A0}\u{A0}port:\u{A0}1893", "mqtt:\n  port: \u{A0}1893\u{A0}", "mqtt-port\u{A0}: 1893",
             "\"mqtt-port\":\u{3000}1893 # a:\u{A0}b",
@@ -142,21 +145,24 @@ struct ConfigurationFileTests {
         #expect(layer.entries.map(\.values) == [["1893"]])
     }
 
-    @Test("other spaces within a value and in quotes are its own")
+    @Test("Unicode spaces inside a value or inside quotes are preserved")
     func ownSpaces() throws {
         let layer = try Self.read("data: /srv/a:\u{A0}b\npassword-file: \"/srv/c\u{A0}\"\njoin:\n-\u{A0}n1\n- n2\u{A0}")
         #expect(layer.problems == [])
         #expect(layer.entries.map(\.values) == [["/srv/a:\u{A0}b"], ["/srv/c\u{A0}"], ["n1", "n2"]])
     }
 
-    @Test("yes and no have many forms", arguments: ["on", "yes", "True", "TRUE", "'true'", "\"yes\"", "1"])
+    @Test(
+        "a boolean setting accepts the usual spellings of true",
+        arguments: ["on", "yes", "True", "TRUE", "'true'", "\"yes\"", "1"]
+    )
     func yes(text: String) throws {
         let layer = try Self.read("allow-public: \(text)")
         #expect(layer.problems == [])
         #expect(layer.entries.map(\.values) == [["true"]])
     }
 
-    @Test("text that is not UTF-8 does no harm in a comment, and elsewhere is told with its line")
+    @Test("invalid UTF-8 is ignored in a comment, and is reported with its line elsewhere")
     func notUTF8() throws {
         func read(_ bytes: [UInt8]) throws -> SettingLayer { try Self.read(FileText.decode(bytes)) }
         let word: [UInt8] = [0x42, 0xFC, 0x72, 0x6F]
@@ -169,7 +175,7 @@ struct ConfigurationFileTests {
         #expect(key.problems == ["f line 1: \(FileText.advice)"])
     }
 
-    @Test("aliases that repeat each other come to an end")
+    @Test("aliases that expand exponentially are refused")
     func aliasBomb() throws {
         var yaml = "a0: &a0 {gossip: {port: 1}}\n"
         for level in 1...30 {
@@ -181,7 +187,7 @@ struct ConfigurationFileTests {
         #expect(layer.problems.count < 100_000)
     }
 
-    @Test("deep nesting comes to an end")
+    @Test("deep nesting is refused")
     func deep() throws {
         let layer = try Self.read(String(repeating: "{a: ", count: 500) + "1" + String(repeating: "}", count: 500))
         #expect(layer.problems == ["f line 1: the file has too many levels or entries"])

@@ -14,19 +14,19 @@ struct DeploymentTests {
     }
 
     @Test(
-        "who stops a node from outside leaves it longer than a stop takes",
+        "the systemd and Compose stop timeouts are longer than a graceful stop",
         arguments: [("dunlin.service", "TimeoutStopSec="), ("docker-compose.yml", "  stop_grace_period: ")]
     )
     func stopTime(file: String, key: String) throws {
         let lines = try Self.text(file).split(separator: "\n").filter { $0.hasPrefix(key) }
         let seconds = try #require(lines.first.flatMap { Int64($0.dropFirst(key.count).filter(\.isNumber)) })
         let stop = ClusterNode.stopTimeMax(drainSeconds: try NodeOptions.parse([]).configuration.drainSeconds)
-        // Beside that the last writes take their time, on a busy disk.
+        // The margin is for the last writes, which can be slow on a busy disk.
         #expect(.seconds(seconds) >= stop + .seconds(5))
         #expect(lines.count == 1)
     }
 
-    @Test("a longer drain takes as much longer")
+    @Test("a longer drain time extends the maximum stop time by the same amount")
     func drainTime() throws {
         let node = try NodeOptions.parse(["--drain-time", "60"]).configuration
         #expect(node.drainSeconds == 60)

@@ -14,7 +14,7 @@ struct EnvironmentSettingsTests {
         #expect(try Self.read(environment) == SettingLayer())
     }
 
-    @Test("an unknown variable is refused, with the one that was perhaps meant")
+    @Test("an unknown variable is refused, with a suggestion if one is similar")
     func unknown() throws {
         let layer = try Self.read(["DUNLIN_MQTT_PROT": "1"])
         #expect(layer.entries == [])
@@ -25,14 +25,14 @@ struct EnvironmentSettingsTests {
         )
     }
 
-    @Test("a wrong value is told with the variable's name and what is right")
+    @Test("an invalid value is reported with the variable's name and the expected values")
     func wrongValue() throws {
         let layer = try Self.read(["DUNLIN_MAX_INFLIGHT": "0"])
         let problem = try #require(layer.problems.first)
         #expect(problem == "DUNLIN_MAX_INFLIGHT: '0' is not valid; expected a number from 1 to 65535, such as 10")
     }
 
-    @Test("what Kubernetes sets for services named dunlin and dunlin-mqtt is no setting")
+    @Test("the variables that Kubernetes sets for services named dunlin and dunlin-mqtt are ignored")
     func serviceLinks() throws {
         let environment = [
             "DUNLIN_SERVICE_HOST": "10.0.0.1",

@@ -11,7 +11,7 @@ struct GossipOptionsTests {
         try Settings(arguments: arguments, environment: [:]) { _ in "" }.problems
     }
 
-    @Test("without any they are those of a local network", arguments: [[], ["--gossip-profile", "lan"]])
+    @Test("the default gossip settings are those of the LAN profile", arguments: [[], ["--gossip-profile", "lan"]])
     func defaults(arguments: [String]) throws {
         let node = try NodeOptions.parse(arguments).configuration
         #expect(node.gossipProfile == .lan)
@@ -19,13 +19,13 @@ struct GossipOptionsTests {
         #expect(!node.compressesGossip)
     }
 
-    @Test("each profile is its own", arguments: [("wan", GossipProfile.wan), ("local", .local)])
+    @Test("each profile name selects its profile", arguments: [("wan", GossipProfile.wan), ("local", .local)])
     func profiles(name: String, profile: GossipProfile) throws {
         #expect(try NodeOptions.parse(["--gossip-profile", name]).configuration.gossipProfile == profile)
     }
 
     @Test(
-        "a packet size that UDP does not carry, or that no message fits into, is refused",
+        "a packet size that is too large for UDP or too small for a message is refused",
         arguments: ["999", "65508", "0", "-1400", "many"]
     )
     func wrongSizes(size: String) {
@@ -42,7 +42,7 @@ struct GossipOptionsTests {
         #expect(withBoth.first?.contains("set at least 1034") == true)
     }
 
-    @Test("certificates for links take all three files, and the message says which is missing")
+    @Test("link certificates need all three files, and the error names the missing ones")
     func linkCertificates() throws {
         let cluster = try NodeOptions.parse(["--link-tls-cert=c", "--link-tls-key=k", "--link-tls-ca=a"]).cluster
         #expect(cluster.linkCertificates == .init(certificateFile: "c", privateKeyFile: "k", authorityFile: "a"))

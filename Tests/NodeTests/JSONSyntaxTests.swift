@@ -2,10 +2,10 @@ import Testing
 
 @testable import DunlinClientCommands
 
-@Suite("Payloads that are to be JSON")
+@Suite("Validating JSON payloads")
 struct JSONSyntaxTests {
     @Test(
-        "every kind of value is taken",
+        "every kind of value is accepted, even with a trailing comma or a byte order mark",
         arguments: ["-0.50e+3", " null\n", #"{"a" : [true, {}, "\n\ud83d\ude00ü"]}"#, "[1,]", "\u{FEFF}1"]
     )
     func valid(text: String) {
@@ -13,14 +13,14 @@ struct JSONSyntaxTests {
     }
 
     @Test(
-        "what only looks like JSON is refused",
+        "malformed JSON is refused",
         arguments: [" ", "01", "1.", "1e999", "1 2", "[,]", "[1}", "{a:1}", #""\x""#, #""\ud800""#, "\"\t\"", "\"a"]
     )
     func invalid(text: String) {
         #expect(!JSONSyntax.isValid(Array(text.utf8)))
     }
 
-    @Test("nesting has a bound", arguments: [(512, true), (513, false), (100_000, false)])
+    @Test("nesting is limited to 512 levels", arguments: [(512, true), (513, false), (100_000, false)])
     func deep(depth: Int, isValid: Bool) {
         let text = String(repeating: "[", count: depth) + String(repeating: "]", count: depth)
         #expect(JSONSyntax.isValid(Array(text.utf8)) == isValid)

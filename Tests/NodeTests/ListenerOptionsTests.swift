@@ -61,7 +61,7 @@ struct ListenerOptionsTests {
         #expect(listeners[1].webSocket?.allowedOrigins == ["https://a", "https://b"])
     }
 
-    @Test("what holds for one listener holds for no other")
+    @Test("a per-listener setting affects only its own listener")
     func policies() throws {
         let listeners = try Self.listeners(
             "--tls-cert=c",
@@ -83,7 +83,7 @@ struct ListenerOptionsTests {
     private static let mutual = Self.certificate + ["--tls-ca=a", "--tls-client-certificates=required"]
 
     @Test(
-        "what does not go together is told with what to do",
+        "conflicting settings give an error that says how to fix them",
         arguments: [
             (["--mqtts-port=8883"], "mqtts-port needs a certificate: set tls-cert and tls-key"),
             (["--wss-port=0"], "wss-port needs a certificate: set tls-cert and tls-key"),
@@ -151,14 +151,14 @@ struct ListenerOptionsTests {
         #expect(try Self.conflicts(arguments) == [problem])
     }
 
-    /// Not by `Settings`, as parsing takes long in a debug build.
+    /// Bypasses `Settings`, whose parsing is slow in a debug build.
     private static func conflicts(_ arguments: [String]) throws -> [String] {
         let given = arguments.map { String($0.dropFirst(2).prefix { $0 != "=" }) }
         return try NodeOptions.parse(arguments).conflicts(given: Set(given))
     }
 
     @Test(
-        "what goes together is not complained of",
+        "compatible settings give no error",
         arguments: [
             ["--mqtts-port=off", "--wss-port=off"], ["--tls-min-version=1.2", "--tls-client-certificates=none"],
             ["--allow-public", "--anonymous=everyone"], ["--anonymous=nobody", "--password-file=p"],
@@ -174,7 +174,7 @@ struct ListenerOptionsTests {
     }
 
     @Test(
-        "values that are none are refused",
+        "invalid values are refused",
         arguments: [
             "--ws-path=mqtt", "--ws-path=/a b", "--ws-path=/a?b", "--tls-min-version=1.1",
             "--tls-client-certificates=maybe",

@@ -10,7 +10,7 @@ import Darwin
 
 @Suite("The log's stream")
 struct LogStreamTests {
-    /// All that can be read until the last of the lines, or the end.
+    /// Reads until the text ends with `last`, or until the end of the file.
     private static func contents(of descriptor: Int32, until last: String) -> String {
         var text = ""
         var buffer = [UInt8](repeating: 0, count: 64 * 1024)
@@ -22,7 +22,7 @@ struct LogStreamTests {
         return text
     }
 
-    @Test("lines come whole and in order")
+    @Test("lines are written whole and in order")
     func order() throws {
         var ends: [Int32] = [0, 0]
         try #require(pipe(&ends) == 0)
@@ -34,7 +34,7 @@ struct LogStreamTests {
         #expect(Self.contents(of: ends[0], until: "line 999\n") == lines.joined())
     }
 
-    @Test("what comes from others does not end a line or steer a terminal")
+    @Test("control characters in a line are escaped")
     func escape() throws {
         var ends: [Int32] = [0, 0]
         try #require(pipe(&ends) == 0)
@@ -49,7 +49,7 @@ struct LogStreamTests {
         )
     }
 
-    @Test("where nobody reads nobody waits, and the next line that fits says how many are missing")
+    @Test("a stalled reader does not block the writer, and the next line that fits reports the dropped lines")
     func full() throws {
         var ends: [Int32] = [0, 0]
         try #require(pipe(&ends) == 0)

@@ -18,7 +18,7 @@ struct MessageArgumentsTests {
         return try command.connection.configuration(standard: .v311)
     }
 
-    @Test("what follows a flag is its value, and -h is the host")
+    @Test("the word after a flag is its value even if it starts with a dash, and -h is the host")
     func values() throws {
         let command = try Self.pub("-h", "gateway-1", "-t", "-t", "-m", "-5", "-P", "--help", "-u", "-D")
         #expect(command.connection.host == "gateway-1")
@@ -28,7 +28,7 @@ struct MessageArgumentsTests {
         #expect(command.connection.userName == "-D")
     }
 
-    @Test("servers")
+    @Test("the host, port, TLS, socket and URL flags determine the server's address")
     func servers() throws {
         #expect(try Self.settings().servers == ["mqtt://localhost:1883"])
         #expect(try Self.settings("-h", "::1", "-p", "1885").servers == [ServerAddress(.tcp, host: "::1", port: 1885)])
@@ -43,7 +43,7 @@ struct MessageArgumentsTests {
         #expect(command.connection.topic == "a/b")
     }
 
-    @Test("properties have two values or three, and need MQTT 5")
+    @Test("-D takes two or three values, and selects MQTT 5")
     func properties() throws {
         let settings = try Self.settings(
             "-D",
@@ -70,7 +70,7 @@ struct MessageArgumentsTests {
         #expect(try PropertyArguments(["publish", "content-type", "json"]).publish.contentType == "json")
     }
 
-    @Test("sessions")
+    @Test("-c and -x select a persistent session, and the default session ends with the connection")
     func sessions() throws {
         #expect(try Self.settings().session == .connection)
         #expect(try Self.settings("-c", "-i", "c").session == .kept(seconds: .max))
@@ -82,7 +82,7 @@ struct MessageArgumentsTests {
     }
 
     @Test(
-        "mistakes are refused with what to do",
+        "invalid arguments are refused with a message that names the problem",
         arguments: [
             (["-m", "x"], "-t"), (["-t", "a"], "-m"), (["-t", "a/+", "-m", "x"], "+ or #"),
             (["-t", "a", "-m", "x", "-n"], "only one"),

@@ -21,9 +21,9 @@ struct MessageOutputTests {
         return String(decoding: output, as: UTF8.self)
     }
 
-    /// As mosquitto_sub 2.0.11 prints them.
+    /// The expected texts are the output of mosquitto_sub 2.0.11.
     @Test(
-        "formats",
+        "each format specifier prints what mosquitto_sub prints",
         arguments: [
             ("%t %p", "a/b hi \"é\""), ("%5t|%-5t|%.2t|%5.1t|", "  a/b|a/b  |a/|    a|"),
             ("%04l|%-4l|%l", "0007|7   |7"),
@@ -37,13 +37,16 @@ struct MessageOutputTests {
         #expect(try Self.print(format) == text)
     }
 
-    @Test("what is no format is refused with what there is", arguments: ["%", "%5", "%-", "%y", "@", "\\", "\\q"])
+    @Test(
+        "an invalid format is refused with an error that mentions -F",
+        arguments: ["%", "%5", "%-", "%y", "@", "\\", "\\q"]
+    )
     func wrongFormats(format: String) {
         let error = #expect(throws: OutputFormat.Failure.self) { try OutputFormat(format) }
         #expect(error?.description.contains("-F") == true)
     }
 
-    @Test("JSON has all of a message, and a payload that is JSON keeps its numbers")
+    @Test("JSON output has every field of a message, and a JSON payload keeps its numbers unchanged")
     func json() throws {
         let text = try Self.print("%j")
         #expect(text.contains(",\"topic\":\"a/b\",\"qos\":1,\"retain\":1,\"payloadlen\":7,\"mid\":7,"))
@@ -60,7 +63,7 @@ struct MessageOutputTests {
         #expect(throws: OutputFormat.Failure.self) { try Self.print("%J") }
     }
 
-    @Test("JSON over many lines says the same")
+    @Test("pretty-printed JSON has the same content as compact JSON")
     func pretty() throws {
         let spread = try Self.print("%j", isPretty: true)
         #expect(spread.split(separator: "\n").count == 17)
@@ -71,7 +74,7 @@ struct MessageOutputTests {
         #expect(objects[0] == objects[1])
     }
 
-    @Test("without a format a message is its payload, after its topic if that is wanted")
+    @Test("without a format, the payload is printed, after the topic in verbose mode")
     func plain() throws {
         func print(_ payload: String, isVerbose: Bool, hasLineEnd: Bool = true) throws -> String {
             var printer = MessagePrinter(format: nil, isVerbose: isVerbose, hasLineEnd: hasLineEnd)

@@ -38,7 +38,7 @@ struct MosquittoAccessPluginTests {
     }
 
     @Test(
-        "options of mosquitto-go-auth",
+        "the options of mosquitto-go-auth are translated without revealing secrets",
         arguments: [
             ("", "auth-acl-url: 'http://127.0.0.1:80/acl'"), ("", "auth-format: go-auth "), ("", "auth-cache: 0"),
             ("", "never per delivery"), ("auth_opt_cache true", "auth-cache: 30"),
@@ -54,7 +54,7 @@ struct MosquittoAccessPluginTests {
         for part in ["Fix before starting", "hunter2"] { #expect(!translation.yaml.contains(part)) }
     }
 
-    @Test("superusers stay disabled")
+    @Test("the superuser URL is translated unless superusers are disabled")
     func superusers() throws {
         #expect(try self.translate(Self.goAuth).yaml.contains("auth-superuser-url"))
         #expect(

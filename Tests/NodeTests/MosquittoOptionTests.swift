@@ -6,7 +6,7 @@ import Testing
 
 @Suite("The options of mosquitto")
 struct MosquittoOptionTests {
-    @Test("the manual has a row for each, but for those of plugins")
+    @Test("the manual has a row for every mosquitto option except those of plugins")
     func documented() throws {
         let root = "\(#filePath)".split(separator: "/").dropLast(3).reduce("") { "\($0)/\($1)" }
         let page = try TextFile.read("\(root)/docs/reference/mosquitto-options.md", bytesMax: 1 << 20)

@@ -7,7 +7,7 @@ import Testing
 @Suite("How commands find their node")
 struct NodeFinderTests {
     @Test(
-        "the setting takes an absolute path, a folder, or off",
+        "the control socket setting accepts an absolute path, a folder, or off",
         arguments: [
             ("/a/b.sock", .path("/a/b.sock")), ("/a/", .folder("/a")), ("off", .off), ("a.sock", nil), ("", nil),
             ("/", nil), ("/" + String(repeating: "a", count: 103), nil),
@@ -17,7 +17,7 @@ struct NodeFinderTests {
         #expect(ControlSocket(argument: text) == value)
     }
 
-    @Test("a node goes by its name and its addresses")
+    @Test("a node is identified by its name or by any of its addresses")
     func names() {
         let node = IdentityQuestion.Answer(
             name: "n1",

@@ -6,31 +6,31 @@ import Testing
 struct ProcessArgumentsTests {
     private static let given = ["/usr/bin/node", "--password-file", "passwords"]
 
-    @Test("what the runtime and the kernel agree on is taken, and so is what the runtime alone knows")
+    @Test("the runtime's arguments are used if the kernel agrees or reports none")
     func usual() {
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: Self.given) == Self.given)
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: []) == Self.given)
         #expect(ProcessArguments.choose(runtime: ["node"], kernel: ["node"]) == ["node"])
     }
 
-    @Test("where the runtime finds none, or the environment, the kernel's are taken")
+    @Test("the kernel's arguments are used if the runtime reports none, or reports the environment instead")
     func moved() {
         #expect(ProcessArguments.choose(runtime: [], kernel: Self.given) == Self.given)
         #expect(ProcessArguments.choose(runtime: ["HOME=/root", "LANG=C"], kernel: Self.given) == Self.given)
     }
 
-    @Test("words that an emulator puts in front are none")
+    @Test("words that an emulator puts before the arguments are ignored")
     func emulated() {
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: ["/run/emulator"] + Self.given) == Self.given)
     }
 
-    @Test("what cannot be told is not guessed")
+    @Test("no arguments are chosen if both sources are empty or they contradict each other")
     func unknown() {
         #expect(ProcessArguments.choose(runtime: [], kernel: []) == nil)
         #expect(ProcessArguments.choose(runtime: Self.given, kernel: ["a title"]) == nil)
     }
 
-    @Test("words may be empty, long, or no text")
+    @Test("arguments may be empty, very long or invalid UTF-8")
     func words() {
         #expect(ProcessArguments.words([]).isEmpty)
         #expect(ProcessArguments.words(Array("node\0".utf8)) == ["node"])

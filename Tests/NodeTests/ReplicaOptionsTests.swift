@@ -7,13 +7,13 @@ import Testing
 @testable import Dunlin
 @testable import node
 
-@Suite("Settings of copies at other nodes")
+@Suite("Replication settings")
 struct ReplicaOptionsTests {
     private static func problems(_ arguments: String...) throws -> [String] {
         try Settings(arguments: arguments, environment: [:]) { _ in "" }.problems
     }
 
-    @Test("by default there are none: nothing is stored, and other nodes are told nothing")
+    @Test("by default there is no replication, no storage and no replication tag")
     func defaults() throws {
         let node = try NodeOptions.parse([]).configuration
         let configuration = node.replicaConfiguration
@@ -25,13 +25,13 @@ struct ReplicaOptionsTests {
         }
     }
 
-    @Test("a number that this release cannot keep is refused with those that it can", arguments: ["4", "-1", "many"])
+    @Test("an unsupported number of replicas is refused with the valid range", arguments: ["4", "-1", "many"])
     func count(text: String) {
         let problems = CommandLineSettings.wrongValues(["--replicas=\(text)"])
         #expect(problems == ["--replicas: '\(text)' is not valid; expected a number from 0 to 3, such as 3"])
     }
 
-    @Test("what happens without a copy is one of three, and an error says which there are")
+    @Test("without-replica accepts its three policies, and the error for any other value lists them")
     func withoutReplica() throws {
         for what in WithoutReplica.allCases {
             let node = try NodeOptions.parse(["--replicas", "1", "--without-replica", what.rawValue]).configuration
@@ -42,7 +42,7 @@ struct ReplicaOptionsTests {
         #expect(problems == ["--without-replica: 'stop' is not valid; expected degrade, wait or reject"])
     }
 
-    @Test("without a data directory the broker stores in memory, and shows no storage")
+    @Test("replication without a data directory uses memory storage, which the status does not show")
     func memory() throws {
         let node = try NodeOptions.parse(["--replicas", "1"]).configuration
         let configuration = node.brokerConfiguration(defaultName: "")
@@ -54,7 +54,7 @@ struct ReplicaOptionsTests {
         #expect(!configuration.showsStorage)
     }
 
-    @Test("with a data directory the broker stores there, and copies of others lie beside")
+    @Test("with a data directory, the broker stores its data there and hosts replicas in a subfolder")
     func directory() throws {
         let node = try NodeOptions.parse(["--replicas", "1", "--data", "/d", "--zone", "hall2"]).configuration
         let configuration = node.brokerConfiguration(defaultName: "")
@@ -68,7 +68,7 @@ struct ReplicaOptionsTests {
         #expect(replicas.tags == ["replicas": "1", "zone": "hall2", "storage": "1"])
     }
 
-    @Test("the longest zone fits into the tags beside all others, and a longer one is refused with the limit")
+    @Test("the longest zone fits into the gossip tags, and an invalid one is refused with the limit")
     func zone() async throws {
         let longest = String(repeating: "z", count: 64)
         let node = try NodeOptions.parse(["--replicas=1", "--zone=\(longest)", "--data=/d"]).configuration
@@ -90,7 +90,7 @@ struct ReplicaOptionsTests {
         }
     }
 
-    @Test("settings without effect are refused, as is a node that no other one can reach")
+    @Test("replication settings are refused if they have no effect, or if gossip or links are off")
     func conflicts() throws {
         #expect(try Self.problems("--replicas", "1") == [])
         #expect(try Self.problems("--replicas", "0", "--zone", "a", "--without-replica", "degrade") == [])

@@ -3,11 +3,11 @@ import Testing
 
 @testable import node
 
-@Suite("The settings that exist")
+@Suite("The catalogue of settings")
 struct SettingCatalogueTests {
     private static func catalogue() throws -> SettingCatalogue { try SettingCatalogue.standard.get() }
 
-    @Test("they are named as the argument parser names their flags")
+    @Test("every setting has the name of its flag")
     func names() throws {
         let help = NodeOptions.helpMessage(columns: 1000)
         for setting in try Self.catalogue().settings {
@@ -15,7 +15,7 @@ struct SettingCatalogueTests {
         }
     }
 
-    @Test("each knows whether it takes one value, several, or yes and no")
+    @Test("each setting is classified as a single value, a list or a toggle")
     func kinds() throws {
         let catalogue = try Self.catalogue()
         #expect(catalogue["join"]?.kind == .list)
@@ -26,7 +26,7 @@ struct SettingCatalogueTests {
         #expect(catalogue["version"] == nil)
     }
 
-    @Test("several hosts in one are refused with how to give several")
+    @Test("several hosts in one --join are refused with advice to repeat the flag")
     func several() throws {
         let join = try #require(try Self.catalogue()["join"])
         let entry = SettingEntry(key: "join", values: ["a", "n1,n2"], source: .commandLine)
@@ -37,7 +37,7 @@ struct SettingCatalogueTests {
         )
     }
 
-    @Test("a name with a slip of the finger finds its setting, one without likeness none")
+    @Test("a misspelled name suggests the nearest setting, and an unrelated name suggests none")
     func nearest() throws {
         let catalogue = try Self.catalogue()
         #expect(catalogue.nearest(to: "gosip-port") == "gossip-port")
@@ -54,7 +54,7 @@ struct SettingCatalogueTests {
         #expect(options.limits.maxQueuedBytes == bytes)
     }
 
-    @Test("sizes that are none are refused", arguments: ["", "K", "1.5M", "-1", "9999999999G", "12x", "1023"])
+    @Test("an invalid size is refused", arguments: ["", "K", "1.5M", "-1", "9999999999G", "12x", "1023"])
     func wrongSizes(text: String) {
         #expect(throws: (any Error).self) { try NodeOptions.parse(["--max-queued-bytes=\(text)"]) }
     }

@@ -19,7 +19,7 @@ struct SettingsTests {
         }
     }
 
-    @Test("without any source they are the defaults")
+    @Test("without any source, the settings have their defaults")
     func defaults() throws {
         let settings = try Self.settings()
         #expect(settings.problems == [])
@@ -27,7 +27,7 @@ struct SettingsTests {
         #expect(settings.options.mqttListener.mqttPort == .number(1883))
     }
 
-    @Test("the command line wins over the environment, and that over the file")
+    @Test("the command line overrides the environment, which overrides the file")
     func order() throws {
         let file = "mqtt-port: 1\ngossip-port: 1\nlink-port: 1"
         let environment = ["DUNLIN_GOSSIP_PORT": "2", "DUNLIN_LINK_PORT": "2"]
@@ -42,7 +42,7 @@ struct SettingsTests {
         #expect(settings.sources["bind"] == nil)
     }
 
-    @Test("a list of a later source replaces that of an earlier one")
+    @Test("a list from a source with higher precedence replaces the other sources' lists")
     func lists() throws {
         let file = "join: [a, 'b:7000']"
         let fromFile = try Self.settings(file: file).options.cluster.join
@@ -56,7 +56,7 @@ struct SettingsTests {
         #expect(both.options.cluster.join.map(\.host) == ["f", "g"])
     }
 
-    @Test("yes and no can be said in all sources, and taken back in a later one")
+    @Test("a toggle can be set in any source, and turned off by a source with higher precedence")
     func toggles() throws {
         #expect(try Self.settings(file: "allow-public: true").options.access.allowPublic)
         #expect(try Self.settings(environment: ["DUNLIN_ALLOW_PUBLIC": "1"]).options.access.allowPublic)
@@ -67,7 +67,7 @@ struct SettingsTests {
         #expect(try Self.settings(environment: ["DUNLIN_ALLOW_PUBLIC": "perhaps"]).problems.count == 1)
     }
 
-    @Test("the file can be named by a variable; a flag names another one")
+    @Test("DUNLIN_CONFIG names the file, and --config overrides it")
     func fileName() throws {
         var asked: [String] = []
         for arguments in [[], ["--config=second.yaml"]] {
@@ -85,14 +85,14 @@ struct SettingsTests {
         #expect(settings.problems == ["nowhere.yaml: No such file or directory"])
     }
 
-    @Test("what does not go together is told, also when it comes from two sources")
+    @Test("a conflict is reported even if the settings come from different sources")
     func conflict() throws {
         let settings = try Self.settings(["--gossip-port", "off"], file: "join: a")
         #expect(settings.problems.count == 1)
         #expect(settings.problems.first?.contains("join requires gossip") == true)
     }
 
-    @Test("all mistakes are told at once")
+    @Test("all errors are reported at once")
     func all() throws {
         let settings = try Self.settings(
             environment: ["DUNLIN_SHARDS": "many", "DUNLIN_LOG_LEVEL": "chatty"],
@@ -118,7 +118,7 @@ struct SettingsTests {
         #expect(shown.contains(["anonymous", "nobody", "default"]))
     }
 
-    @Test("words of a command line that are no settings are passed over")
+    @Test("command-line words that are not settings are ignored")
     func otherWords() throws {
         let settings = try Self.settings(["config", "--check", "--mqtt-port", "0", "--", "--link-port", "5"])
         #expect(settings.sources == ["mqtt-port": .commandLine])

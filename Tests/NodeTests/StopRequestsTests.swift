@@ -7,20 +7,20 @@ import Testing
 struct StopRequestsTests {
     private static func seconds(_ count: Int64) -> NIODeadline { .uptimeNanoseconds(0) + .seconds(count) }
 
-    /// Of a node that others know.
+    /// The state of a node that other nodes already know.
     private static var known: StopRequests {
         var requests = StopRequests()
         requests.onKnown()
         return requests
     }
 
-    @Test("a node that nobody knows of ends at once")
+    @Test("a signal makes a node exit at once if no other node knows it yet")
     func starting() {
         var requests = StopRequests()
         #expect(requests.onSignal(now: Self.seconds(1)) == .exit)
     }
 
-    @Test("the first signal stops the node in order, the second ends the drain, the third the process")
+    @Test("the first signal starts a graceful stop, the second ends the drain, and the third ends the process")
     func inTurn() {
         var requests = Self.known
         #expect(requests.onSignal(now: Self.seconds(1)) == .stop)
@@ -29,7 +29,7 @@ struct StopRequestsTests {
         #expect(requests.onSignal(now: Self.seconds(4)) == .abandon)
     }
 
-    @Test("signals that come together are one")
+    @Test("signals within 100 ms count as one")
     func together() {
         var requests = Self.known
         let now = Self.seconds(1)

@@ -31,7 +31,7 @@ struct UnitsTests {
     }
 
     @Test(
-        "an unclear value is refused",
+        "an ambiguous or out-of-range value is refused",
         arguments: ["", "d", "1.5h", "-5d", "1h30m", "1500ms", "9999999999999999d", "1MBs"]
     )
     func refused(text: String) {

@@ -99,7 +99,7 @@ struct ImportPlanTests {
         #expect(!plan.notes.joined().contains("hunter2"))
     }
 
-    @Test("password files of mosquitto and of mosquitto-go-auth")
+    @Test("password files of mosquitto and mosquitto-go-auth are imported, except for plain-text passwords")
     func passwords() throws {
         let plan = try ImportPlan.parse("{id}:\(importHash)\n b:PBKDF2$sha512$\(importHash.dropFirst(3))\nc:hunter2\n")
         #expect(plan.users.map(\.name) == ["{id}", "b", "c"])

@@ -10,7 +10,7 @@ struct YAMLStructureTests {
         ConfigurationFile.read(yaml, path: "f", try SettingCatalogue.standard.get())
     }
 
-    @Test("an alias is the last complete node of its name")
+    @Test("an alias refers to the last complete node with its anchor")
     func alias() throws {
         let layer = try Self.read("name: &a n1\njoin: &a [*a, &a n2, *a]")
         #expect(layer.problems == [])
@@ -18,7 +18,7 @@ struct YAMLStructureTests {
     }
 
     @Test(
-        "mistakes are told with their place",
+        "a structural error is reported with its position",
         arguments: [
             ("join: &a [*a]", "f line 1: found undefined alias (column 11)"),
             ("&a\ngossip: *a", "f line 2: found undefined alias (column 9)"),
@@ -31,19 +31,19 @@ struct YAMLStructureTests {
         #expect(try Self.read(yaml).problems == [problem])
     }
 
-    @Test("mappings are not merged")
+    @Test("the YAML merge key is treated as an unknown setting")
     func merge() throws {
         #expect(
             try Self.read("<<: {name: a}").problems.first?.hasPrefix("f line 1: unknown setting <<-name") == true
         )
     }
 
-    @Test("an escaped NUL does not end a text")
+    @Test("an escaped NUL does not end a string")
     func nul() throws {
         #expect(try YAMLComposer.compose(#""a\0b""#)?.scalar?.string == "a\0b")
     }
 
-    @Test("nesting of any depth is refused", arguments: ["[", "{a: ", "- ", "? "])
+    @Test("very deep nesting is refused in every syntax", arguments: ["[", "{a: ", "- ", "? "])
     func deep(opening: String) throws {
         #expect(try Self.read(String(repeating: opening, count: 100_000)).problems == [Self.tooMuch])
     }
@@ -54,13 +54,13 @@ struct YAMLStructureTests {
         #expect(try Self.read(yaml).problems == [Self.tooMuch])
     }
 
-    @Test("aliases in a key are not unfolded")
+    @Test("aliases in a key are not expanded")
     func bombAsKey() throws {
         let yaml = "? [&a x" + String(repeating: ", &a [*a, *a]", count: 100) + "]\n: 1"
         #expect(try Self.read(yaml).problems == ["f line 1: a key must be a string"])
     }
 
-    @Test("many aliases of a long text are refused")
+    @Test("many aliases of a long string are refused")
     func longText() throws {
         let yaml = "join: [&a \(String(repeating: "x", count: 500_000))\(String(repeating: ", *a", count: 9000))]"
         #expect(try Self.read(yaml).problems == [Self.tooMuch])

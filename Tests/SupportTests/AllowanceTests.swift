@@ -2,18 +2,18 @@ import NIOCore
 import Support
 import Testing
 
-@Suite("What may happen so many times in an interval")
+@Suite("A limit on events per interval")
 struct AllowanceTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("a line is written once in an interval, and the next one says how many were left out")
+    @Test("one line is allowed per interval, and the next one gets the number that were suppressed")
     func one() {
         var allowance = Allowance(in: .seconds(10))
         let lines = [0, 0, 9, 10, 19, 30, 31, 40].map { allowance.takeLine(self.start + .seconds($0)) }
         #expect(lines == [0, nil, nil, 2, nil, 1, nil, 1])
     }
 
-    @Test("more than one are written if they may be")
+    @Test("a higher limit allows that many lines per interval")
     func many() {
         var allowance = Allowance(most: 100, in: .seconds(10))
         let lines = (0..<130).map { _ in allowance.takeLine(self.start + .seconds(5)) }
@@ -22,7 +22,7 @@ struct AllowanceTests {
         #expect(later == [nil, 31, 0])
     }
 
-    @Test("it is spent until the interval is over")
+    @Test("an exhausted allowance stays exhausted until the interval ends")
     func spent() {
         var allowance = Allowance(most: 2, in: .seconds(1))
         #expect(!allowance.isSpent(self.start))

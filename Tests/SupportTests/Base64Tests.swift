@@ -4,7 +4,7 @@ import Testing
 @Suite("Base64")
 struct Base64Tests {
     @Test(
-        "of both forms is written and read",
+        "standard and URL-safe base64 are encoded and decoded",
         arguments: [
             ([], "", ""), ([0xFB], "+w==", "-w"), ([0xFB, 0xFF], "+/8=", "-_8"), ([0xFB, 0xFF, 0xBF], "+/+/", "-_-_"),
         ] as [([UInt8], String, String)]
@@ -16,7 +16,7 @@ struct Base64Tests {
         #expect(Base64.decodeForURLs(forURLs) == bytes)
     }
 
-    @Test("is told from other text", arguments: ["ab!c", "ä"])
+    @Test("text with characters outside the alphabet is rejected", arguments: ["ab!c", "ä"])
     func others(text: String) {
         #expect(Base64.decode(text) == nil)
         #expect(Base64.decodeForURLs(text) == nil)

@@ -1,16 +1,16 @@
 import Support
 import Testing
 
-@Suite("Text from outside")
+@Suite("Escaping untrusted text")
 struct EscapedTextTests {
-    @Test("cannot end a line or steer a terminal")
+    @Test("line breaks and terminal control characters are escaped")
     func escaped() {
         #expect("sensor 7/ä".escaped == "sensor 7/ä")
         #expect("a\n2026 critical\u{1B}[2J\u{2028}".escaped == "a\\u{a}2026 critical\\u{1b}[2J\\u{2028}")
         #expect("\u{202E}\u{E000}".logged == "\\u{202e}\\u{e000}")
     }
 
-    @Test("has 128 characters in the log")
+    @Test("text in the log is truncated to 128 characters")
     func logged() {
         let long = String(repeating: "é", count: 128)
         #expect(long.logged == long)

@@ -21,7 +21,7 @@ struct PlainDescriptionTests {
         let description: String = "line 3 is invalid"
     }
 
-    @Test("show an address as a user writes it")
+    @Test("an address is described as a user would write it")
     func addresses() throws {
         let addresses: [SocketAddress] = [
             try SocketAddress(ipAddress: "127.0.0.1", port: 1883),
@@ -33,7 +33,7 @@ struct PlainDescriptionTests {
         #expect(descriptions == ["127.0.0.1:1883", "[fd00::1]:8883", "/run/mqtt.sock", "Unix socket"])
     }
 
-    @Test("give the reason for an error without type names")
+    @Test("an error is described by its reason, without type names")
     func errors() {
         let cases: [(error: any Error, expected: String)] = [
             (IOError(errnoCode: ECONNREFUSED, reason: "connect(descriptor:addr:size:)"), "connection refused"),
@@ -54,12 +54,12 @@ struct PlainDescriptionTests {
         }
     }
 
-    @Test("keep the description of any other error")
+    @Test("any other error keeps its own description")
     func otherError() {
         #expect(plainDescription(of: DescribedError()) == "line 3 is invalid")
     }
 
-    @Test("name a promoted replica after its primary")
+    @Test("a promoted replica is named after its primary")
     func nodeNames() {
         #expect("gw3~my6eifrp~71jwt9".nodeDisplayName == "gw3 (promoted replica)")
         #expect("a~b~my6eifrp~71jwt9".nodeDisplayName == "a~b (promoted replica)")
