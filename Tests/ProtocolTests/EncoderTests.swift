@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Testing
 
-/// The writers of the broker against the encoder of whole packets.
+/// Compares the broker's specialized packet writers with the general encoder.
 @Suite("Writing packets")
 struct EncoderTests {
     private static func encode(
@@ -31,7 +31,9 @@ struct EncoderTests {
         return Array(Array(buffer: buffer).dropFirst())
     }
 
-    @Test("a PUBLISH written from its parts reads as it should", arguments: ProtocolVersion.allCases, QoS.allCases)
+    @Test(
+        "a PUBLISH written from its parts decodes to the expected packet",
+        arguments: ProtocolVersion.allCases, QoS.allCases)
     func publishParts(_ version: ProtocolVersion, _ qos: QoS) throws {
         var generator = PacketGenerator(seed: 3)
         for length in [0, 1, 100, 121, 122, 123, 200, 16_370, 16_380, 70_000] {
@@ -94,7 +96,7 @@ struct EncoderTests {
         #expect(try publishView(output, .v5)?.packetID == 0x1234)
     }
 
-    @Test("a PUBLISH larger than a packet can be is not written")
+    @Test("a PUBLISH above the maximum packet size is not written")
     func tooLarge() {
         // Claims the length without touching the memory: the size is checked before the copy.
         let header = PublishHeader(version: .v311, qos: .atMostOnce)
@@ -107,7 +109,7 @@ struct EncoderTests {
     }
 
     @Test(
-        "short acknowledgements are as the encoder writes them",
+        "the fast path for acknowledgements matches the general encoder",
         arguments: ProtocolVersion.allCases,
         AckKind.allCases
     )
@@ -120,7 +122,7 @@ struct EncoderTests {
         }
     }
 
-    @Test("other short packets are as the encoder writes them", arguments: ProtocolVersion.allCases)
+    @Test("the fast path for other short packets matches the general encoder", arguments: ProtocolVersion.allCases)
     func shortPackets(_ version: ProtocolVersion) throws {
         func check(_ packet: Packet, _ write: (inout ByteBuffer) -> Void) throws {
             var buffer = ByteBuffer()
@@ -154,7 +156,7 @@ struct EncoderTests {
         }
     }
 
-    @Test("MQTT 3 is told the return code that comes nearest")
+    @Test("an MQTT 3 CONNACK gets the return code closest to the reason code")
     func returnCodes() throws {
         for (reason, code) in [(ReasonCode.serverBusy, 3), (.banned, 5), (.badAuthenticationMethod, 4)] {
             let output = try ProtocolTests.encode(.connAck(ConnAck(sessionPresent: false, reason: reason)), .v311)

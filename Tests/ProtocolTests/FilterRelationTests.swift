@@ -12,7 +12,7 @@ struct FilterRelationTests {
     }
 
     @Test(
-        "one filter covers another",
+        "a filter covers another only if it matches all of the other's topics",
         arguments: [
             ("#", "#", true), ("#", "a/b", true), ("#", "+/#", true), ("+/#", "#", true), ("a/#", "a", true),
             ("a/#", "a/#", true), ("a/#", "a/b/#", true), ("a/+", "a/b", true), ("a/+", "a/+", true), ("a", "a", true),
@@ -29,7 +29,7 @@ struct FilterRelationTests {
     }
 
     @Test(
-        "two filters have a topic in common, or none",
+        "two filters overlap only if some topic matches both",
         arguments: [
             ("#", "a", true), ("#", "$a", false), ("+/b", "a/+", true), ("a/#", "a", true), ("a/#", "b/#", false),
             ("a/+", "a/b/c", false), ("+/#", "$a/b", false), ("$a/+", "$a/b", true), ("+", "$a", false),
@@ -53,7 +53,7 @@ struct FilterRelationTests {
         return all.filter { !$0.isEmpty }.map { $0.joined(separator: "/") }.filter { !$0.isEmpty }
     }
 
-    @Test("coverage, overlap and intersection agree with a look at every topic")
+    @Test("coverage, overlap and intersection agree with a brute-force check of every topic")
     func bruteForce() {
         let filters = Self.texts(["a", "", "$a", "+", "#"], count: 3).filter { TopicFilter.isValid($0) }
         // One level more than the filters have, and a level that no filter names.

@@ -4,7 +4,7 @@ import Testing
 @Suite("Finding packets in bytes")
 struct FrameScannerTests {
     @Test(
-        "the bounds of every length of the length are read",
+        "the smallest and largest remaining length of each encoded size are read",
         arguments: [
             (0, "30 00"), (127, "30 7F"), (128, "30 80 01"), (16_383, "30 FF 7F"), (16_384, "30 80 80 01"),
             (2_097_151, "30 FF FF 7F"), (2_097_152, "30 80 80 80 01"),
@@ -23,7 +23,7 @@ struct FrameScannerTests {
         #expect(try scan(bytes(hex)) == nil)
     }
 
-    @Test("a length of five bytes is refused as soon as its fourth is there")
+    @Test("a remaining length of five bytes is refused at its fourth byte")
     func longLength() {
         let error = outcome { () throws(ProtocolError) in try scan(bytes("30 80 80 80 80")) }.error
         #expect(error?.reason == .malformedPacket)
@@ -57,7 +57,7 @@ struct FrameScannerTests {
     }
 
     @Test(
-        "a field that claims more than its packet has is refused",
+        "a field that is longer than its packet is refused",
         arguments: [
             "30 7F FFFF 61", "82 7F 0001 FFFF", "10 7F 0004 4D 51 54 54 05 02 0000 FF FF FF 7F",
             "30 7F 0001 61 FF FF FF 7F",
@@ -74,7 +74,7 @@ struct FrameScannerTests {
         }
     }
 
-    @Test("only whole packets are taken from the end of the input")
+    @Test("a partial packet at the end of the input is not returned")
     func wholePackets() throws {
         let input = bytes("C0 00 30 03 0001")
         #expect(try scan(input)?.end == 2)

@@ -2,12 +2,12 @@ import Protocol
 import TestSupport
 import Testing
 
-/// Damaged packets: the decoder may only return or throw, and what it returns has to be a packet.
+/// For corrupt input, the decoder must either throw or return a valid packet.
 ///
 /// `DUNLIN_FUZZ_INPUTS` sets how many inputs are tried, `DUNLIN_FUZZ_SEED` where the generator starts.
-@Suite("Damaged packets")
+@Suite("Corrupt packets")
 struct FuzzTests {
-    @Test("damaged packets are read or refused")
+    @Test("corrupt packets are decoded consistently or refused")
     func damaged() {
         let seed = TestEnvironment.number("DUNLIN_FUZZ_SEED") ?? 20_261_123
         let count = TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(20_000, full: 200_000)
@@ -22,7 +22,7 @@ struct FuzzTests {
     }
 }
 
-/// Damages golden and generated packets.
+/// Corrupts golden and generated packets.
 private struct Mutator {
     private var generator: PacketGenerator
     private static let notable: [UInt8] = [0, 1, 2, 0x0B, 0x23, 0x26, 0x2B, 0x2F, 0x7F, 0x80, 0xC2, 0xED, 0xF0, 0xFF]
@@ -69,7 +69,7 @@ private struct Mutator {
         }
     }
 
-    /// Lets the damage reach the inner fields: says the true length where it fits one byte.
+    /// Repairs a remaining length that fits in one byte, so that the decoder reaches the corrupt inner fields.
     private static func repairLength(_ input: inout [UInt8]) {
         if input.count >= 2 && input.count < 130 { input[1] = UInt8(input.count - 2) }
     }

@@ -30,7 +30,7 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("a golden packet whose length says too little does no harm", arguments: GoldenPacket.all)
+    @Test("a golden packet with too small a remaining length is handled safely", arguments: GoldenPacket.all)
     func shortLength(_ golden: GoldenPacket) throws {
         for count in 0..<golden.input.count - 2 {
             var input = Array(golden.input[..<(2 + count)])
@@ -39,7 +39,7 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("any other value of any byte does no harm", arguments: GoldenPacket.all)
+    @Test("a golden packet with any one byte changed is handled safely", arguments: GoldenPacket.all)
     func otherBytes(_ golden: GoldenPacket) {
         for index in golden.input.indices {
             var input = golden.input
@@ -52,7 +52,7 @@ struct GoldenPacketTests {
         }
     }
 
-    @Test("a golden packet of another version or side does no harm", arguments: GoldenPacket.all)
+    @Test("a golden packet decoded for another version or sender is handled safely", arguments: GoldenPacket.all)
     func otherSides(_ golden: GoldenPacket) {
         for version in ProtocolVersion.allCases {
             for sender in [Sender.client, .server] {

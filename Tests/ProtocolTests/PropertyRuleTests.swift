@@ -1,8 +1,8 @@
 import Protocol
 import Testing
 
-/// Which property may stand in which packet, and what it may hold (MQTT 5, table 2.4).
-@Suite("Properties and where they may stand")
+/// Tests which properties each packet may contain, and their values (MQTT 5, table 2.4).
+@Suite("Properties allowed in each packet")
 struct PropertyRuleTests {
     /// A legal property of each identifier.
     private static let samples: [(identifier: UInt8, hex: String)] = [
@@ -14,7 +14,7 @@ struct PropertyRuleTests {
         (0x29, "29 01"), (0x2A, "2A 01"),
     ]
 
-    /// A packet around properties, and the identifiers table 2.4 gives it.
+    /// The bytes of a packet before and after its properties, and the identifiers that table 2.4 allows in it.
     struct Place: Sendable {
         var name: String
         var sender: Sender
@@ -113,11 +113,11 @@ struct PropertyRuleTests {
         return outcome { () throws(ProtocolError) in try decode(input, .v5, from: place.sender) }.error
     }
 
-    @Test("a packet takes the properties of its table and no others", arguments: places)
+    @Test("a packet accepts only the properties that table 2.4 allows in it", arguments: places)
     func allowed(_ place: Place) {
         for sample in Self.samples {
             var content = bytes(sample.hex)
-            // These two need an authentication method beside them.
+            // These two also need an authentication method.
             if place.name == "AUTH" && sample.identifier != 0x15 { content += bytes("15 0001 61") }
             if place.name == "CONNECT" && sample.identifier == 0x16 { content += bytes("15 0001 61") }
             let error = Self.error(place, content)
@@ -146,7 +146,7 @@ struct PropertyRuleTests {
         }
     }
 
-    @Test("a property that ends behind the properties is refused", arguments: places)
+    @Test("a property that extends past the property length is refused", arguments: places)
     func tooLong(_ place: Place) {
         for sample in Self.samples where place.allowed.contains(sample.identifier) {
             let content = bytes(sample.hex)

@@ -17,7 +17,7 @@ struct PublishViewTests {
         return Array(buffer: buffer)
     }
 
-    @Test("a view gives the places of all parts")
+    @Test("a view gives the offsets of all parts of a PUBLISH")
     func parts() throws {
         let view = try #require(try publishView(Self.full, .v5, from: .server))
         #expect(Self.full[view.topic] == ArraySlice("a/b".utf8))
@@ -50,7 +50,7 @@ struct PublishViewTests {
         #expect(Self.forwarded(Self.full, view) == kept)
     }
 
-    @Test("user properties keep their order when something before, between and behind goes")
+    @Test("user properties keep their order when properties around them are not forwarded")
     func order() throws {
         let input = bytes("30 1B 0001 61 17 02 00000001 26 0000 0001 62 23 0007 26 0000 0001 61 01 00")
         var whole = input
@@ -60,7 +60,7 @@ struct PublishViewTests {
         #expect(Self.forwarded(whole, view) == bytes("26 0000 0001 62 26 0000 0001 61 01 00"))
     }
 
-    @Test("properties that all go on are copied whole")
+    @Test("properties are copied unchanged if all of them are forwarded")
     func copiedWhole() throws {
         let input = bytes("30 0B 0001 61 07 26 0001 6B 0001 76")
         let view = try #require(try publishView(input, .v5))

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Packets written and read again")
 struct RoundTripTests {
-    @Test("a generated packet reads as it was written", arguments: ProtocolVersion.allCases, [Sender.client, .server])
+    @Test("a generated packet survives a round trip", arguments: ProtocolVersion.allCases, [Sender.client, .server])
     func generated(_ version: ProtocolVersion, _ sender: Sender) throws {
         var generator = PacketGenerator(seed: 0x5EED + UInt64(version.rawValue))
         for round in 0..<2_000 {
@@ -54,7 +54,7 @@ struct RoundTripTests {
         }
     }
 
-    @Test("a buffer is read where its reader stands")
+    @Test("scanning starts at the buffer's reader index")
     func readerIndex() throws {
         var buffer = ByteBuffer(bytes: [1, 2, 3])
         try Packet.pingReq.encode(into: &buffer, version: .v5)

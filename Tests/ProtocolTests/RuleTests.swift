@@ -1,7 +1,7 @@
 import Protocol
 import Testing
 
-/// A packet that breaks one rule, and what the peer is told.
+/// A packet that breaks one rule, with the expected reason code and requirement.
 struct Mistake: Sendable, CustomTestStringConvertible {
     var version: ProtocolVersion
     var sender: Sender
@@ -29,7 +29,7 @@ struct Mistake: Sendable, CustomTestStringConvertible {
 @Suite("Broken rules")
 struct RuleTests {
     private static let connect: [Mistake] = [
-        // A protocol name of another spelling, a level nobody knows, name and level that do not go together.
+        // A misspelled protocol name, an unknown level, and names that do not match their level.
         Mistake(.v5, "10 0D 0004 4D 51 54 58 05 02 0000 00 0000", .unsupportedProtocolVersion, "MQTT-3.1.2-1"),
         Mistake(.v5, "10 0D 0004 4D 51 54 54 06 02 0000 00 0000", .unsupportedProtocolVersion, "MQTT-3.1.2-2"),
         Mistake(.v5, "10 0D 0004 4D 51 54 54 03 02 0000 00 0000", .unsupportedProtocolVersion, "MQTT-3.1.2-2"),
@@ -39,7 +39,7 @@ struct RuleTests {
             .unsupportedProtocolVersion,
             "MQTT-3.1.2-2"
         ),
-        // The bit of a bridge in MQTT 5, and on levels that do not go with the name.
+        // The bridge bit in MQTT 5, and on levels that do not match the name.
         Mistake(.v5, "10 0D 0004 4D 51 54 54 85 02 0000 00 0000", .unsupportedProtocolVersion, "MQTT-3.1.2-2"),
         Mistake(.v5, "10 0D 0004 4D 51 54 54 83 02 0000 00 0000", .unsupportedProtocolVersion, "MQTT-3.1.2-2"),
         Mistake(
@@ -74,7 +74,7 @@ struct RuleTests {
         Mistake(.v5, "10 11 0004 4D 51 54 54 05 02 0000 04 17 01 17 01 0000", .protocolError, "MQTT 2.2.2.2"),
         Mistake(.v5, "10 10 0004 4D 51 54 54 05 02 0000 03 23 0001 0000", .malformedPacket, "MQTT 2.2.2.2"),
         Mistake(.v5, "10 11 0004 4D 51 54 54 05 02 0000 04 16 0001 00 0000", .protocolError, "MQTT 3.1.2.11.10"),
-        // A will for a filter, a will for nothing.
+        // A will topic with a wildcard, and an empty one.
         Mistake(
             .v311,
             "10 11 0004 4D 51 54 54 04 06 0000 0000 0001 23 0000",
@@ -185,40 +185,40 @@ struct RuleTests {
         #expect(error.requirement == example.requirement)
     }
 
-    @Test("an error says at which byte the mistake is")
+    @Test("an error gives the offset of the invalid byte")
     func offset() throws {
         #expect(mistake("30 05 0003 61 2F 2B", .v311)?.offset == 6)
         #expect(mistake("82 0B 0001 04 0B 01 0B 02 0001 61 00", .v5)?.offset == 7)
         #expect(mistake("30 06 0001 61 02 11 00", .v5)?.offset == 6)
     }
 
-    @Test("an error can be read in a log")
+    @Test("an error's description has its message, requirement, offset and reason code")
     func description() throws {
         let error = try #require(mistake("36 05 0001 61 0001", .v311))
         #expect(error.description == "QoS 3 [MQTT-3.3.1-4] at byte 0, 0x81")
     }
 
-    @Test("MQTT 3 takes a length that is not minimal")
+    @Test("MQTT 3 accepts a remaining length that is not minimal")
     func longLength() throws {
         #expect(mistake("30 83 00 0001 61", .v311) == nil)
         #expect(mistake("C0 80 00", .v311) == nil)
         #expect(mistake("C0 80 00", .v5)?.requirement == "MQTT-1.5.5-1")
     }
 
-    @Test("MQTT 3.1 sets DUP on a repeated request and uses no other flags")
+    @Test("MQTT 3.1 accepts DUP on a repeated request and ignores unused flags")
     func repeatedRequests() {
         #expect(mistake("6A 02 0001", .v31) == nil)
         #expect(mistake("8A 06 0001 0001 61 00", .v31) == nil)
         #expect(mistake("C1 00", .v31) == nil)
     }
 
-    @Test("MQTT 3.1 has client identifiers of more than 23 characters")
+    @Test("MQTT 3.1 accepts client identifiers of more than 23 characters")
     func longIdentifiers() {
         let identifier = String(repeating: "63", count: 24)
         #expect(mistake("10 26 0006 4D 51 49 73 64 70 03 02 0000 0018 \(identifier)", .v31) == nil)
     }
 
-    @Test("MQTT 5 has a password without a user name")
+    @Test("MQTT 5 accepts a password without a user name")
     func passwordAlone() {
         #expect(mistake("10 0F 0004 4D 51 54 54 05 42 0000 00 0000 0000", .v5) == nil)
     }
@@ -228,7 +228,7 @@ struct RuleTests {
         #expect(mistake("82 0C 0001 0007 24 73 68 61 72 65 2F 00", .v311) == nil)
     }
 
-    @Test("every kind is refused from the side that may not send it", arguments: PacketType.allCases)
+    @Test("every packet type is refused from the side that may not send it", arguments: PacketType.allCases)
     func senders(_ type: PacketType) {
         for sender in [Sender.client, .server] where !type.isAllowed(from: sender) {
             #expect(mistake(String(type.firstByte, radix: 16) + "00", .v5, from: sender)?.reason == .protocolError)

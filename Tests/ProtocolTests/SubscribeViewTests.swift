@@ -31,7 +31,7 @@ struct SubscribeViewTests {
         #expect(found.map(\.retainHandling) == [.doNotSend, .sendIfNew])
     }
 
-    @Test("before MQTT 5 there is nothing but the QoS")
+    @Test("before MQTT 5, QoS is the only subscription option")
     func earlierVersions() throws {
         let input = bytes("82 06 0001 0001 61 FE")
         let view = try Self.view(input, .v31)
@@ -43,12 +43,12 @@ struct SubscribeViewTests {
         #expect(found.map(\.retainHandling) == [.send])
     }
 
-    @Test("a rule that the last filter breaks is found before the first is looked at")
+    @Test("an invalid last filter is detected before any filter is returned")
     func lastFilter() throws {
         #expect(throws: ProtocolError.self) { try Self.view(bytes("82 0A 0001 0001 61 00 0001 62 03"), .v311) }
     }
 
-    @Test("bytes behind the last filter are refused")
+    @Test("bytes after the last filter are refused")
     func trailingBytes() throws {
         #expect(throws: ProtocolError.self) { try Self.view(bytes("82 07 0001 0001 61 00 00"), .v311) }
     }

@@ -4,7 +4,7 @@ import Testing
 @Suite("Topic names and filters")
 struct TopicTests {
     @Test(
-        "a topic name is any text",
+        "a topic name may contain empty levels, spaces and any Unicode text",
         arguments: ["a", "/", "//", "/a", "a/", " ", "a b/c", "$SYS/x", "\u{FEFF}", "\u{1F986}/x"]
     )
     func names(_ name: String) {
@@ -12,7 +12,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a topic name without a character or with a wildcard or NUL is refused",
+        "a topic name that is empty or contains a wildcard or NUL is refused",
         arguments: [
             "", "+", "#", "a/+", "a/#", "a+b", "12345678#", "1234567#", "12345678\u{E4}#", "a\0", "12345678\0",
         ]
@@ -39,7 +39,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a wildcard is a whole level",
+        "a wildcard that is a whole level is valid",
         arguments: [
             "#", "+", "/", "/+", "+/+", "a/#", "/#", "+/a/#", "a/+/b", "$SYS/#", "$share", "$shared/#", "a//#",
         ]
@@ -57,7 +57,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a shared subscription has a group and a filter",
+        "a shared subscription with a group and a filter is valid",
         arguments: ["$share/g/a", "$share/g/#", "$share/g//", "$share/a b/+/c", "$share/g/$share/x"]
     )
     func shares(_ filter: String) {
@@ -72,7 +72,7 @@ struct TopicTests {
         #expect(!TopicFilter.isValid(filter))
     }
 
-    @Test("a shared subscription is taken apart")
+    @Test("a shared subscription is parsed into its group and filter")
     func shareParts() throws {
         let input = Array("xx$share/group/a/+yy".utf8)
         let range = 2..<input.count - 2
@@ -84,7 +84,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a filter matches",
+        "a filter matches the topics that section 4.7 requires",
         arguments: [
             ("a", "a"), ("a/b", "a/b"), ("#", "a"), ("#", "a/b/c"), ("#", "/"), ("+", "a"), ("+/+", "/x"), ("/+", "/x"),
             ("sport/tennis/player1/#", "sport/tennis/player1"),
@@ -102,7 +102,7 @@ struct TopicTests {
     }
 
     @Test(
-        "a filter does not match",
+        "a filter does not match the topics that section 4.7 excludes",
         arguments: [
             ("a", "b"), ("a", "A"), ("a", "a/"), ("a/", "a"), ("/a", "a"), ("+", "/x"), ("sport/+", "sport"),
             ("sport/tennis/+", "sport/tennis/player1/ranking"), ("#", "$SYS/a"),
@@ -137,7 +137,7 @@ struct TopicTests {
         }
     }
 
-    /// The words of section 4.7, one after another.
+    /// A direct implementation of section 4.7.
     private static func reference(_ filter: [String], _ topic: [String]) -> Bool {
         if topic[0].hasPrefix("$") && (filter[0] == "+" || filter[0] == "#") { return false }
         let isOpen = filter.last == "#"

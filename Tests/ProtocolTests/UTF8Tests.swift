@@ -12,7 +12,7 @@ struct UTF8Tests {
     }
 
     @Test(
-        "well-formed text is taken",
+        "well-formed text is accepted",
         arguments: [
             "", "41", "7F", "01", "C2 80", "DF BF", "E0 A0 80", "ED 9F BF", "EE 80 80", "EF BB BF", "EF BF BF",
             "F0 90 80 80", "F4 8F BF BF",
@@ -26,7 +26,7 @@ struct UTF8Tests {
     }
 
     @Test(
-        "ill-formed text is refused wherever it stands",
+        "ill-formed text is refused at any position",
         arguments: [
             "00", "80", "BF", "C0 80", "C1 BF", "C2", "C2 41", "E0 80 80", "E0 9F BF", "E2 82", "ED A0 80", "ED BF BF",
             "F0 80 80 80", "F0 8F BF BF", "F0 9F A6", "F4 90 80 80", "F5 80 80 80", "FE", "FF", "E2 41 80",
@@ -40,7 +40,7 @@ struct UTF8Tests {
         }
     }
 
-    @Test("every text of two bytes is judged as the standard library does")
+    @Test("validation of every two-byte sequence agrees with the standard library")
     func twoBytes() {
         for first in UInt8.min...UInt8.max {
             for second in UInt8.min...UInt8.max {
@@ -51,7 +51,7 @@ struct UTF8Tests {
         }
     }
 
-    @Test("random text of longer characters is judged as the standard library does")
+    @Test("validation of random multi-byte sequences agrees with the standard library")
     func randomText() {
         var random = SplitMix64(seed: 11)
         let bounds: [UInt8] = [

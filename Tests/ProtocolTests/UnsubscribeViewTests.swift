@@ -21,7 +21,7 @@ struct UnsubscribeViewTests {
     }
 
     @Test(
-        "wrong flags, no filter, an invalid last filter and bytes behind it are refused",
+        "wrong flags, a missing or invalid filter, and trailing bytes are refused",
         arguments: ["A0 05 0001 0001 61", "A2 02 0001", "A2 09 0001 0001 61 0002 23 61", "A2 06 0001 0001 61 00"]
     )
     func refused(text: String) throws {

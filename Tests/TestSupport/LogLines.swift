@@ -1,19 +1,19 @@
 package import Logging
 import Synchronization
 
-/// Keeps what is logged: level, metadata in the order of their names, and text of each line together.
+/// Collects log output. Each line has the level, the metadata sorted by name, and the message.
 package final class LogLines: Sendable {
     private let level: Logger.Level
     private let state = Mutex<[String]>([])
 
-    /// - Parameter level: what is below it is not logged.
+    /// - Parameter level: the lowest level that is recorded.
     package init(level: Logger.Level = .info) {
         self.level = level
     }
 
     package var lines: [String] { self.state.withLock { $0 } }
 
-    /// The lines that have all of these texts in them.
+    /// The lines that contain all of these strings.
     package func lines(with texts: String...) -> [String] {
         self.lines.filter { line in texts.allSatisfy { line.contains($0) } }
     }

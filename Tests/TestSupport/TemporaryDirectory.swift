@@ -1,8 +1,9 @@
 import Foundation
 
-/// A directory for one test, removed with all that is in it.
+/// A directory for one test, which is removed with its contents afterwards.
 ///
-/// It is in `/tmp` wherever other programs have theirs: the path of a local socket has to be short.
+/// It is always in `/tmp`, regardless of the system's temporary directory, because the path of a Unix socket must be
+/// short.
 package enum TemporaryDirectory {
     package static func with<Value>(_ body: (String) async throws -> Value) async throws -> Value {
         let path = "/tmp/dunlin-test.\(UUID().uuidString.prefix(8))"
@@ -12,12 +13,12 @@ package enum TemporaryDirectory {
             withIntermediateDirectories: false,
             attributes: [.posixPermissions: 0o700]
         )
-        // What cannot be removed harms nobody.
+        // A failure to clean up is harmless.
         defer { try? FileManager.default.removeItem(atPath: path) }
         return try await body(path)
     }
 
-    /// The names of what is in a directory, sorted.
+    /// The sorted names of a directory's entries.
     package static func names(_ directory: String) throws -> [String] {
         try FileManager.default.contentsOfDirectory(atPath: directory).sorted()
     }
@@ -36,7 +37,7 @@ package struct TestFiles {
         try await TemporaryDirectory.with { try await body(TestFiles(directory: $0 + "/")) }
     }
 
-    /// Replaces the file as a whole, and returns its path.
+    /// Replaces the file atomically, and returns its path.
     @discardableResult
     package func write(_ name: String, _ text: String) throws -> String {
         try self.write(name, Array(text.utf8))

@@ -4,7 +4,7 @@ package import NIOSSL
 import SwiftASN1
 package import X509
 
-/// An authority and what it has signed, as files for one test.
+/// A certificate authority and the certificates that it has signed, as files for one test.
 package struct TestCertificates {
     package let directory: String
     package let authority: Signed

@@ -1,13 +1,13 @@
-// With a static standard library there is no Testing, and nobody who needs this.
+// The Testing module is unavailable with a static standard library, and such builds do not need this file.
 #if canImport(Testing)
 import NIOCore
 package import Protocol
 package import Testing
 
-// What tests say most.
+// The packet exchanges that tests use most.
 
 extension TestClient {
-    /// Subscribes and waits for the answer.
+    /// Subscribes, and returns the reason codes of the SUBACK.
     @discardableResult
     package func subscribe(_ subscriptions: Subscription...) async throws -> [ReasonCode] {
         let id = self.nextPacketID()
@@ -21,7 +21,7 @@ extension TestClient {
         try await self.subscribe(Subscription(filter: filter, maximumQoS: qos))
     }
 
-    /// Publishes and waits until the broker has taken the message in.
+    /// Publishes and waits until the broker has processed the message.
     package func publish(
         _ topic: String,
         _ payload: String,
@@ -49,7 +49,7 @@ extension TestClient {
         }
     }
 
-    /// The next packet is this message. It is acknowledged.
+    /// Expects this message as the next packet, and acknowledges it unless `acknowledges` is false.
     @discardableResult
     package func expectMessage(
         _ topic: String,
@@ -78,7 +78,7 @@ extension TestClient {
         return message.packetID
     }
 
-    /// Says goodbye and waits for the broker to close, so that what it does about that is done.
+    /// Sends DISCONNECT and waits until the broker closes the connection, which shows that it has processed the packet.
     package func disconnect(_ reason: ReasonCode = .normalDisconnection, expiry: UInt32? = nil) async throws {
         var disconnect = Disconnect(reason: reason)
         disconnect.properties.sessionExpiryInterval = expiry

@@ -1,4 +1,4 @@
-// With a static standard library there is no Testing, and nobody who needs this.
+// The Testing module is unavailable with a static standard library, and such builds do not need this file.
 #if canImport(Testing)
 package import NIOCore
 import NIOPosix
@@ -6,9 +6,9 @@ package import Protocol
 import Synchronization
 package import Testing
 
-/// A client over a real socket that does only what the test says: no packet is answered by itself, unless it is told how.
+/// An MQTT client on a real socket. It sends only what the test tells it to, unless it is given an `answer` closure.
 package final class TestClient: Sendable {
-    /// What has come, and who waits for it.
+    /// The received packets, and the task that is waiting for one.
     private final class Inbox: Sendable {
         let state = Mutex(State())
 
@@ -35,7 +35,7 @@ package final class TestClient: Sendable {
     }
 
     package enum Failure: Error {
-        /// Nothing came within the deadline.
+        /// No packet arrived before the deadline.
         case timeout
         case closed
         case unexpected(Packet)
@@ -47,8 +47,9 @@ package final class TestClient: Sendable {
     private static let deadline = TimeAmount.seconds(60)
 
     /// - Parameters:
-    ///   - answer: is given each packet as it comes, and returns what is sent at once. `next` has none of them then.
-    ///   - prepare: adds what is spoken below MQTT.
+    ///   - answer: called with each incoming packet, and returns a response to send at once. If it is set, `next`
+    ///     receives no packets.
+    ///   - prepare: adds the handlers for the transport under MQTT.
     package init(
         to address: SocketAddress,
         version: ProtocolVersion,
@@ -62,8 +63,8 @@ package final class TestClient: Sendable {
             bootstrap = bootstrap.channelOption(.socketOption(.so_rcvbuf), value: .init(receiveBuffer))
         }
         self.version = version
-        // Before the connection is there: the server may close it a moment later, and a handler that comes too late is never
-        // told.
+        // Add the handlers before connecting. The server may close the connection immediately, and a handler that is
+        // added later would miss that.
         self.channel = try await bootstrap.channelInitializer { [inbox] channel in
             channel.eventLoop.makeCompletedFuture {
                 try prepare(channel)
@@ -95,7 +96,7 @@ package final class TestClient: Sendable {
         try await self.channel.writeAndFlush(bytes).get()
     }
 
-    /// Sends a packet that nobody waits for.
+    /// Sends a packet without waiting for the write to complete.
     package func post(_ packet: Packet) {
         do {
             self.channel.writeAndFlush(try self.encode([packet]), promise: nil)
@@ -115,7 +116,7 @@ package final class TestClient: Sendable {
         try await self.channel.setOption(.autoRead, value: isReading).get()
     }
 
-    /// Closes without a word.
+    /// Closes the connection without sending DISCONNECT.
     package func abort() async throws {
         try await self.channel.close().get()
     }
@@ -124,7 +125,7 @@ package final class TestClient: Sendable {
 
     package var isClosed: Bool { self.inbox.state.withLock { $0.isClosed } }
 
-    /// Whether something has come that `next` would give.
+    /// Whether a packet is waiting for `next`.
     package var hasPacket: Bool { self.inbox.state.withLock { !$0.packets.isEmpty } }
 
     /// The next packet; nil if the server has closed the connection.
@@ -156,13 +157,14 @@ package final class TestClient: Sendable {
         if next == nil { throw Failure.closed }
     }
 
-    /// The server closes the connection, an MQTT 5 one with this reason.
+    /// Expects the server to close the connection. In MQTT 5, it must first send DISCONNECT with `reason`, if one is
+    /// given.
     package func expectClosed(
         _ reason: ReasonCode? = nil,
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
         if self.version == .v5, let reason {
-            // The reason string is for people.
+            // The reason string is meant for humans, so it is not compared.
             guard case .disconnect(let packet)? = try await self.next() else { throw Failure.closed }
             #expect(packet.reason == reason, sourceLocation: sourceLocation)
         }
@@ -170,8 +172,9 @@ package final class TestClient: Sendable {
         #expect(next == nil, sourceLocation: sourceLocation)
     }
 
-    /// Nothing has been sent to this client of what other clients know to be taken in: by the second answer the shard has
-    /// looked into its mailbox.
+    /// Expects that no packet is pending, including messages for which other clients already have an acknowledgement.
+    ///
+    /// It sends two pings, because by the second PINGRESP the client's shard has processed its mailbox.
     package func expectNothing(sourceLocation: SourceLocation = #_sourceLocation) async throws {
         for _ in 0..<2 {
             try await self.send(.pingReq)

@@ -6,7 +6,7 @@ import Musl
 import Darwin
 #endif
 
-/// What who runs the tests asks for, by environment variables, and is told at once.
+/// Reads test options from environment variables, and writes unbuffered diagnostics.
 package enum TestEnvironment {
     package static func text(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }
 
@@ -18,7 +18,7 @@ package enum TestEnvironment {
     /// Chooses a count or size for the current test tier.
     package static func scaled<Value>(_ standard: Value, full: Value) -> Value { Self.isFull ? full : standard }
 
-    /// Writes a line to standard error without a buffer: the process may not live to say more.
+    /// Writes a line to standard error without buffering, so that it is not lost if the process crashes.
     package static func say(_ line: String) {
         let bytes = Array("\(line)\n".utf8)
         var rest = bytes[...]

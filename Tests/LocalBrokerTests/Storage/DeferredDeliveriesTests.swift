@@ -4,12 +4,12 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-@Suite("Deliveries that may be over before they are stored")
+@Suite("Deliveries whose storage write is deferred")
 struct DeferredDeliveriesTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let allowance = TimeAmount.microseconds(400)
 
-    @Test("a publisher is answered when all receivers have acknowledged, and nothing is stored")
+    @Test("if all receivers acknowledge in time, the publisher is acknowledged without a write")
     func acknowledged() {
         var deferred = DeferredDeliveries<String>()
         deferred.add(1, for: 1)
@@ -25,7 +25,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.isEmpty)
     }
 
-    @Test("what is not acknowledged in time is stored, and then it must be deleted")
+    @Test("a delivery that is not acknowledged in time is stored, and then needs an explicit deletion")
     func late() {
         var deferred = DeferredDeliveries<String>()
         for message: UInt64 in 1...2 { deferred.add(message, for: 1) }
@@ -41,7 +41,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.takeSatisfied() == "second")
     }
 
-    @Test("the timer is set later while all is acknowledged in time, and on time again once something was late")
+    @Test("the timer is relaxed while acknowledgements are on time, and tightened after a late one")
     func steady() {
         typealias Deferred = DeferredDeliveries<String>
         var deferred = Deferred()
@@ -63,7 +63,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.timerDue == due)
     }
 
-    @Test("a timer that is set later still keeps the longest delay")
+    @Test("a relaxed timer never exceeds the maximum delay")
     func longest() {
         var deferred = DeferredDeliveries<String>()
         for message: UInt64 in 1...3000 { deferred.add(message, for: 1) }
@@ -72,7 +72,7 @@ struct DeferredDeliveriesTests {
         #expect(deferred.timerDue == self.start + DeferredDeliveries<String>.delayMax)
     }
 
-    @Test("a message for many is stored at once")
+    @Test("only a limited number of a message's deliveries are deferred")
     func many() {
         var deferred = DeferredDeliveries<String>()
         let taken = (1...100).count { deferred.add(1, for: $0) }

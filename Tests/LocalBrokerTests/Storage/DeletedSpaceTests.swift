@@ -29,7 +29,9 @@ struct DeletedSpaceTests {
 
     private static let recordBytes = 100_000
 
-    @Test("counts as free once it exceeds the log's limit", arguments: Deletion.allCases, [false, true])
+    @Test(
+        "deleted data counts as free space once it exceeds the log's capacity",
+        arguments: Deletion.allCases, [false, true])
     func freed(deletion: Deletion, isReplica: Bool) async throws {
         try await TemporaryDirectory.with { root in
             let storage = try await SQLiteStorage.open(directory: root + "/data")

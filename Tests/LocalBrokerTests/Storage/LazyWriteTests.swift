@@ -71,7 +71,7 @@ private final class ManualWriter: Sendable {
     }
 }
 
-/// Wants a page until told otherwise, and counts how often it is asked.
+/// Requests a page until the test clears `wantsPage`, and counts how often the writer asks.
 private final class PageRequester: StorageCopies {
     let answered: UInt64? = 0
     let wantsPage = Atomic(true)

@@ -5,7 +5,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Retained messages that a SUBACK promised to a kept session, when the broker ends before they are sent.
+/// Tests the retained messages that a persistent session is still owed after SUBACK when the broker stops.
 @Suite("Retained messages that are owed")
 struct OwedRetainedTests {
     private static let topicCount = 300
@@ -22,7 +22,7 @@ struct OwedRetainedTests {
         for number in 0..<Self.topicCount { try await publisher.publish("t/\(number)", "\(number)", qos, retain: true) }
     }
 
-    /// Takes so many messages and finishes their exchanges.
+    /// Receives `count` messages and completes their exchanges.
     private func take(_ count: Int, from client: TestClient) async throws -> [String] {
         var payloads: [String] = []
         while payloads.count < count {
@@ -46,7 +46,7 @@ struct OwedRetainedTests {
         }
     }
 
-    @Test("they are sent after the next start, and none twice", arguments: [QoS.atLeastOnce, .exactlyOnce])
+    @Test("pending retained messages are sent after a restart, each once", arguments: [QoS.atLeastOnce, .exactlyOnce])
     func nextStart(qos: QoS) async throws {
         let storage = MemoryStorage()
         var received: [String] = []
@@ -69,7 +69,7 @@ struct OwedRetainedTests {
         #expect(try await self.owed(storage) == [nil])
     }
 
-    @Test("they are sent once more to who subscribes once more")
+    @Test("subscribing again while retained messages are pending sends all of them a second time")
     func subscribedAgain() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -85,7 +85,7 @@ struct OwedRetainedTests {
         #expect(try await self.owed(storage) == [nil])
     }
 
-    @Test("who unsubscribes is owed nothing")
+    @Test("unsubscribing cancels the pending retained messages")
     func unsubscribed() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -4,7 +4,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// What is written of all that was handed in.
+/// Tests which of the submitted changes are written.
 @Suite("Changes that wait to be written")
 struct PendingChangesTests {
     private static let topic = Array("t".utf8)
@@ -30,7 +30,7 @@ struct PendingChangesTests {
         #expect(changes.contains(.put(.message(Stored.Message(number: 7, record: [7])))))
     }
 
-    @Test("what is delivered before it is written is never written")
+    @Test("a message that is delivered before the next write is never written")
     func delivered() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 7))
@@ -39,7 +39,7 @@ struct PendingChangesTests {
         #expect(pending.isEmpty)
     }
 
-    @Test("a message goes with the last session that has it")
+    @Test("a message is deleted with its last delivery")
     func lastSession() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 7))
@@ -55,7 +55,7 @@ struct PendingChangesTests {
         #expect(changes.contains(.delete(.message(7))))
     }
 
-    @Test("a message that was loaded goes with its last session")
+    @Test("a message loaded at startup is deleted with its last delivery")
     func loaded() {
         var pending = PendingChanges()
         pending.onLoaded(deliveriesOf: [7, 7])
@@ -78,7 +78,7 @@ struct PendingChangesTests {
         #expect(pending.take().contains(.delete(.message(7))))
     }
 
-    @Test("what is found of an ended session is deleted, and then the rest")
+    @Test("an ended session's tail is deleted in pages, and then its remaining rows")
     func endedSession() {
         var pending = PendingChanges()
         for message in 1...3 { pending.add(self.enqueue(1, UInt64(message))) }
@@ -101,7 +101,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.deleteSession(1)])
     }
 
-    @Test("the last value of a key is written")
+    @Test("only the last value of a key is written")
     func lastValue() {
         var pending = PendingChanges()
         pending.add(.put(self.setting("a")))
@@ -109,7 +109,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.put(self.setting("b"))])
     }
 
-    @Test("nothing of a deleted session is written")
+    @Test("pending changes of a deleted session are not written")
     func deletedSession() {
         var pending = PendingChanges()
         pending.add(.put(.receipt(Stored.Receipt(session: 1, packetID: 5))))
@@ -117,7 +117,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.deleteSession(1)])
     }
 
-    @Test("the higher stamp of a topic is written", arguments: [false, true])
+    @Test("of two retained values for a topic, the one with the higher timestamp is written", arguments: [false, true])
     func stamps(comesFirst: Bool) {
         var pending = PendingChanges()
         let values = [StoredValue.retained("t", "new", stamp: 6), .retained("t", "old", stamp: 5)]
@@ -125,7 +125,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.put(values[0])])
     }
 
-    @Test("a forgotten tombstone takes only older values with it", arguments: [false, true])
+    @Test("purging a tombstone deletes only older retained values", arguments: [false, true])
     func tombstone(comesFirst: Bool) {
         var pending = PendingChanges()
         let entries = [
@@ -139,7 +139,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.deleteRetained(topic: Self.topic, stamp: 5)])
     }
 
-    @Test("messages that nothing has changed are written in their order")
+    @Test("messages that were only enqueued are written in order")
     func journal() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 1))
@@ -151,7 +151,9 @@ struct PendingChangesTests {
         #expect(numbers == Array(2...50))
     }
 
-    @Test("whatever is queued, delivered and fails, the storage ends with what waits", arguments: 1...20)
+    @Test(
+        "after random enqueues, deliveries and failed writes, storage holds exactly the queued messages",
+        arguments: 1...20)
     func anyOrder(seed: Int) async throws {
         var generator = SplitMix64(seed: UInt64(seed))
         var pending = PendingChanges()
@@ -167,7 +169,7 @@ struct PendingChangesTests {
                     pending.add(self.delivered(over.session, over.message))
                     continue
                 }
-                // Shards number their messages each by itself, so they do not come in order.
+                // Each shard numbers its messages independently, so the numbers arrive out of order.
                 let new = (UInt64.random(in: 1...3, using: &generator), 1 + round * 4 + generator.next() % 8)
                 guard !waiting.contains(where: { $0 == new }) else { continue }
                 waiting.append(new)
@@ -189,7 +191,7 @@ struct PendingChangesTests {
 
     // MARK: After a failure
 
-    @Test("what failed is written with what came since")
+    @Test("the changes of a failed write are retried together with newer ones")
     func failed() {
         var pending = PendingChanges()
         pending.add(.put(self.setting("a")))
@@ -202,7 +204,7 @@ struct PendingChangesTests {
         #expect(changes.contains(.put(self.setting("b"))))
     }
 
-    @Test("what failed and was delivered meanwhile is never written")
+    @Test("a message that is delivered during a failed write is not retried")
     func failedAndDelivered() {
         var pending = PendingChanges()
         pending.add(self.enqueue(1, 7))
@@ -212,7 +214,7 @@ struct PendingChangesTests {
         #expect(pending.isEmpty)
     }
 
-    @Test("what could not be deleted and came back is deleted when it goes again")
+    @Test("a message that is queued again during its failed deletion is deleted after that delivery")
     func failedDeletion() {
         var pending = PendingChanges()
         pending.onLoaded(deliveriesOf: [7])
@@ -233,7 +235,7 @@ struct PendingChangesTests {
         #expect(pending.take() == [.deleteSession(1)])
     }
 
-    @Test("an older value that failed does not come back over a newer one")
+    @Test("after a failed write, an older retained value does not replace the newer one being retried")
     func failedOlderValue() {
         var pending = PendingChanges()
         pending.add(.put(.retained("t", "new", stamp: 6)))

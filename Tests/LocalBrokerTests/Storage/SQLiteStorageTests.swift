@@ -5,7 +5,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// The data directory: who may use it, and what is done with what is found in it.
+/// Tests locking the data directory, and opening old, foreign and corrupt databases.
 @Suite("The data directory")
 struct SQLiteStorageTests {
     private func path(_ directory: String) -> String { directory + "/" + SQLiteStorage.fileName }
@@ -20,7 +20,7 @@ struct SQLiteStorageTests {
         try await storage.close()
     }
 
-    @Test("what was written is there when it is opened again")
+    @Test("written values are present after reopening")
     func reopened() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 5)
@@ -30,7 +30,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("the summary of a tail has the session's deliveries after a message, and the last one that was received")
+    @Test("a tail summary lists a session's deliveries after a message, and the last one that was received")
     func tail() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -50,7 +50,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a directory that is not there is made")
+    @Test("a missing directory is created")
     func newDirectory() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory + "/new", 1)
@@ -69,7 +69,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("what is no directory is refused")
+    @Test("a path that is a file or has no parent directory is refused")
     func noDirectory() async throws {
         try await TemporaryDirectory.with { directory in
             let path = directory + "/file"
@@ -80,7 +80,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a later format is refused, and left alone")
+    @Test("a database in a newer format is refused and left unchanged")
     func laterFormat() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 1)
@@ -102,7 +102,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("an earlier format is brought forward")
+    @Test("a database in an older format is migrated")
     func earlierFormat() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -146,7 +146,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a durable write is synchronised, and another is not")
+    @Test("only a durable write is synced")
     func durability() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -159,7 +159,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    // MARK: Damage
+    // MARK: Corruption
 
     private func overwrite(_ path: String, at offset: UInt64, count: Int) throws {
         let file = try #require(FileHandle(forUpdatingAtPath: path))
@@ -168,7 +168,7 @@ struct SQLiteStorageTests {
         try file.close()
     }
 
-    @Test("a database that is none is set aside")
+    @Test("a file that is not a database is set aside and replaced")
     func noDatabase() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)
@@ -183,7 +183,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("what can be read of a damaged database is kept")
+    @Test("the readable rows of a corrupt database are salvaged")
     func damaged() async throws {
         try await TemporaryDirectory.with { directory in
             let count = 2000
@@ -206,7 +206,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("damage that a start has no time to find is mended by the start after it has shown")
+    @Test("corruption that the startup check misses is repaired at the first start after it is detected")
     func damagedUnnoticed() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 2000)
@@ -223,11 +223,11 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a replacement that was cut short is finished")
+    @Test("an interrupted replacement of a corrupt database is completed")
     func cutShort() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)
-            // The new database was whole, and the old one had been renamed in part.
+            // The new database was complete, and only some of the old files had been renamed.
             try FileManager.default.moveItem(atPath: self.path(directory), toPath: self.path(directory) + ".new")
             try Data("x".utf8).write(to: URL(fileURLWithPath: self.path(directory) + "-wal"))
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -241,7 +241,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a replacement that had only begun begins again")
+    @Test("an unfinished draft of a replacement is discarded, and the repair starts again")
     func begun() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)
@@ -254,7 +254,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a message that nobody is to get is not kept of a damaged database")
+    @Test("salvaging drops messages that have no delivery")
     func withoutReceivers() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 2000)
@@ -275,7 +275,7 @@ struct SQLiteStorageTests {
         }
     }
 
-    @Test("a full file system is said to be full, and works again with room")
+    @Test("a full file system is reported as full, and writes succeed again when there is room")
     func fullFileSystem() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)

@@ -12,7 +12,7 @@ struct ShardJournalTests {
     private final class Driver {
         let peer: TestPeer
         let shard: Shard
-        /// The sequence numbers that the peer may forget.
+        /// The link sequence numbers that have been acknowledged to the peer.
         var released: [UInt64] = []
         private var sequence: UInt64 = 0
 

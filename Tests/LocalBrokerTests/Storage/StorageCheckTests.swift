@@ -5,10 +5,11 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// A data directory is judged before a node is started with it.
+/// Tests checking a data directory without starting a node.
 @Suite("A check of the data directory")
 struct StorageCheckTests {
-    /// What keeps a data directory from being opened, and how it comes about in an empty one: the path to open.
+    /// A fault that prevents opening a data directory. `make` creates it in an empty directory, and returns the path to
+    /// open.
     struct Fault: Sendable, CustomTestStringConvertible {
         let testDescription: String
         let make: @Sendable (String) throws -> String
@@ -33,7 +34,7 @@ struct StorageCheckTests {
         Fault(testDescription: "another program's database") { try Self.make($0, "CREATE TABLE theirs (a)") },
     ]
 
-    @Test("a check says what a start would", arguments: Self.faults)
+    @Test("a check reports the same error as a start", arguments: Self.faults)
     func sameAsStart(fault: Fault) async throws {
         try await TemporaryDirectory.with { directory in
             let path = try fault.make(directory)
@@ -43,7 +44,7 @@ struct StorageCheckTests {
         }
     }
 
-    @Test("a check makes nothing")
+    @Test("a check creates no files")
     func makesNothing() async throws {
         try await TemporaryDirectory.with { directory in
             try SQLiteStorage.check(directory: directory)
@@ -52,7 +53,7 @@ struct StorageCheckTests {
         }
     }
 
-    @Test("a directory in use is fine, and stays as it is")
+    @Test("a check reports a directory as in use and leaves it unchanged")
     func inUse() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -71,7 +72,7 @@ struct StorageCheckTests {
         }
     }
 
-    @Test("a damaged database is no reason not to start")
+    @Test("a corrupt database does not fail the check")
     func damaged() async throws {
         try await TemporaryDirectory.with { directory in
             for content in ["", "no database", String(repeating: "x", count: 5_000)] {

@@ -6,8 +6,8 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// What copies get of a storage, and who waits for them.
-@Suite("Copies of a storage")
+/// Tests what replicas receive from a storage, and which acknowledgements wait for them.
+@Suite("Storage replication")
 struct StorageCopiesTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
         .test {
@@ -16,10 +16,10 @@ struct StorageCopiesTests {
         }
     }
 
-    /// A writer with copies from the beginning.
+    /// Runs a test with a writer that has replicas from the start.
     private func run(_ copies: TestCopies, _ body: (WriterBench) async throws -> Void) async throws {
         try await WriterBench.run { bench async throws in
-            // The writer's end waits for them.
+            // The writer does not finish while the replicas are held.
             defer { copies.letGo() }
             bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
             try await body(bench)
@@ -30,10 +30,10 @@ struct StorageCopiesTests {
         .put(.receipt(Stored.Receipt(session: 1, packetID: number)))
     }
 
-    // MARK: Answers
+    // MARK: Acknowledgements
 
     @Test(
-        "a message for a kept session is acknowledged when copies have it",
+        "a message for a persistent session is acknowledged once it is replicated",
         arguments: [QoS.atLeastOnce, .exactlyOnce]
     )
     func acknowledged(qos: QoS) async throws {
@@ -59,7 +59,7 @@ struct StorageCopiesTests {
         }
     }
 
-    @Test("who waits for nothing that is copied waits for what was written before, and reads wait for no copies")
+    @Test("a write that is not replicated waits for earlier replicated ones, but reads do not")
     func order() async throws {
         let copies = TestCopies()
         try await self.run(copies) { bench async throws in
@@ -80,7 +80,7 @@ struct StorageCopiesTests {
         }
     }
 
-    @Test("who waits for what no copy has is refused, and so is who comes after that, until there is a copy")
+    @Test("a write that no replica confirms fails, and so do later ones until a replica confirms again")
     func refused() async throws {
         let copies = TestCopies()
         try await self.run(copies) { bench async throws in
@@ -103,7 +103,7 @@ struct StorageCopiesTests {
 
     // MARK: Batches
 
-    @Test("batches have numbers without gaps, and nothing that is a node's own")
+    @Test("batches are numbered without gaps and exclude data that is not replicated")
     func batches() async throws {
         let copies = TestCopies()
         try await self.run(copies) { bench async throws in
@@ -125,7 +125,7 @@ struct StorageCopiesTests {
         }
     }
 
-    @Test("a write that failed is no batch")
+    @Test("a write produces a batch only once it succeeds")
     func failure() async throws {
         let copies = TestCopies()
         try await self.run(copies) { bench async throws in
@@ -138,7 +138,7 @@ struct StorageCopiesTests {
         }
     }
 
-    @Test("the end waits until copies have the last batch")
+    @Test("the writer finishes only after the replicas have the last batch")
     func end() async throws {
         let copies = TestCopies()
         copies.hold()
@@ -159,7 +159,7 @@ struct StorageCopiesTests {
         #expect(bench.answers(to: 1) == [true])
     }
 
-    @Test("copies have all of a stopped broker, and the next ones know its last batch")
+    @Test("replicas are complete after a stop, and the last batch number survives restarts")
     func nextBrokers() async throws {
         let storage = MemoryStorage()
         let copies = TestCopies()
@@ -182,7 +182,8 @@ struct StorageCopiesTests {
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(broker.broker.lastStoredBatch == last)
         }
-        // That one had no copies, so those of the first lack something.
+        // The second broker ran without replicas, so it skipped a number to show that the first one's replicas are
+        // stale.
         let later = TestCopies()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(broker.broker.lastStoredBatch == last + 1)
@@ -194,7 +195,7 @@ struct StorageCopiesTests {
 
     // MARK: Pages
 
-    @Test("pages are read one at a time, also when nothing is written")
+    @Test("pages are read one at a time, even if nothing is written")
     func pages() async throws {
         let copies = TestCopies(pageOf: 2)
         let bench = WriterBench(.always)
@@ -228,7 +229,7 @@ struct StorageCopiesTests {
         }
     }
 
-    @Test("a table has a last page, even if something is written behind it all the time")
+    @Test("paging through a table ends even if rows are constantly appended")
     func growing() async throws {
         let copies = TestCopies(pageOf: 100)
         let bench = WriterBench(.always)
@@ -246,7 +247,7 @@ struct StorageCopiesTests {
         await task.value
     }
 
-    @Test("pages and batches together make a whole copy, whatever changes meanwhile", arguments: 1...8)
+    @Test("pages and batches together produce a complete replica despite concurrent changes", arguments: 1...8)
     func filling(seed: UInt64) async throws {
         let copies = TestCopies(pageOf: 15)
         try await WriterBench.run { bench async throws in
@@ -266,7 +267,7 @@ struct StorageCopiesTests {
             #expect(copies.pageCount > 10)
             bench.submit(number + 1, journal.next(50))
             #expect(try await eventually { bench.answers(to: number + 1) == [true] })
-            // What ended sessions have left is still being deleted.
+            // The tails of ended sessions may still be being deleted.
             #expect(try await eventually { try await copies.isCopy(of: bench.storage) })
         }
     }

@@ -5,17 +5,18 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// What an application's own storage is tested with. One after the other, as each check keeps a core busy for a moment.
-@Suite("The rules for storages", .serialized)
+/// Tests the conformance check for an application's own storage. The tests are serialized, because each check keeps a
+/// core busy for a moment.
+@Suite("The conformance check for storages", .serialized)
 struct StorageRulesTests {
-    @Test("the storage in memory keeps them")
+    @Test("the in-memory storage passes the check")
     func memory() async throws {
         try await StorageRules.check(outlivesClosing: false) { MemoryStorage() }
         let storage = MemoryStorage()
         try await StorageRules.check { storage }
     }
 
-    @Test("the data directory keeps them, and is left empty")
+    @Test("the SQLite storage passes the check and is left empty")
     func sqlite() async throws {
         try await TemporaryDirectory.with { directory in
             try await StorageRules.check { try await SQLiteStorage.open(directory: directory) }
@@ -50,12 +51,12 @@ struct StorageRulesTests {
 
         func close() async throws {}
 
-        /// Each change is replaced by others.
+        /// A storage that replaces each change with the result of `change`.
         static func changing(_ change: @escaping @Sendable (StorageChange) -> [StorageChange]) -> BentStorage {
             BentStorage(onWrite: { try await $1.write($0.flatMap(change), isDurable: true) })
         }
 
-        /// What is read from a table is something else.
+        /// A storage that alters the values read from one table.
         static func reading(
             _ table: StorageTable,
             _ change: @escaping @Sendable ([StoredValue]) -> [StoredValue]
@@ -71,7 +72,7 @@ struct StorageRulesTests {
 
     struct Fault: Sendable, CustomTestStringConvertible {
         let testDescription: String
-        /// A part of the sentence about it.
+        /// A part of the expected report.
         let sentence: String
         let storage: BentStorage
 
@@ -248,7 +249,7 @@ struct StorageRulesTests {
     ]
 
     @Test(
-        "each broken rule is found and named",
+        "each kind of faulty storage is detected and reported",
         arguments: [Self.readFaults, Self.writeFaults].flatMap { $0.prefix(TestEnvironment.scaled(2, full: .max)) }
     )
     func fault(fault: Fault) async throws {
@@ -256,7 +257,7 @@ struct StorageRulesTests {
         #expect(broken?.rules.contains { $0.contains(fault.sentence) } == true, "\(broken.map { "\($0)" } ?? "")")
     }
 
-    @Test("a write in parts is found")
+    @Test("a write that is not atomic is detected")
     func parts() async throws {
         let isFirst = Atomic(true)
         let isSeen = Atomic(false)
@@ -278,7 +279,7 @@ struct StorageRulesTests {
         #expect(broken?.rules.count == 1 && broken?.rules.first?.contains("25 of 50 messages") == true)
     }
 
-    @Test("a storage that forgets when it is closed, or cannot be opened again, is found")
+    @Test("a storage that loses data on closing, or cannot be reopened, is detected")
     func reopened() async throws {
         let forgetful = await #expect(throws: StorageRules.Broken.self) {
             try await StorageRules.check { MemoryStorage() }
@@ -296,7 +297,7 @@ struct StorageRulesTests {
         )
     }
 
-    @Test("a storage that somebody uses is left as it is")
+    @Test("a storage that is not empty is refused and left unchanged")
     func inUse() async throws {
         let storage = MemoryStorage()
         try await storage.write([.put(.delivery(.test(message: 1)))], isDurable: true)

@@ -3,7 +3,7 @@ import Synchronization
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// A storage that does what a test tells it: fails, or keeps who writes waiting.
+/// An in-memory storage whose reads and writes a test can fail, and whose writes it can block.
 final class FaultyStorage: Storage {
     private struct State {
         var error: StorageError?
@@ -19,13 +19,13 @@ final class FaultyStorage: Storage {
     let inner = MemoryStorage()
     private let state = Mutex(State())
 
-    /// What every write fails with; nil for none.
+    /// The error that every write throws, if any.
     var error: StorageError? {
         get { self.state.withLock { $0.error } }
         set { self.state.withLock { $0.error = newValue } }
     }
 
-    /// What every read fails with; nil for none.
+    /// The error that every read throws, if any.
     var readError: StorageError? {
         get { self.state.withLock { $0.readError } }
         set { self.state.withLock { $0.readError = newValue } }
@@ -36,10 +36,10 @@ final class FaultyStorage: Storage {
     var writes: [[StorageChange]] { self.state.withLock { $0.writes } }
     var durableWrites: Int { self.state.withLock { $0.durableWrites } }
     var attempts: Int { self.state.withLock { $0.attempts } }
-    /// Writes that wait to be let go.
+    /// The number of blocked writes.
     var heldCount: Int { self.state.withLock { $0.held.count } }
 
-    /// From now on writes wait.
+    /// Blocks writes until `letGo` is called.
     func hold() {
         self.state.withLock { $0.isHeld = true }
     }

@@ -4,8 +4,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// What every storage does.
-@Suite("What every storage does")
+@Suite("Behavior common to all storages")
 struct StorageTests {
     enum Kind: CaseIterable { case memory, sqlite }
 
@@ -21,7 +20,7 @@ struct StorageTests {
         }
     }
 
-    /// Values of every table, with the largest and smallest of what a column holds, in the order of their keys.
+    /// Sample values for every table in key order, including each column's extremes.
     static let values: [StorageTable: [StoredValue]] = [
         .settings: [
             .setting(Stored.Setting(name: "a", value: "")), .setting(Stored.Setting(name: "b", value: "é")),
@@ -118,7 +117,7 @@ struct StorageTests {
         }
     }
 
-    @Test("a deleted value is gone, and no other", arguments: Kind.allCases, StorageTable.allCases)
+    @Test("a deletion removes only its own value", arguments: Kind.allCases, StorageTable.allCases)
     func deletion(kind: Kind, table: StorageTable) async throws {
         let values = try #require(Self.values[table])
         try await self.run(kind) { storage in
@@ -128,7 +127,7 @@ struct StorageTests {
         }
     }
 
-    @Test("a put value takes the place of the one before", arguments: Kind.allCases)
+    @Test("a put replaces the previous value of its key", arguments: Kind.allCases)
     func replacement(kind: Kind) async throws {
         try await self.run(kind) { storage in
             try await storage.write([.put(.delivery(.test(message: 1)))], isDurable: true)
@@ -137,7 +136,7 @@ struct StorageTests {
         }
     }
 
-    @Test("a deleted session takes all that is its own with it", arguments: Kind.allCases)
+    @Test("deleting a session deletes all its rows", arguments: Kind.allCases)
     func deletedSession(kind: Kind) async throws {
         try await self.run(kind) { storage in
             let all = Self.values.values.joined()
@@ -150,7 +149,7 @@ struct StorageTests {
         }
     }
 
-    @Test("the highest stamp of a topic stays", arguments: Kind.allCases)
+    @Test("a retained value is not replaced or deleted by a change with a lower timestamp", arguments: Kind.allCases)
     func stamps(kind: Kind) async throws {
         try await self.run(kind) { storage in
             let new = StoredValue.retained("t", "new", stamp: 1 << 63)
@@ -163,7 +162,7 @@ struct StorageTests {
         }
     }
 
-    @Test("random changes leave what the simplest storage has", arguments: Kind.allCases, 1...4)
+    @Test("after random changes, the storage agrees with a reference model", arguments: Kind.allCases, 1...4)
     func anything(kind: Kind, seed: UInt64) async throws {
         try await self.run(kind) { storage in
             var changes = RandomChanges(seed: seed)

@@ -5,10 +5,10 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Writes in batches, and what becomes of who waits for them.
+/// Tests batched writes and the results that their tickets get.
 @Suite("Writing in batches")
 struct StorageWriterTests {
-    @Test("a ticket is told when its changes are stored")
+    @Test("a ticket succeeds once its changes are stored")
     func ticket() async throws {
         try await WriterBench.run { bench async throws in
             bench.submit(1)
@@ -17,7 +17,7 @@ struct StorageWriterTests {
         }
     }
 
-    @Test("what comes during a write is written together")
+    @Test("submissions that arrive during a write are combined into the next one")
     func together() async throws {
         try await WriterBench.run { bench async throws in
             bench.storage.hold()
@@ -32,7 +32,7 @@ struct StorageWriterTests {
     }
 
     @Test(
-        "nobody is told that something is stored that is not",
+        "a failed write is reported to its ticket as a failure, and is retried",
         arguments: [StorageError.full(reason: "test"), .failed(reason: "test")]
     )
     func failure(error: StorageError) async throws {
@@ -50,7 +50,7 @@ struct StorageWriterTests {
         }
     }
 
-    @Test("what waits is written before the end")
+    @Test("pending changes are written before the writer finishes")
     func end() async throws {
         let bench = WriterBench(.os)
         bench.submit(1)
@@ -61,7 +61,7 @@ struct StorageWriterTests {
         #expect(bench.storage.durableWrites == 0)
     }
 
-    @Test("a storage that fails does not keep the end waiting")
+    @Test("a failing storage does not prevent the writer from finishing")
     func endAfterFailure() async throws {
         let bench = WriterBench(.always)
         bench.storage.error = .full(reason: "test")
@@ -71,7 +71,7 @@ struct StorageWriterTests {
         #expect(bench.storage.writes.isEmpty)
     }
 
-    @Test("an interval acknowledges first, and synchronises soon")
+    @Test("with interval sync, a write is acknowledged first and synced later")
     func interval() async throws {
         try await WriterBench.run(.interval(milliseconds: 1)) { bench async throws in
             bench.submit(1)

@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Queued messages and exchanges under way that a later broker goes on with, and what waits until they are stored.
+/// Tests that queued and in-flight messages survive a restart, and which packets wait until they are stored.
 @Suite("Stored messages")
 struct StoredMessageTests {
     private func configuration(_ storage: any Storage, shards: Int = 3) -> BrokerConfiguration {
@@ -24,7 +24,7 @@ struct StoredMessageTests {
         try await client.disconnect()
     }
 
-    /// Takes messages up to one and finishes their exchanges, which may overlap.
+    /// Receives messages up to the payload `last` and completes their exchanges, which may overlap.
     private func takeAll(_ client: TestClient, upTo last: String) async throws -> [String] {
         var payloads: [String] = []
         var unfinished = 0
@@ -45,9 +45,10 @@ struct StoredMessageTests {
         return payloads
     }
 
-    // MARK: The next broker
+    // MARK: Restarts
 
-    @Test("at QoS 0 only what is wanted waits for a client that is away", arguments: [false, true])
+    @Test(
+        "QoS 0 messages are queued and stored for an offline client only if that is enabled", arguments: [false, true])
     func atMostOnce(isWanted: Bool) async throws {
         let storage = MemoryStorage()
         var configuration = self.configuration(storage)
@@ -74,7 +75,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("queued messages are there again, in order, with all their properties")
+    @Test("queued messages survive a restart in order, with their properties")
     func queue() async throws {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test { $0.storage = .directory(directory) }
@@ -98,7 +99,7 @@ struct StoredMessageTests {
                 try await client.send(.ack(Ack(.pubAck, packetID: first.packetID)))
                 let payloads = try await self.takeAll(client, upTo: "19")
                 #expect(payloads == (1..<20).map { "\($0)" })
-                // What is published now comes behind.
+                // New messages follow the restored ones.
                 try await broker.connect("p").publish("t", "new")
                 try await client.expectMessage("t", "new")
                 try await client.expectNothing()
@@ -110,7 +111,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a QoS 2 message that was sent is sent again under its identifier")
+    @Test("after a restart, a QoS 2 message in flight is retransmitted with the same identifier")
     func sentExactlyOnce() async throws {
         let storage = MemoryStorage()
         var identifier: UInt16 = 0
@@ -128,7 +129,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a QoS 2 message that was received is released, and not sent again")
+    @Test("after a restart, a QoS 2 message that got PUBREC is released instead of retransmitted")
     func receivedExactlyOnce() async throws {
         let storage = MemoryStorage()
         var identifier: UInt16 = 0
@@ -153,7 +154,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a QoS 2 message that was taken is not taken again")
+    @Test("a QoS 2 message that a publisher resends after a restart is not delivered twice")
     func takenExactlyOnce() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -175,7 +176,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a shared message goes to another member, also after the next start")
+    @Test("after a restart, a shared message goes to another member when its session ends")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -193,7 +194,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a message for many is stored once a shard")
+    @Test("a message for many sessions is stored once per shard")
     func storedOnce() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -221,7 +222,7 @@ struct StoredMessageTests {
     // MARK: Acknowledgements
 
     @Test(
-        "a message is acknowledged when it is stored, wherever its receiver is",
+        "a message is acknowledged once it is stored, whichever shards its receivers are on",
         arguments: [1, 3],
         [QoS.atLeastOnce, .exactlyOnce]
     )
@@ -239,7 +240,7 @@ struct StoredMessageTests {
             try await publisher.expect(.ack(Ack(qos == .atLeastOnce ? .pubAck : .pubRec, packetID: 1)))
             #expect(try await storage.inner.all(.deliveries).count == 6)
             #expect(try await storage.inner.all(.receipts).count == (qos == .atLeastOnce ? 0 : 1))
-            // The note that it was taken and the deliveries are one step.
+            // The deliveries of all shards are stored in a single write.
             let writes = storage.writes.filter { write in
                 write.contains { change in
                     if case .put(.delivery) = change { true } else { false }
@@ -249,7 +250,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a message for very many is acknowledged when all have it")
+    @Test("a large fan-out is acknowledged only once all its deliveries are stored")
     func veryMany() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -260,14 +261,14 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("a receiver without a kept session is not waited for")
+    @Test("a message for a clean session does not wait for storage")
     func withoutSession() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let client = try await broker.connect("c")
             try await client.subscribe("t", .exactlyOnce)
             let publisher = try await broker.connect("p")
-            // A start writes who the node is, and then that it has the sessions.
+            // At startup, the broker writes its identity and then records that it has loaded the sessions.
             #expect(try await eventually { storage.writes.count == 2 })
             storage.hold()
             for qos in [QoS.atLeastOnce, .exactlyOnce] {
@@ -278,7 +279,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("QoS 2 is sent when it is stored, and QoS 1 at once")
+    @Test("a QoS 2 message is sent once it is stored, and a QoS 1 message immediately")
     func sending() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
@@ -296,14 +297,14 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("what is delivered before it is written is never written")
+    @Test("a message that is delivered before the next write is never written")
     func delivered() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: 1)) { broker async throws in
             let client = try await broker.connect("c", keeps: true)
             try await client.subscribe("t")
             let publisher = try await broker.connect("p")
-            // Something else is being written.
+            // Block the writer with an unrelated write.
             storage.hold()
             try await publisher.send(.message("r", "x", .atLeastOnce, retain: true, id: 1))
             #expect(try await eventually { storage.heldCount == 1 })
@@ -318,7 +319,7 @@ struct StoredMessageTests {
         }
     }
 
-    @Test("PUBCOMP waits until the identifier is forgotten")
+    @Test("PUBCOMP waits until the receipt is deleted from storage")
     func pubComp() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -6,8 +6,8 @@ import Testing
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// QoS 2 messages that a broker has taken, and whose publishers send them again after its end.
-@Suite("QoS 2 messages that are sent again to the next broker")
+/// Tests QoS 2 messages that a broker has accepted, and that their publishers resend after it has crashed.
+@Suite("QoS 2 messages that are resent after a restart")
 struct StoredReceiptTests {
     private func configuration(_ storage: any Storage) -> BrokerConfiguration {
         .test {
@@ -16,7 +16,7 @@ struct StoredReceiptTests {
         }
     }
 
-    /// What a broker that is killed now leaves behind.
+    /// A snapshot of the storage, as a crash would leave it.
     private func left(by storage: MemoryStorage) async throws -> MemoryStorage {
         var all: [StoredValue] = []
         for table in StorageTable.allCases { all += try await storage.all(table) }
@@ -34,7 +34,7 @@ struct StoredReceiptTests {
 
     private func answer(_ packetID: UInt16) -> Packet { .ack(Ack(.pubRec, packetID: packetID)) }
 
-    @Test("what peers had not confirmed is sent to them again, and to nobody here")
+    @Test("a resent message that peers had not confirmed goes to them again, but not to local subscribers")
     func unconfirmed() async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
@@ -63,7 +63,7 @@ struct StoredReceiptTests {
             try await publisher.expectNothing()
             try await peer.confirm(3)
             for id in 1...3 as ClosedRange<UInt16> { try await publisher.expect(self.answer(id)) }
-            // Now this broker knows.
+            // The peer has now confirmed the message, so another repetition is not forwarded.
             try await publisher.send(.message("t", "1", .exactlyOnce, dup: true, id: 1))
             try await publisher.expect(self.answer(1))
             #expect(try await peer.records().count == 3)
@@ -73,7 +73,9 @@ struct StoredReceiptTests {
         }
     }
 
-    @Test("what peers have while the client is away is not sent to them again", arguments: [false, true])
+    @Test(
+        "a resent message is not forwarded again if peers confirmed it while its client was offline",
+        arguments: [false, true])
     func clientAway(isLate: Bool) async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
@@ -101,7 +103,7 @@ struct StoredReceiptTests {
             try await publisher.send(.message("t", "x", .exactlyOnce, dup: true, id: 7))
             try await publisher.expect(self.answer(7))
             #expect(try await peer.records().isEmpty)
-            // Of the next one it is not known.
+            // A new receipt removes the mark (identifier 0) which says that peers have all the messages.
             try await publisher.send(.message("t", "y", .exactlyOnce, id: 8))
             try await publisher.expect(self.answer(8))
             #expect(try await self.receipts(left) == [7, 8])
@@ -113,7 +115,7 @@ struct StoredReceiptTests {
         }
     }
 
-    @Test("subscribers elsewhere hear of a retained message again, and one member of a group")
+    @Test("a resent message goes again to remote share groups, and as retained only if it is still current")
     func retained() async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
@@ -143,14 +145,14 @@ struct StoredReceiptTests {
             }
             let records = try await peer.records()
             #expect(records.map(\.topic) == ["t", "r", "old"])
-            // The member here that was connected has got its group's.
+            // The other group is omitted, because its connected local member already got the message.
             #expect(records.first?.groups == ["$share/there/t"])
             #expect(records.map(\.retain) == [false, true, false])
             #expect(records.map(\.hasStamp) == [false, true, false])
         }
     }
 
-    @Test("a session goes to another node with receipts of messages that peers have")
+    @Test("a session is captured for migration only after peers have confirmed its QoS 2 messages")
     func movedSession() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
@@ -173,7 +175,7 @@ struct StoredReceiptTests {
         }
     }
 
-    @Test("the next node takes a repeated message itself if peers may not have it")
+    @Test("a session image omits unconfirmed receipts, so that the destination publishes a resent message")
     func nextNode() {
         var state = SessionState()
         for id in 1...3 as ClosedRange<UInt16> { _ = state.received.insert(id) }

@@ -2,8 +2,8 @@ import Testing
 
 @testable import LocalBroker
 
-/// What shards hand in together is stored together.
-@Suite("What shards store together")
+/// Tests that the submissions of several shards which form a group are written together.
+@Suite("Groups of submissions from several shards")
 struct SubmissionQueueTests {
     private func submission(_ number: UInt64, _ groups: StorageGroup...) -> StorageSubmission {
         StorageSubmission(
@@ -21,7 +21,7 @@ struct SubmissionQueueTests {
         submissions.flatMap(\.tickets).map(\.number)
     }
 
-    @Test("what is in no group does not wait")
+    @Test("a submission without a group is released at once")
     func withoutGroup() {
         var queue = SubmissionQueue(shards: 2)
         #expect(self.numbers(queue.add(self.submission(1), from: 0)) == [1])
@@ -101,7 +101,7 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(5), from: 0)) == [5])
     }
 
-    @Test("groups that cross each other do not wait for ever")
+    @Test("groups that shards submit in opposite orders do not deadlock")
     func crossing() {
         var queue = SubmissionQueue(shards: 2)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)

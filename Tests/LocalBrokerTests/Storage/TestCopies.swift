@@ -4,14 +4,14 @@ import TestSupport
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Copies into a storage of its own, as soon as a test lets it.
+/// A replica in memory, whose confirmations and page requests the test controls.
 final class TestCopies: StorageCopies {
     private struct State {
         var isHeld = false
         var held: [@Sendable (Bool) -> Void] = []
         var batches: [StoredBatch] = []
         var wanted: StorageRead?
-        /// What is wanted after `goOn`.
+        /// The page to request after `goOn`.
         var next: StorageRead?
         var pageCount = 0
     }
@@ -20,22 +20,22 @@ final class TestCopies: StorageCopies {
     private let store = MemoryStorage()
     private let state: Mutex<State>
 
-    /// - Parameter pageOf: how many values of a page it wants at a time; nil for no pages.
+    /// - Parameter pageOf: the number of values to request per page, or nil to request no pages.
     init(pageOf countMax: Int? = nil) {
         self.state = Mutex(State(wanted: countMax.map { StorageRead(table: .settings, after: nil, limit: $0) }))
     }
 
     var batches: [StoredBatch] { self.state.withLock { $0.batches } }
     var pageCount: Int { self.state.withLock { $0.pageCount } }
-    /// It has had the last page.
+    /// Whether the last page has arrived.
     var isFilled: Bool { self.state.withLock { $0.wanted == nil && $0.next == nil } }
 
-    /// From now on it confirms nothing.
+    /// Withholds confirmations until `letGo` is called.
     func hold() {
         self.state.withLock { $0.isHeld = true }
     }
 
-    /// - Parameter isCopied: false if what was held has no copy.
+    /// - Parameter isCopied: false to report that the held batches were not replicated.
     func letGo(isCopied: Bool = true) {
         let held = self.state.withLock { state in
             state.isHeld = false
@@ -45,7 +45,7 @@ final class TestCopies: StorageCopies {
         for copied in held { copied(isCopied) }
     }
 
-    /// Wants the next page, when the writer asks.
+    /// Requests the next page the next time that the writer asks.
     func goOn() {
         self.state.withLock { state in
             guard let next = state.next.take() else { return }
@@ -53,7 +53,7 @@ final class TestCopies: StorageCopies {
         }
     }
 
-    /// Whether it has all that is to be copied of a storage, and nothing else.
+    /// Whether the replica holds exactly the replicated values of `storage`.
     func isCopy(of storage: any Storage) async throws -> Bool {
         for table in StorageTable.allCases {
             let values = try await storage.all(table).filter(\.key.isCopied)
@@ -86,7 +86,7 @@ final class TestCopies: StorageCopies {
                 isEnd = next == nil
                 read.table = next ?? read.table
             }
-            // An empty table is no page.
+            // An empty table does not count as a page.
             guard isEnd || !values.isEmpty else {
                 state.wanted = read
                 return
@@ -105,7 +105,8 @@ final class TestCopies: StorageCopies {
     }
 }
 
-/// Seeded changes as shards submit them: messages come and go, sessions end with some of theirs.
+/// Generates seeded changes as shards submit them. Messages are queued and delivered, and sessions end with messages
+/// still queued.
 struct RandomJournal {
     private static let tables: [StorageTable] = [.settings, .sessions, .subscriptions, .receipts, .wills, .retained]
 
@@ -113,7 +114,7 @@ struct RandomJournal {
     private var lastMessage: UInt64 = 0
     private var lastSession: UInt64 = 13
     private var sessions: [UInt64] = [10, 11, 12, 13]
-    /// The messages that wait for each session, in order.
+    /// The queued messages of each session, in order.
     private var waiting: [UInt64: [UInt64]] = [:]
 
     init(seed: UInt64) {
@@ -150,7 +151,7 @@ struct RandomJournal {
         return sessions.map { .enqueue(.test(session: $0, message: self.lastMessage), record: record) }
     }
 
-    /// Ends a session, and begins another one. Of some of its messages only the storage knows.
+    /// Ends a session and starts another. Some of the ended session's messages may be only in storage.
     private mutating func end(_ index: Int) -> [JournalEntry] {
         let session = self.sessions[index]
         self.lastSession += 1

@@ -13,7 +13,7 @@ struct WriteScheduleTests {
         return [StorageSubmission(entries: Array(repeating: entry, count: count), urgency: urgency)]
     }
 
-    @Test("only the first lazy submission sets a deadline, and a lone message takes them along")
+    @Test("only the first lazy submission sets a deadline, and the next message's write includes all of them")
     func lazyChanges() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == self.time(201))
@@ -25,7 +25,7 @@ struct WriteScheduleTests {
         #expect(schedule.nextCheck(now: self.time(3)) == nil)
     }
 
-    @Test("background changes wait longest, and any other write takes them along")
+    @Test("background changes have the longest deadline, and any other write includes them")
     func backgroundChanges() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.background), now: self.time(1)) == self.time(901))

@@ -4,7 +4,7 @@ import Synchronization
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// A writer at work, and what its tickets were told.
+/// Runs a storage writer, and records the results of its tickets.
 final class WriterBench: Sendable {
     let storage = FaultyStorage()
     let writer: StorageWriter
@@ -37,7 +37,7 @@ final class WriterBench: Sendable {
         }
     }
 
-    /// Submits some changes with a ticket; a receipt if there are none.
+    /// Submits entries with a ticket. If there are none, it submits a receipt.
     func submit(_ number: UInt64, _ entries: [JournalEntry] = [], reads: [TailRead] = []) {
         let receipt = JournalEntry.put(.receipt(Stored.Receipt(session: 1, packetID: UInt16(number))))
         let ticket = StorageWriter.Ticket(shard: 0, number: number)

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Load averages")
 struct LoadAverageTests {
-    @Test("a steady rate is reached from below, and stays")
+    @Test("the average converges on a steady rate from below")
     func steady() {
         var average = LoadAverage(windowSeconds: 60)
         var last = 0.0
@@ -16,7 +16,7 @@ struct LoadAverageTests {
         #expect(abs(average.perMinute - 300) < 0.01)
     }
 
-    @Test("after one window of silence about a third is left", arguments: [60.0, 300, 900])
+    @Test("the average decays to 1/e after one idle window", arguments: [60.0, 300, 900])
     func decay(window: Double) {
         var average = LoadAverage(windowSeconds: window)
         average.add(1_000_000, in: 1e9 * window)

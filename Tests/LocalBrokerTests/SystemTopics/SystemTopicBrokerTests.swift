@@ -8,7 +8,7 @@ import Testing
 
 @Suite("$SYS of a running broker")
 struct SystemTopicBrokerTests {
-    /// The payloads that a new subscription to a filter gets, by topic, until one topic has come.
+    /// Subscribes to a filter and collects the messages by topic, until the topic `last` arrives.
     private static func values(
         _ client: TestClient,
         _ filter: String,
@@ -23,7 +23,7 @@ struct SystemTopicBrokerTests {
         return values
     }
 
-    @Test("the first client finds them retained, at QoS 0")
+    @Test("the first client receives the $SYS values as retained QoS 0 messages")
     func retained() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
@@ -35,7 +35,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("a filter that begins with a wildcard does not find them")
+    @Test("a filter that begins with a wildcard does not match $SYS topics")
     func hidden() async throws {
         try await TestBroker.run(.test { $0.systemIntervalSeconds = 1 }) { broker in
             let client = try await broker.connect("a")
@@ -48,7 +48,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("they are brought up to date at the interval, and only for this node's clients")
+    @Test("$SYS values are updated at each interval and are not sent to peers")
     func updates() async throws {
         try await TestBroker.run(.test { $0.systemIntervalSeconds = 1 }) { broker in
             let peer = try await broker.attachPeer("other")
@@ -65,7 +65,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("a peer cannot put values of its own there")
+    @Test("a peer cannot overwrite this node's $SYS values")
     func peer() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("other")
@@ -86,7 +86,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("figures of others are there for the first client, and are asked for at each interval")
+    @Test("added statistics are available to the first client and are polled at each interval")
     func others() async throws {
         let inner = try await Broker.make(configuration: .test { $0.systemIntervalSeconds = 1 })
         let asked = Atomic<Int>(0)
@@ -134,7 +134,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("sessions are counted a part at a time, all of them")
+    @Test("many sessions are counted in batches, and none is missed")
     func manySessions() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
             let shard = try #require(broker.broker.shards.first)
@@ -162,7 +162,7 @@ struct SystemTopicBrokerTests {
         }
     }
 
-    @Test("a session that its client does not come back for is counted as expired")
+    @Test("a session whose client does not return in time is counted as expired")
     func expired() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.sessionExpiryInterval = 1 }

@@ -9,7 +9,7 @@ struct SystemTopicsTests {
         messages.last { $0.topic == "$SYS/broker/" + name }?.payload
     }
 
-    @Test("at first every topic has a value, each once")
+    @Test("the first update has one value for every topic")
     func first() {
         var topics = SystemTopics()
         var status = BrokerStatus()
@@ -22,7 +22,7 @@ struct SystemTopicsTests {
         #expect(Self.value("load/bytes/sent/15min", in: messages) == "0.00")
     }
 
-    @Test("later only what has changed is published")
+    @Test("later updates contain only changed values")
     func changes() {
         var topics = SystemTopics()
         var status = BrokerStatus()
@@ -35,7 +35,7 @@ struct SystemTopicsTests {
         #expect(names == ["uptime", "retained messages/count", "messages/stored", "store/messages/count"])
     }
 
-    @Test("figures of others are published with the broker's own, when they have changed")
+    @Test("added statistics are published with the broker's own, and again only when they change")
     func others() {
         var topics = SystemTopics()
         let status = BrokerStatus()
@@ -62,7 +62,7 @@ struct SystemTopicsTests {
         #expect(Self.value("clients/active", in: empty) == "1")
     }
 
-    @Test("the load is that of a minute, also where less has passed")
+    @Test("load averages are rates per minute, even before a full window has passed")
     func load() {
         var topics = SystemTopics()
         var status = BrokerStatus()
@@ -70,14 +70,14 @@ struct SystemTopicsTests {
         status.statistics.messagesReceived = 600
         status.statistics.droppedSlowConsumer = 60
         let messages = topics.onStatus(status, now: .uptimeNanoseconds(60_000_000_000))
-        // 600 a minute, weighed with 1 - 1/e.
+        // 600 a minute, weighted by 1 - 1/e.
         #expect(Self.value("load/publish/received/1min", in: messages) == "379.27")
         #expect(Self.value("load/publish/dropped/1min", in: messages) == "37.93")
         #expect(Self.value("load/publish/sent/1min", in: messages) == nil)
     }
 
     @Test(
-        "averages have two places behind the point",
+        "averages are formatted with two decimal places",
         arguments: [(0, "0.00"), (0.004, "0.00"), (1.005e6, "1005000.00"), (12.349, "12.35"), (3.5, "3.50")]
     )
     func decimal(value: Double, text: String) {

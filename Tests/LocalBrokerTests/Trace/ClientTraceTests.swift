@@ -11,7 +11,7 @@ struct ClientTraceTests {
         TracedPacket(time: 0, direction: .toClient, type: "PUBLISH", size: size)
     }
 
-    @Test("more packets than anybody reads are counted, and the order is kept")
+    @Test("packets beyond the rate limit are counted as missed, and the others stay in order")
     func bounds() {
         let start = NIODeadline.uptimeNanoseconds(10_000_000_000)
         let trace = ClientTrace(now: start)
@@ -25,7 +25,7 @@ struct ClientTraceTests {
         #expect(trace.isWanted(now: start + .seconds(14)) && !trace.isWanted(now: start + .seconds(16)))
     }
 
-    @Test("only few clients are traced at a time, and a trace that nobody reads makes room")
+    @Test("the number of traces is limited, and an unread trace is evicted for a new one")
     func few() {
         let start = NIODeadline.uptimeNanoseconds(10_000_000_000)
         let traces = ClientTraces()
@@ -35,7 +35,7 @@ struct ClientTraceTests {
         #expect(traces.open(ClientID(text: "x"), now: start + ClientTrace.patience)?.isNew == true)
     }
 
-    @Test("what a client sends and gets is told from the first question on, also after it has connected again")
+    @Test("a trace records packets in both directions from the first request on, even across a reconnect")
     func packets() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("c", keeps: true)

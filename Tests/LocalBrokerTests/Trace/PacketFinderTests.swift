@@ -13,7 +13,7 @@ struct PacketFinderTests {
         return Array(buffer: buffer)
     }
 
-    @Test("they are found in whatever parts they come", arguments: 0..<20 as Range<UInt64>)
+    @Test("packets are found however the stream is split", arguments: 0..<20 as Range<UInt64>)
     func parts(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let sizes = (0..<30).map { _ in [0, 1, 120, 130, 4090, 4096, 5000, 20_000].randomElement(using: &random) ?? 0 }
@@ -36,7 +36,7 @@ struct PacketFinderTests {
         #expect(found.map(\.bytes) == expected.map { Array($0.prefix(PacketFinder.keptBytes)) })
     }
 
-    @Test("a length that cannot be ends the search")
+    @Test("an invalid remaining length ends the search")
     func nonsense() {
         var finder = PacketFinder()
         var count = 0
@@ -45,7 +45,7 @@ struct PacketFinderTests {
         #expect(count == 0)
     }
 
-    @Test("topics are told also where an alias stands for them, payloads as far as they are short")
+    @Test("a traced PUBLISH shows the topic behind its alias, and a truncated payload")
     func publishes() throws {
         let long = ByteBuffer(repeating: 65, count: 1000)
         var first = Publish(topic: "plant/1", payload: long, qos: .atLeastOnce, packetID: 9)

@@ -5,14 +5,14 @@ import Testing
 
 @testable import LocalBroker
 
-/// The test plays the cluster. All wills belong to one client.
+/// The test acts as the cluster. All wills belong to one client.
 @Suite("Superseded wills")
 struct WillOrderingTests {
     private static func connection(_ epoch: UInt64) -> AcceptedConnection {
         AcceptedConnection(client: 1, epoch: epoch)
     }
 
-    /// On the link loop.
+    /// Must be called on the link loop.
     private static func receiveWill(_ epoch: UInt64, from peer: TestPeer) {
         var records = ByteBuffer()
         withMessage(topic: "t", payload: "will \(epoch)") { (message: MessageView) -> Void in

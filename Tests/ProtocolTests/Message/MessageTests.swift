@@ -4,13 +4,13 @@ import Testing
 
 @Suite("Messages")
 struct MessageTests {
-    @Test("one takes 56 bytes, so that a buffer of many is cheap")
+    @Test("a message takes 56 bytes, so that a buffer of many is cheap")
     func size() {
         #expect(MemoryLayout<Message>.size <= 56)
         #expect(MemoryLayout<Message>.stride == 56)
     }
 
-    @Test("a text or bytes as the payload, at QoS 0 and not retained if nothing is said")
+    @Test("a message has a text or binary payload, and defaults to QoS 0 and not retained")
     func payload() {
         let text = Message("a/b", "größer")
         #expect(text.topic == "a/b" && text.text == "größer" && text.qos == .atMostOnce && !text.retain)
@@ -31,7 +31,7 @@ struct MessageTests {
         #expect(second.properties.contentType == "text/html" && second[userProperty: "a"] == "b")
     }
 
-    @Test("messages are equal by what they say, also if properties came and went")
+    @Test("messages compare by value, even after properties were set and cleared")
     func equality() {
         var first = Message("t", "x")
         var second = first
@@ -44,7 +44,7 @@ struct MessageTests {
         #expect(first.properties.isEmpty)
     }
 
-    @Test("a user property is set in the place of the first of its name, and all of them are removed by nil")
+    @Test("setting a user property replaces all of that name at the first position, and nil removes them")
     func userProperties() {
         var message = Message("t", "x")
         message.properties.userProperties = [

@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// Bytes from hexadecimal digits; blanks are for the reader.
+/// Parses hexadecimal digits, ignoring spaces and newlines.
 func bytes(_ hex: String) -> [UInt8] {
     let digits = hex.utf8.filter { $0 != UInt8(ascii: " ") && $0 != UInt8(ascii: "\n") }
     return stride(from: 0, to: digits.count, by: 2).map { index in
@@ -45,7 +45,7 @@ func decode(
     return try PacketDecoder.decode(frame, in: input.span.bytes, version: version, from: sender)
 }
 
-/// What a mistake in the packet makes the decoder throw.
+/// The error that decoding the packet throws, if any.
 func mistake(_ hex: String, _ version: ProtocolVersion, from sender: Sender = .client) -> ProtocolError? {
     outcome { () throws(ProtocolError) in try decode(bytes(hex), version, from: sender) }.error
 }

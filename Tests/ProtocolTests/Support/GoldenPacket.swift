@@ -354,7 +354,7 @@ func properties(_ set: (inout Properties) -> Void) -> Properties {
     return properties
 }
 
-/// What an answer says beside its reason code.
+/// A reason string and a user property, as a response carries them alongside its reason code.
 func outcomeProperties(_ reason: String) -> Properties {
     properties {
         $0.reasonString = reason

@@ -1,15 +1,15 @@
 import NIOCore
 import Protocol
 
-/// What has to hold for any input whatever, beside not crashing.
+/// Properties that the decoder must satisfy for any input, besides not crashing.
 enum Invariants {
-    /// The first rule that is broken by how the decoder treats the input, `nil` if none is.
+    /// The first invariant that the decoder violates for this input, or `nil` if there is none.
     static func broken(by input: [UInt8], _ version: ProtocolVersion, from sender: Sender) -> String? {
         let alone = outcome { () throws(ProtocolError) in try decode(input, version, from: sender) }
         guard let frame = outcome({ () throws(ProtocolError) in try scan(input) }).value ?? nil else { return nil }
         if frame.end > input.count || frame.bodyStart > frame.end { return "frame leaves the input" }
 
-        // What stands before and behind a packet must not change what is read.
+        // The bytes before and after a packet must not change the result.
         let padded = [0xFF, 0x23, 0x2B] + input[frame.start..<frame.end] + [0xFF, 0x00, 0x7F, 0x2F, 0xFF]
         let amid = outcome { () throws(ProtocolError) in
             try scan(padded, from: 3).map { frame throws(ProtocolError) in
@@ -28,7 +28,7 @@ enum Invariants {
         return Self.broken(by: packet, version, sender, as: input, frame)
     }
 
-    /// A packet that was read can be written, and reads the same again.
+    /// Checks that a decoded packet survives a round trip, and that the view of a PUBLISH agrees with it.
     private static func broken(
         by packet: Packet,
         _ version: ProtocolVersion,

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import TestSupport
 
-/// Makes legal packets of any kind, version and sender.
+/// Generates valid packets of any type, version and sender.
 struct PacketGenerator {
     var random: SplitMix64
 
@@ -239,7 +239,7 @@ struct PacketGenerator {
 
     mutating func flip() -> Bool { Bool.random(using: &self.random) }
 
-    /// True so many times of 256.
+    /// Returns true with a probability of `times` in 256.
     mutating func chance(_ times: UInt8) -> Bool {
         let byte: UInt8 = self.number()
         return byte < times
@@ -266,7 +266,7 @@ struct PacketGenerator {
         return codes.randomElement(using: &self.random) ?? .success
     }
 
-    /// So many characters, mostly ASCII, never U+0000.
+    /// A random string with a length in `count`. It is mostly ASCII and never contains U+0000.
     private mutating func text(_ count: ClosedRange<Int>) -> String {
         var text = String.UnicodeScalarView()
         for _ in 0..<Int.random(in: count, using: &self.random) {
