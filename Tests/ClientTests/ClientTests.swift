@@ -204,7 +204,7 @@ struct ClientTests {
         }
     }
 
-    @Test("the client queues QoS 1 messages while offline, and publishes once a server appears")
+    @Test("an offline client queues QoS 1 and refuses QoS 0, and publishes once a server appears")
     func offline() async throws {
         // No other test uses this address, so the port stays free between the two servers.
         let host = "127.0.0.77"

@@ -8,8 +8,8 @@ import Testing
 @testable import Dunlin
 @testable import node
 
-/// Settings and keys, saved as people save them.
-@Suite("Settings and cluster keys as people save them")
+/// Tests the encodings and line ends with which editors save files.
+@Suite("Settings and cluster keys in different file encodings")
 struct SavedFileTests {
     struct Form: Sendable, CustomTestStringConvertible {
         var testDescription: String
@@ -47,7 +47,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("settings", arguments: forms)
+    @Test("a settings file is read in every encoding and with any line ends", arguments: forms)
     func settings(form: Form) async throws {
         try await Self.withFile(form.bytes("name: first\n# Grüße\nmqtt:\n  port: \"1893\"\ndata: /srv/Büro\n")) {
             path in
@@ -64,7 +64,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("cluster keys, one a line and as an array", arguments: forms)
+    @Test("a key file in either format is read in every encoding and with any line ends", arguments: forms)
     func keys(form: Form) async throws {
         let keys = [KeyRing.Key.random(), KeyRing.Key.random()]
         let texts = keys.map(\.base64)
@@ -76,7 +76,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("a comment that is not UTF-8 is the same after a change of the keys")
+    @Test("a comment that is not UTF-8 survives a change of the keys")
     func comment() async throws {
         let keys = [KeyRing.Key.random(), KeyRing.Key.random()]
         let comment: [UInt8] = [0x23, 0x20, 0x42, 0xFC, 0x72, 0x6F, 0x0A]
@@ -87,7 +87,7 @@ struct SavedFileTests {
         }
     }
 
-    @Test("variables are read as an env file from Windows leaves them, with its byte order mark and line ends")
+    @Test("variables from a Windows env file are read despite its byte order mark and line ends")
     func variable() throws {
         let catalogue = try SettingCatalogue.standard.get()
         let layer = EnvironmentSettings.read(["\u{FEFF}DUNLIN_MQTT_PORT": "1893\r", "DUNLIN_NAME": "\r"], catalogue)

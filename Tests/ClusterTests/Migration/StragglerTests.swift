@@ -302,7 +302,7 @@ struct StragglerTests {
     }
 
     @Test(
-        "the source awaits the lagging peers' list from a briefly absent destination, but not a restarted one",
+        "the source waits for a returning destination to name the lagging peers, unless it has restarted",
         arguments: [true, false]
     )
     func newOwnerIsBack(isSameProcess: Bool) {
