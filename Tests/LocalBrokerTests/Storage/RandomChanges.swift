@@ -3,7 +3,7 @@ import TestSupport
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// Seeded writes to all tables, with so few keys that they meet.
+/// Generates seeded writes to all tables, with so few keys that they often collide.
 struct RandomChanges {
     var random: SplitMix64
     private var lastMessage: UInt64 = 0
@@ -33,13 +33,13 @@ struct RandomChanges {
         return changes
     }
 
-    /// Most messages have a higher number than all before.
+    /// A random key. Most message keys are higher than all earlier ones.
     mutating func key(of table: StorageTable) -> StorageKey {
         let session = self.number(1...5)
         let text = Array(String(self.number(0...300), radix: 2).utf8)
         switch table {
         case .settings:
-            // Half of them are copied to other nodes.
+            // Half of the settings are replicated.
             return .setting((self.number(0...1) == 0 ? PeerPosition.settingPrefix : "") + "\(self.number(0...300))")
         case .sessions: return .session(session)
         case .subscriptions: return .subscription(session: session, filter: text)
@@ -87,7 +87,7 @@ struct RandomChanges {
     }
 }
 
-/// What a storage has after some changes, in the simplest form: each question looks at all values.
+/// A reference model of a storage. Each read scans all values.
 struct PlainStorage {
     private var values: [StorageKey: StoredValue] = [:]
 

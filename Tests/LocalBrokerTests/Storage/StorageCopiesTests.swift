@@ -267,7 +267,7 @@ struct StorageCopiesTests {
             #expect(copies.pageCount > 10)
             bench.submit(number + 1, journal.next(50))
             #expect(try await eventually { bench.answers(to: number + 1) == [true] })
-            // The tails of ended sessions may still be being deleted.
+            // Deleting the tails of ended sessions may not have finished yet.
             #expect(try await eventually { try await copies.isCopy(of: bench.storage) })
         }
     }

@@ -268,7 +268,7 @@ struct StoredMessageTests {
             let client = try await broker.connect("c")
             try await client.subscribe("t", .exactlyOnce)
             let publisher = try await broker.connect("p")
-            // At startup, the broker writes its identity and then records that it has loaded the sessions.
+            // At startup, the broker writes its identity and then records that this process holds the sessions.
             #expect(try await eventually { storage.writes.count == 2 })
             storage.hold()
             for qos in [QoS.atLeastOnce, .exactlyOnce] {
