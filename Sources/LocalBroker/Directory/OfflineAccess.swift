@@ -10,7 +10,8 @@ struct OfflineAccess: Sendable {
     private let access: AccessControl
     /// The directory when the replica was promoted; nil for a node's own sessions.
     ///
-    /// Nothing sweeps a promoted replica. But it gains no sessions, so every later deletion applies to all that it has.
+    /// A promoted replica is never swept. It gains no new sessions, so every later deletion applies to all its
+    /// sessions.
     private let atPromotion: Directory?
     /// When the replica last heard from its primary. Deletions since then apply too.
     private let lastContact: NIODeadline
@@ -33,7 +34,8 @@ struct OfflineAccess: Sendable {
         return earlier.isDeleted || earlier.deletionStamp < account.deletionStamp
     }
 
-    /// False if the owner's current rights forbid a will's topic, whatever its listener and credentials were.
+    /// Returns false if the owner's current permissions forbid a will's topic, regardless of its listener and
+    /// credentials.
     func allowsWill(to topic: [UInt8], of owner: Owner) -> Bool {
         let user: String? = owner.userName?.text
         guard !owner.clientID.isBridge, self.access.directory.knowsRoles(of: user) else { return true }
@@ -59,7 +61,7 @@ extension Shard {
         self.shared.configuration.standsIn?.access ?? OfflineAccess(self.shared.access, isPromoted: false)
     }
 
-    /// Whether a will's owner has lost the right to publish it since connecting.
+    /// Whether a will's owner has lost the permission to publish it since connecting.
     func isRevoked(_ will: StoredWill, of owner: OfflineAccess.Owner) -> Bool {
         guard let access: OfflineAccess = self.offlineAccess else { return false }
         if access.isDeleted(owner.userName) { return true }

@@ -5,7 +5,8 @@ import Synchronization
 
 /// Counts and logs discarded messages. A node's broker shares it with the brokers of its promoted replicas.
 ///
-/// A client's first discard is logged at once, and further ones as a sum. The sums become rarer while they last.
+/// A client's first discard is logged at once, and later ones in summaries, at growing intervals while discards
+/// continue.
 package final class DiscardLog: Sendable {
     private struct State {
         var totals: [DiscardReason: UInt64] = [:]

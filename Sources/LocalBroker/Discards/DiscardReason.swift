@@ -12,7 +12,7 @@ package enum DiscardReason: String, CaseIterable, Sendable {
     case groupEnded = "group_ended"
     case deleted
 
-    /// Whether nobody has asked for the discard, so that it raises an alert.
+    /// Whether the discard was unintended, and therefore raises an alert.
     package var isLoss: Bool { self == .queueFull || self == .tooLarge || self == .userChanged }
 
     package var explanation: String {

@@ -40,7 +40,8 @@ extension Shard {
         )
     }
 
-    /// A tail is not read just to count it, so it counts as jobs only if it can have nothing else.
+    /// Whether all the session's subscriptions are shared. Only then is its tail counted as jobs, because the tail is
+    /// not read just to count it.
     private static func hasOnlyJobs(_ session: Session) -> Bool {
         !session.state.shares.isEmpty && session.state.subscriptions.keys.allSatisfy { $0.isShared }
     }

@@ -1,14 +1,14 @@
 import Support
 import Synchronization
 
-/// What happens to a client, without what it has said of itself. For who notes it of each client: events cost too much for
-/// that.
+/// A change in a client's state, without the details of its CONNECT. It is cheaper than a `BrokerEvent`, so it can be
+/// recorded for every client.
 package enum ClientChange: Sendable {
     case connected
     case disconnected(ConnectionEnding)
     case sessionEnded(SessionEnding)
     case subscriptionRefused(filter: String)
-    /// Within a second.
+    /// The messages that were dropped during the last second.
     case dropped(DroppedMessages)
 
     /// One line for a log.
@@ -23,16 +23,17 @@ package enum ClientChange: Sendable {
     }
 }
 
-/// Not the function alone: each time that a generic type gives out a function, it is wrapped once more, and stays so.
+/// Wraps the closure in a struct. A bare closure gains another reabstraction thunk each time a generic container hands
+/// it out, and the thunks accumulate.
 struct ClientChangeHandler: Sendable {
     let body: @Sendable (String, ClientChange) -> Void
 }
 
 extension Broker {
-    /// Tells of each client's changes from now on, one after the other. The function must return at once, as the broker waits
+    /// Calls `body` for every future change, in order for each client. It must return at once, because the broker waits
     /// for it.
     ///
-    /// - Parameter body: gets the client identifier too.
+    /// - Parameter body: receives the client identifier and the change.
     package func onClientChange(_ body: @escaping @Sendable (String, ClientChange) -> Void) {
         self.shared.clientChanges.withLock { $0 = ClientChangeHandler(body: body) }
     }

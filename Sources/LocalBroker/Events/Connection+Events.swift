@@ -1,14 +1,14 @@
 import Protocol
 
-/// What the application hears of a client's connection.
+/// Reports a client's connection to the application.
 extension Connection {
-    /// The client has been told that it is connected.
+    /// Reports the connection, after CONNACK has been sent.
     func noteConnected() {
         self.core.onAnnounced()
         self.shard.tell(.connected, of: self.clientID)
         self.publishEvent(ending: nil)
         guard self.shard.notes([.connected, .disconnected]) else { return }
-        // Now all of its CONNECT is still known. The same object tells of its end.
+        // The whole CONNECT is still available now. The `disconnected` event reuses this object.
         let info = self.clientInfo()
         if self.shard.notes(.connected) { self.shard.note(.connected(info)) }
     }
@@ -27,7 +27,7 @@ extension Connection {
         self.shard.shared.clientEvents.publish(for: self, ending: ending)
     }
 
-    /// The client is not let in. Not told of one whose CONNECT cannot be read.
+    /// Reports that the client was refused, unless its CONNECT could not be parsed.
     func noteRefused(_ reason: ReasonCode, _ connect: Connect? = nil) {
         guard self.shard.notes(.refused), let connect = connect ?? self.login?.request.connect else { return }
         let info = ClientInfo(

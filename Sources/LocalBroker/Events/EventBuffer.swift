@@ -1,12 +1,12 @@
 import NIOCore
 import Protocol
 
-/// The events that wait for one reader, and where some are missing. A value without lock.
+/// One consumer's unread events, with the counts of dropped ones. It is not synchronized.
 struct EventBuffer {
     private let limits: FeedBuffer
     private var events = CircularBuffer<(event: BrokerEvent, bytes: Int)>(initialCapacity: 1)
     private var bytes = 0
-    /// Events lost before the first that waits, and behind the last.
+    /// The numbers of events dropped before the first buffered event and after the last one.
     private var lostBefore = 0
     private var lostBehind = 0
 
@@ -32,12 +32,12 @@ struct EventBuffer {
         self.bytes += size
     }
 
-    /// One event may always wait, however large it is.
+    /// An empty buffer accepts an event of any size.
     private func hasRoom(for size: Int) -> Bool {
         self.events.isEmpty || self.events.count < self.limits.count && self.bytes + size <= self.limits.bytes
     }
 
-    /// Takes the next event; nil if none waits.
+    /// Removes and returns the next event, or nil if there is none.
     mutating func next() -> BrokerEvent? {
         if self.lostBefore > 0 {
             defer { self.lostBefore = 0 }
@@ -54,10 +54,10 @@ struct EventBuffer {
 }
 
 extension BrokerEvent {
-    /// What an event takes beside its texts.
+    /// The size of an event without its strings and payload.
     private static let fixedBytes = 128
 
-    /// About how many bytes of memory it keeps.
+    /// The approximate memory that the event retains, in bytes.
     var memory: Int {
         let bytes =
             switch self {

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// What one reader gets. Shards add events to it and never wait; the reader takes them out. Safe on any thread.
+/// One consumer's queue of events. Shards add events without ever waiting. It is thread-safe.
 final class EventFeed: Sendable {
     private typealias Waiter = CheckedContinuation<BrokerEvent?, Never>
 
@@ -8,7 +8,7 @@ final class EventFeed: Sendable {
         var buffer: EventBuffer
         /// No more events will come.
         var isFinished = false
-        /// Tasks that wait for an event, the one that has waited longest first.
+        /// The tasks that are waiting for an event, oldest first.
         var waiting: [(number: UInt64, waiter: Waiter)] = []
         var lastNumber: UInt64 = 0
     }
@@ -21,7 +21,7 @@ final class EventFeed: Sendable {
         self.state = Mutex(State(buffer: EventBuffer(buffer)))
     }
 
-    /// Adds those of the events that the reader wants.
+    /// Adds the events whose kinds the consumer requested.
     func add(_ events: [BrokerEvent]) {
         let woken = self.state.withLock { state in
             var woken: [(Waiter, BrokerEvent)] = []
@@ -29,7 +29,7 @@ final class EventFeed: Sendable {
                 if state.waiting.isEmpty {
                     state.buffer.add(event)
                 } else {
-                    // Nothing is in the buffer while somebody waits.
+                    // The buffer is empty whenever a task is waiting.
                     woken.append((state.waiting.removeFirst().waiter, event))
                 }
             }
@@ -38,7 +38,7 @@ final class EventFeed: Sendable {
         for (waiter, event) in woken { waiter.resume(returning: event) }
     }
 
-    /// The reader gets what waits, and then the end.
+    /// Ends the feed. The consumer still receives the buffered events.
     func finish() {
         let waiting = self.state.withLock { state in
             state.isFinished = true
@@ -48,7 +48,7 @@ final class EventFeed: Sendable {
         for (_, waiter) in waiting { waiter.resume(returning: nil) }
     }
 
-    /// Takes an event that is there already.
+    /// Returns a buffered event without waiting.
     func take() -> BrokerEvent? { self.state.withLock { $0.buffer.next() } }
 
     /// The next event; nil after the last one, or if the task is cancelled.
@@ -72,7 +72,7 @@ final class EventFeed: Sendable {
     private func wait(_ number: UInt64, _ waiter: Waiter) {
         let answer: BrokerEvent?? = self.state.withLock { state in
             if let event = state.buffer.next() { return .some(event) }
-            // The task may have been cancelled before it could be found among those that wait.
+            // The cancellation handler may have run before the task was added to `waiting`.
             if state.isFinished || Task.isCancelled { return .some(nil) }
             state.waiting.append((number, waiter))
             return nil

@@ -1,6 +1,6 @@
 import Protocol
 
-// How much memory waiting events keep, without the few bytes that all have.
+// Estimates of the memory that buffered events retain, without their fixed overhead.
 
 extension ClientInfo {
     var memory: Int {
@@ -16,7 +16,7 @@ extension ClientInfo {
 }
 
 extension Properties {
-    /// Of those whose size others choose.
+    /// The size of the variable-length properties.
     var memory: Int {
         let texts: [String?] = [self.contentType, self.responseTopic, self.authenticationMethod]
         var bytes: Int = self.correlationData?.count ?? 0

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The readers of this node's events. Shared by all shards.
+/// The consumers of this node's events. Shared by all shards.
 final class EventReaders: Sendable {
     private struct State {
         var feeds: [EventFeed] = []
@@ -8,7 +8,7 @@ final class EventReaders: Sendable {
     }
 
     private let state = Mutex(State())
-    /// The kinds that somebody reads. This is all that an event costs which nobody does.
+    /// The kinds that have a consumer. Events of other kinds cost only a load of this value.
     private let wanted = Atomic<UInt32>(0)
 
     @inline(__always)
@@ -16,7 +16,7 @@ final class EventReaders: Sendable {
         self.wanted.load(ordering: .relaxed) & kinds.rawValue != 0
     }
 
-    /// Adds a reader, who gets what happens from now on.
+    /// Adds a consumer of future events.
     func open(_ kinds: BrokerEvent.Kinds, _ buffer: FeedBuffer) -> EventFeed {
         let feed = EventFeed(kinds, buffer)
         let isFinished = self.state.withLock { state in
@@ -28,7 +28,7 @@ final class EventReaders: Sendable {
         return feed
     }
 
-    /// The reader has gone.
+    /// Removes a consumer.
     func close(_ feed: EventFeed) {
         self.state.withLock { state in
             state.feeds.removeAll { $0 === feed }
@@ -41,12 +41,12 @@ final class EventReaders: Sendable {
         self.wanted.store(kinds.rawValue, ordering: .relaxed)
     }
 
-    /// Gives events to all who read them. Returns when they have them, so events that follow from these come later.
+    /// Adds events to every feed before returning, so that the events that they cause are ordered after them.
     func add(_ events: [BrokerEvent]) {
         for feed in self.state.withLock({ $0.feeds }) { feed.add(events) }
     }
 
-    /// The broker has stopped: nothing will happen any more.
+    /// Ends all feeds. Call it when the broker has stopped.
     func finish() {
         let feeds = self.state.withLock { state in
             state.isFinished = true

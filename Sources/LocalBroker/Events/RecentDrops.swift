@@ -1,7 +1,8 @@
 import NIOCore
 import Synchronization
 
-/// How many messages a client has lost lately, by cause. Told once a second, as each message may be lost by many clients.
+/// Counts a client's recently dropped messages by cause. They are reported once a second, because a single message may
+/// be dropped for many clients.
 struct RecentDrops {
     private var counts: [(cause: DroppedMessages.Cause, count: Int)] = []
     /// The messages with QoS 1 or 2 that are counted, but not yet attributed to the client.
@@ -23,7 +24,7 @@ struct RecentDrops {
 extension Shard {
     private static let dropsTime = TimeAmount.seconds(1)
 
-    /// Messages for a client were dropped.
+    /// Records that messages for a client were dropped.
     func noteDropped(_ count: Int = 1, of session: Session, _ cause: DroppedMessages.Cause) {
         session.bridge?.countDropped(count)
         if self.notes(.dropped) {

@@ -1,9 +1,9 @@
-/// Events on their way to the application. They are collected during a tick, and handed over together.
+/// Collects events for the application during a tick, and delivers them as a batch.
 extension Shard {
-    /// So many are handed over before the tick ends.
+    /// A batch of this size is delivered without waiting for the end of the tick.
     private static let eventsMax = 1024
 
-    /// Whether somebody reads events of these kinds. Ask first, as making an event costs more than the answer.
+    /// Whether events of these kinds have a consumer. Check this first, because creating an event costs more.
     @inline(__always)
     func notes(_ kinds: BrokerEvent.Kinds) -> Bool { self.shared.events.want(kinds) }
 
@@ -13,8 +13,8 @@ extension Shard {
         self.beginTick()
     }
 
-    /// Gives the readers what has happened so far. To be called before another shard can learn of it: what happens
-    /// there next must come later.
+    /// Delivers the collected events. Call it before another shard can observe their effects, so that its events are
+    /// ordered after them.
     func handOverEvents() {
         guard !self.newEvents.isEmpty else { return }
         self.shared.events.add(self.newEvents)
@@ -26,7 +26,7 @@ extension Shard {
         if self.notes(.sessionEnded) { self.note(.sessionEnded(session.clientID.text, ending)) }
     }
 
-    /// Those that follow one another are told together, as there may be very many.
+    /// Merges consecutive drops with the same client and cause into one event, because there may be very many.
     func noteEvent(_ messages: DroppedMessages) {
         if case .dropped(var last)? = self.newEvents.last, last.cause == messages.cause,
             last.clientID.utf8.elementsEqual(messages.clientID.utf8)

@@ -1,10 +1,10 @@
 import NIOCore
 import Protocol
 
-// Events of messages and subscriptions. Where nobody reads them, each of these calls tests one flag.
+// Events for messages and subscriptions. Without a consumer, each of these calls only tests a flag.
 
 extension Shard {
-    /// A message was taken from a client of this node.
+    /// Reports a message that was accepted from a client of this node.
     @inline(__always)
     func notePublished(_ message: MessageView, by publisher: Session?, _ scope: PublishContext.Scope) {
         if self.notes(.published), scope == .everyone {
@@ -12,7 +12,7 @@ extension Shard {
         }
     }
 
-    /// Nobody subscribes to a message that was taken from a client of this node.
+    /// Reports that a message from a client of this node had no subscribers.
     @inline(__always)
     func noteUnrouted(_ message: MessageView, by publisher: Session?, _ scope: PublishContext.Scope) {
         if self.notes(.unrouted), scope == .everyone {
@@ -20,19 +20,19 @@ extension Shard {
         }
     }
 
-    /// A retained message was set or removed.
+    /// Reports that a retained message was set or removed.
     @inline(__always)
     func noteRetained(_ topic: UnsafeRawBufferPointer) {
         if self.notes(.retained) { self.note(.retained(String(decoding: topic, as: UTF8.self))) }
     }
 
-    /// A session has a new subscription, or one with other options.
+    /// Reports a new subscription, or a change to its options.
     @inline(__always)
     func noteSubscribed(_ session: Session, _ subscription: @autoclosure () -> Subscription) {
         if self.notes(.subscribed) { self.note(.subscribed(session.clientID.text, subscription())) }
     }
 
-    /// A subscription has ended, but not its session.
+    /// Reports that a subscription ended before its session.
     @inline(__always)
     func noteUnsubscribed(_ session: Session, _ filter: [UInt8]) {
         if self.notes(.unsubscribed) {
@@ -40,7 +40,7 @@ extension Shard {
         }
     }
 
-    /// A client acknowledges a message. To be called before its session handles that, and forgets the message.
+    /// Reports an acknowledgement. Call it before the session handles the acknowledgement and removes the message.
     @inline(__always)
     func noteAcknowledged(_ session: Session, _ kind: AckKind, _ packetID: UInt16, _ reason: ReasonCode) {
         if self.notes(.acknowledged), !reason.isError { self.addAcknowledged(session, kind, packetID) }
@@ -53,7 +53,7 @@ extension Shard {
         }
     }
 
-    /// A message as the application gets it.
+    /// Copies a message for the application.
     private func copy(_ view: MessageView) -> Message {
         var message = Message(
             String(decoding: view.topic, as: UTF8.self),
@@ -62,7 +62,7 @@ extension Shard {
             retain: view.retain
         )
         if view.properties.count > 0 || view.expiry != 0 {
-            // They were checked when the message came.
+            // The properties were validated when the message arrived.
             var properties =
                 (try? Properties(validated: 0..<view.properties.count, in: view.properties.bytes)) ?? .init()
             properties.messageExpiryInterval = view.remainingExpiry(nowMilliseconds: self.nowMilliseconds)

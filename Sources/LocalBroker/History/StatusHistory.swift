@@ -1,4 +1,4 @@
-/// How far back a history reaches.
+/// The time span that a history covers.
 package enum HistoryRange: String, CaseIterable, Sendable {
     case hour, day
 
@@ -42,7 +42,8 @@ package struct StatusHistory: Sendable {
         }
         let seconds: Double = time - previous.time
         let hasRisen: Bool = counters.indices.allSatisfy { counters[$0] >= previous.counters[$0] }
-        // Samples that are taken concurrently can arrive out of order. Later, lower counters mean that a peer has restarted.
+        // Concurrent samples can arrive out of order. After five seconds, lower counters mean that a peer has
+        // restarted.
         guard seconds > (hasRisen ? 0 : 5) else { return }
         self.previous = (time, counters, gauges)
         guard hasRisen, seconds <= Self.gapSeconds else { return }

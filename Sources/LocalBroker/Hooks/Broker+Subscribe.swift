@@ -42,13 +42,13 @@ extension Broker {
         }
     }
 
-    /// How often to look for a session that is moving, and how long to wait in between.
+    /// The number of attempts to find a session that is moving, and the pause between them.
     private static let attemptsMax = 500
     private static let attemptPause = Duration.milliseconds(10)
 
     private typealias SessionChange = @Sendable (Shard, Session, _ done: @escaping ([ReasonCode]) -> Void) -> Void
 
-    /// Runs `body` on the loop that has a client's session, and waits until it calls `done`.
+    /// Runs `body` on the event loop that owns a client's session, and waits until it calls `done`.
     private func changeSession(of id: String, count: Int, _ body: @escaping SessionChange) async -> [ReasonCode] {
         guard count > 0 else { return [] }
         let clientID = ClientID(text: id)
@@ -61,8 +61,8 @@ extension Broker {
             case .stopped: return Array(repeating: .serverShuttingDown, count: count)
             case .moving: break
             }
-            // Nobody is told when a session has moved, and few do. So look again in a moment, for five seconds. The pause fails only
-            // if the task is cancelled.
+            // Moves are rare and have no notification, so poll for up to five seconds. The sleep fails only if the task
+            // is cancelled.
             guard (try? await Task.sleep(for: Self.attemptPause)) != nil else { break }
         }
         return Array(repeating: .serverBusy, count: count)
@@ -82,7 +82,7 @@ extension Broker {
                 guard let session = shard.sessions[clientID], session.owner == owner, session.phase == .present,
                     !session.isUniting
                 else { return answer.give(.moving) }
-                // This fails when the loop ends before there is an answer.
+                // This task fails if the event loop shuts down before there is a result.
                 let end = shard.eventLoop.scheduleTask(in: .hours(24 * 365)) {}
                 end.futureResult.whenFailure { _ in answer.give(.stopped) }
                 body(shard, session) { reasons in
@@ -97,12 +97,12 @@ extension Broker {
 
 private enum SessionAttempt: Sendable {
     case done([ReasonCode])
-    /// The session is on its way to or from another shard or node.
+    /// The session is moving to or from another shard or node.
     case moving
     case stopped
 }
 
-/// Gives the first answer to whoever waits.
+/// Resumes the waiting task with the first result, and ignores later ones.
 private final class SessionAnswer: Sendable {
     private let waiter: Mutex<CheckedContinuation<SessionAttempt, Never>?>
 

@@ -37,7 +37,7 @@ public struct BrokerHooks: Sendable {
     /// Creates an empty set of hooks.
     public init() {}
 
-    /// Whether none has to do with what clients send.
+    /// Whether there are no hooks for the packets that clients send. The `deliver` hook does not count.
     var isEmpty: Bool { self.publish == nil && self.subscribe == nil && self.unsubscribe == nil }
 }
 

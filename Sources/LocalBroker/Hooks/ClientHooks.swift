@@ -1,26 +1,26 @@
 import NIOCore
 import Protocol
 
-/// The application's hooks as one client meets them, and what they are being asked about. Owned by the connection's event loop.
+/// The application's hooks, and the state of their calls for one client. Owned by the connection's event loop.
 final class ClientHooks {
     let publish: PublishHook?
     let subscribe: (@Sendable (inout Subscription, ClientInfo) async throws -> SubscribeVerdict)?
     let unsubscribe: (@Sendable (String, ClientInfo) async throws -> SubscribeVerdict)?
     let timeout: TimeAmount
 
-    /// Messages that are collected for the publish hook, or are with it.
+    /// The batch of messages that is being collected for the publish hook, or processed by it.
     @exclusivity(unchecked) var review: PublishReview?
-    /// A task asks a hook. All packets of the client wait, except acknowledgements.
+    /// Whether a task is calling a hook. Meanwhile, all the client's packets wait, except acknowledgements.
     @exclusivity(unchecked) var isRunning = false
-    /// The connection is stalled for this, and for no other reason.
+    /// Whether the connection is stalled solely because of a hook.
     var hasStalled = false
-    /// Bytes of the client wait unread behind what the hook is asked about.
+    /// Whether unprocessed input is waiting after the packets that the hook is processing.
     var hasHeldBack = false
 
-    /// Whether packets must wait so as to overtake none.
+    /// Whether new packets must wait, to preserve their order.
     var isBusy: Bool { self.isRunning || self.review != nil }
 
-    /// Nil if there are no hooks.
+    /// Returns nil if there are no hooks.
     init?(_ hooks: BrokerHooks) {
         guard !hooks.isEmpty else { return nil }
         self.publish = hooks.publish
@@ -33,13 +33,13 @@ final class ClientHooks {
 @available(*, unavailable)
 extension ClientHooks: Sendable {}
 
-/// What the acknowledgement of a PUBLISH depends on, whatever becomes of the message.
+/// The fields needed to acknowledge a PUBLISH, whatever happens to the message.
 struct PublishedPacket: Sendable {
-    /// As the publisher sent it.
+    /// The QoS that the publisher used.
     var qos: QoS
     /// 0 at QoS 0.
     var packetID: UInt16
-    /// The client says that it has sent it before.
+    /// The DUP flag.
     var isRepeated: Bool
 
     init(_ publish: PublishView) {
@@ -49,29 +49,29 @@ struct PublishedPacket: Sendable {
     }
 }
 
-/// The messages that a task asks the publish hook about: the PUBLISH packets of one read, in their order. Owned by the
-/// connection's event loop; the task has copies.
+/// A batch of messages for the publish hook: the PUBLISH packets of one read, in order. Owned by the connection's event
+/// loop; the hook's task works on copies.
 final class PublishReview {
-    /// With so many bytes no further message is added.
+    /// The size at which a batch accepts no more messages.
     static let bytesMax = 64 * 1024
 
     struct Entry: Sendable {
         var packet: PublishedPacket
-        /// False for a topic that the hook is not asked about. Such a message waits only because of those before it.
+        /// False if the hook does not intercept the topic. Such a message is in the batch only to preserve the order.
         var isAsked: Bool
-        /// Where its `MessageRecord` lies in `records`.
+        /// The range of the message's `MessageRecord` in `records`.
         var record: Range<Int>
     }
 
-    /// By the broker's clock, in milliseconds. Expiry intervals begin here.
+    /// The arrival time on the broker's clock, in milliseconds. Expiry intervals start here.
     let arrival: UInt64
     @exclusivity(unchecked) private(set) var entries: [Entry] = []
     @exclusivity(unchecked) private(set) var records = ByteBuffer()
-    /// How many of the entries are QoS 2 messages, and their identifiers.
+    /// The packet identifiers of the batch's QoS 2 messages.
     private(set) var receipts = PacketIDSet()
-    /// Held by its task, which ends even if nobody takes the verdicts.
+    /// The series is retained by its task, which ends even if the verdicts are never collected.
     weak var series: HookSeries<Judgement>?
-    /// What has been judged is not published yet, as the publisher must wait.
+    /// Whether backpressure on the publisher is delaying messages that already have a verdict.
     var isPaused = false
     @exclusivity(unchecked) private var outcomes = CircularBuffer<HookSeries<Judgement>.Outcome>(initialCapacity: 1)
     @exclusivity(unchecked) private var settledCount = 0
@@ -80,7 +80,7 @@ final class PublishReview {
         self.arrival = arrival
     }
 
-    /// Adds a message. False if it must wait: as there are enough, or as it repeats one of them.
+    /// Adds a message. Returns false if it must wait, because the batch is full or it duplicates a QoS 2 message in it.
     func add(_ message: MessageView, _ packet: PublishedPacket, isAsked: Bool) -> Bool {
         guard self.records.readableBytes < Self.bytesMax,
             packet.qos != .exactlyOnce || self.receipts.insert(packet.packetID)
@@ -95,12 +95,12 @@ final class PublishReview {
         self.outcomes.append(contentsOf: outcomes)
     }
 
-    /// Whether a message is judged and waits to be published.
+    /// Whether a message has a verdict and is waiting to be published.
     var hasNext: Bool { !self.outcomes.isEmpty }
-    /// Whether all messages were taken out.
+    /// Whether `next()` has returned every message.
     var isDone: Bool { self.settledCount == self.entries.count }
 
-    /// Takes out the next message that has been judged.
+    /// Removes and returns the next message that has a verdict.
     func next() -> (PublishedPacket, HookSeries<Judgement>.Outcome)? {
         guard let outcome = self.outcomes.popFirst() else { return nil }
         defer { self.settledCount += 1 }

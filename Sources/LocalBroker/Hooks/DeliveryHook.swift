@@ -1,13 +1,13 @@
 import NIOCore
 import Protocol
 
-/// The application's hook for what clients are given, with the current message as the hook sees it: made once, however many
-/// receivers there are. Owned by the shard's event loop.
+/// Calls the application's `deliver` hook. The `Message` is created once for all its receivers. Owned by the shard's
+/// event loop.
 final class DeliveryHook {
     private let body: @Sendable (Message, String) -> Bool
     private var message: Message?
 
-    /// Nil if there is no such hook.
+    /// Returns nil if there is no such hook.
     init?(_ hooks: BrokerHooks) {
         guard let body = hooks.deliver else { return nil }
         self.body = body
@@ -18,14 +18,14 @@ final class DeliveryHook {
         self.message = nil
     }
 
-    /// Whether a session may have the current message.
+    /// Whether a session may receive the current message.
     func allows(_ view: MessageView, to session: Session, nowMilliseconds: UInt64) -> Bool {
-        // The application's own subscriptions are no clients.
+        // The application's own subscriptions bypass the hook.
         guard session.feed == nil else { return true }
         if self.message == nil {
-            // This throws for properties that no node lets through.
+            // This throws only for properties that every node rejects.
             self.message = try? Judgement.message(view, arrival: nowMilliseconds)
-            // These belong to one receiver.
+            // Subscription identifiers are specific to one receiver.
             if view.properties.count > 0 { self.message?.properties.subscriptionIdentifiers = [] }
         }
         return self.message.map { self.body($0, session.clientID.text) } ?? false

@@ -1,41 +1,41 @@
 import NIOCore
 import Synchronization
 
-/// Why a hook gave no verdict.
+/// Why a hook returned no verdict.
 struct HookFailure: Error {
     var reason: String
 }
 
-/// Asks a hook about several things of one client, one after another, in one task. The event loop gets the outcomes in order:
-/// all at once, as a change of thread costs more than a quick call. But if the hook takes longer than a moment, none that is
-/// there waits for the others.
+/// Calls a hook for several items of one client, sequentially in one task. The event loop receives the outcomes in
+/// order, normally in one batch, because switching threads costs more than a fast call. If the hook takes longer than
+/// `moment`, the available outcomes are delivered without waiting for the rest.
 ///
-/// Each call has a time limit. If one takes longer its task is given up, and another one asks about the rest. A task that does
-/// not end then keeps its place, so their number is bounded. If all places are taken by such tasks there is nothing to wait
-/// for, and what waits for a place fails, too.
+/// Each call has a timeout. After it, the task is abandoned and a new task handles the remaining items. An abandoned
+/// task keeps its slot in the pool until it ends, which bounds their number. If such tasks hold all slots, a series
+/// that is waiting for a slot fails too.
 final class HookSeries<Answer: Sendable>: Sendable {
     typealias Outcome = Result<Answer, HookFailure>
 
-    /// How long outcomes may wait for others.
+    /// How long outcomes may be held back for batching.
     private static var moment: TimeAmount { .milliseconds(10) }
 
     private struct State {
-        /// Raised when a task is given up: what it still answers is ignored.
+        /// Incremented when a task is abandoned, so that its later results are ignored.
         var round = 0
         var task: Task<Void, Never>?
-        /// The loop looks for outcomes in a moment.
+        /// The timer that delivers the available outcomes after `moment`.
         var look: Scheduled<Void>?
-        /// Measures the time limit. Not before a moment has gone by, as most series are done by then.
+        /// The timer for the timeout. It starts only after `moment`, because most series have finished by then.
         var limit: Scheduled<Void>?
-        /// Calls that were begun, and when the last one was.
+        /// The number of calls started, and the start of the latest one.
         var calls = 0
         var callStart = NIODeadline.distantPast
-        /// Whether a call is running. Else the task waits for its turn.
+        /// Whether a call is running. Otherwise the task is waiting for a slot.
         var isCalling = false
-        /// How many outcomes there are, and those that the loop has not got yet.
+        /// The total number of outcomes, and those not yet delivered to the event loop.
         var answered = 0
         var outcomes: [Outcome] = []
-        /// The loop has been told that there are some.
+        /// Whether a delivery has been posted to the event loop.
         var isPosted = false
     }
 
@@ -56,10 +56,10 @@ final class HookSeries<Answer: Sendable>: Sendable {
     private let then: @Sendable ([Outcome]) -> Void
 
     /// - Parameters:
-    ///   - count: how many things there are to ask about; at least one.
-    ///   - isWhole: the loop needs all outcomes at once, however long that takes.
-    ///   - origin: the client's address. Addresses take turns.
-    ///   - call: asks about the thing with this index.
+    ///   - count: the number of items; at least one.
+    ///   - isWhole: whether all outcomes must be delivered together, however long that takes.
+    ///   - origin: the client's address. Slots are assigned round-robin by address.
+    ///   - call: calls the hook for the item at this index.
     ///   - then: called on the loop with the next outcomes.
     init(
         count: Int,
@@ -81,7 +81,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         self.then = then
     }
 
-    /// Begins to ask. Must be called on the loop.
+    /// Starts the task. Must be called on the loop.
     func start() {
         let round = self.state.withLock { $0.round }
         let task = Task { _ = await self.pool.hooks.turns.run(for: self.origin) { await self.work(round) } }
@@ -91,7 +91,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         self.lookSoon()
     }
 
-    /// Nobody needs the outcomes any more. Must be called on the loop.
+    /// Cancels the task and discards its outcomes. Must be called on the loop.
     func cancel() {
         let (task, look, limit) = self.state.withLock { state in
             state.round += 1
@@ -120,7 +120,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         }
     }
 
-    /// The task's turn has come. Returns what to ask about first.
+    /// Returns the index of the first item, once the task has a slot.
     private func begin(_ round: Int) -> Int? {
         let now = NIODeadline.now()
         return self.state.withLock { state in
@@ -132,7 +132,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         }
     }
 
-    /// Takes an outcome. Returns what to ask about next.
+    /// Records an outcome, and returns the index of the next item.
     private func end(_ outcome: Outcome, _ round: Int) -> Int? {
         let now = NIODeadline.now()
         let (next, mustPost) = self.state.withLock { state -> (Int?, Bool) in
@@ -194,8 +194,8 @@ final class HookSeries<Answer: Sendable>: Sendable {
     }
 
     /// - Parameters:
-    ///   - calls: how many calls had been begun when the time began.
-    ///   - ended: how many calls of all clients had ended by then.
+    ///   - calls: the number of this series' calls that had started when the timer was set.
+    ///   - ended: the number of all clients' calls that had ended by then.
     private func onTime(_ calls: Int, _ ended: UInt64) {
         switch self.step(calls, ended) {
         case .end: break

@@ -1,11 +1,11 @@
 import Protocol
 
-/// The topics that a hook is asked about. Each message is compared with them, so that takes no string and no allocation.
+/// The topic filters that a hook intercepts. Every message is matched against them, so matching does not allocate.
 struct HookTopics: Sendable {
-    /// All filters, one behind the other, and where each ends.
+    /// The concatenated filters, and the end offset of each.
     private let filters: [UInt8]
     private let ends: [Int]
-    /// Whether every topic matches that does not begin with `$`.
+    /// Whether the filters include `#`, which matches every topic that does not begin with `$`.
     private let hasAll: Bool
 
     init(_ topics: [String]) {

@@ -4,16 +4,16 @@ import Protocol
 /// The publish hook's verdict on a message.
 struct Judgement: Sendable {
     var verdict: PublishVerdict
-    /// The message as the hook has left it, as a `MessageRecord`. Empty if nobody gets it.
+    /// The message with the hook's changes, as a `MessageRecord`. Empty if it is not published.
     var record = ByteBuffer()
     /// What the hook did wrong, for the log.
     var mistake: String?
 }
 
 extension Judgement {
-    /// The message in a record, as hooks get it.
+    /// Converts a record to the `Message` that hooks receive.
     ///
-    /// - Parameter arrival: when it came, by the broker's clock.
+    /// - Parameter arrival: the message's arrival time on the broker's clock.
     static func message(in record: ByteBuffer, arrival: UInt64) throws -> Message {
         try record.withUnsafeReadableBytes { bytes in
             guard let view = MessageRecord.read(bytes) else {
@@ -42,7 +42,7 @@ extension Judgement {
         return message
     }
 
-    /// Accepts a message as a hook has left it, unless it cannot be published any more.
+    /// Accepts a message that a hook has modified, or refuses it if it is no longer valid.
     static func accept(_ message: Message, arrival: UInt64, bytesMax: Int) -> Judgement {
         let topic = Array(message.topic.utf8)
         guard topic.withUnsafeBytes({ TopicName.isValid($0) }) else {
@@ -86,9 +86,9 @@ extension Judgement {
 }
 
 extension Message {
-    /// Most hooks only look, and then the message need not be checked and encoded again.
+    /// Most hooks change nothing, and then the message need not be validated and encoded again.
     func isUnchanged(from original: Message) -> Bool {
-        // Strings are equal also if they are only canonically equivalent.
+        // Strings also compare equal if they are only canonically equivalent.
         self == original && self.topic.utf8.elementsEqual(original.topic.utf8)
     }
 }
