@@ -1,15 +1,15 @@
 import NIOCore
 
-/// How long a receiver has had too much waiting.
+/// Decides whether publishers wait for a receiver whose buffer is filling up.
 ///
-/// Publishers are slowed down for it as long as it takes a good part of its limit within every `grace`. If it takes
-/// less, only the receiver suffers: messages beyond its limit are dropped.
+/// They wait for as long as the receiver consumes at least 1/`takenMin` of its limit within each `grace` period. If it
+/// consumes less, only that receiver is affected: messages beyond its limit are dropped.
 struct Congestion {
     static let grace = TimeAmount.milliseconds(500)
-    /// The part of its limit that a receiver must take within the grace: with the defaults 1 MiB or 1562 messages.
+    /// A receiver must consume its limit divided by this within each grace period: by default 1 MiB or 1562 messages.
     static let takenMin = 64
 
-    /// A receiver that has taken nothing for so long does not read at all.
+    /// A receiver that has consumed nothing for this long counts as not reading at all.
     static let silence = TimeAmount.milliseconds(250)
 
     private var since: NIODeadline?
@@ -38,12 +38,12 @@ struct Congestion {
         self.isGivenUp = false
     }
 
-    /// Whether to slow down publishers for a receiver that has too much waiting.
+    /// Whether to slow down publishers for a receiver whose backlog is too large.
     ///
     /// - Parameters:
-    /// - taken: bytes or messages that the receiver has taken since it connected.
-    /// - limit: how many may wait for it.
-    /// - lastTaken: when it last took something.
+    ///   - taken: the bytes or messages that the receiver has consumed since it connected.
+    ///   - limit: how many may be queued for it.
+    ///   - lastTaken: when it last consumed anything.
     mutating func slowsPublishers(taken: UInt64, limit: Int, lastTaken: NIODeadline, now: NIODeadline) -> Bool {
         guard !self.isGivenUp else { return false }
         guard self.since != nil || now - lastTaken < Self.silence else {

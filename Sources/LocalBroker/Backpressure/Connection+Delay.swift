@@ -5,8 +5,9 @@ import Protocol
 
 /// Gives every PUBLISH an acknowledgement, a refusal or a closed connection, even during a fault.
 ///
-/// A message that cannot be accepted or stored waits, because few applications publish again after a refusal. If the fault
-/// lasts, an MQTT 5 client gets that refusal. MQTT 3 has none, and its clients retransmit only on a new connection.
+/// A message that cannot be accepted or stored waits, because few applications publish again after a refusal. If the
+/// fault lasts, an MQTT 5 client gets a refusal. MQTT 3 has no refusals, and its clients retransmit only on a new
+/// connection.
 extension Connection {
     /// How long an MQTT 3 client waits without an acknowledgement. It varies so that clients do not reconnect together.
     private var closingDelay: TimeAmount { .seconds(20 + Int64(self.id % 5)) }
@@ -39,7 +40,7 @@ extension Connection {
 
     @inline(never)
     private func admitsDuringFault(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
-        // Some clients retransmit after a timeout. The original's acknowledgement answers both.
+        // Some clients retransmit after a timeout. The original's acknowledgement covers both.
         let mayBeCopy: Bool = packet.isRepeated || packet.qos == .exactlyOnce
         if mayBeCopy, self.delayed?.packetIDs.contains(packet.packetID) == true { return false }
         guard let refusal = self.delayed?.topics[StableHash.hash(message.topic)] ?? self.refusal(of: message, packet)
@@ -67,7 +68,7 @@ extension Connection {
 
     private func waits(for refusal: Delivery.Refusal) -> Bool {
         guard self.version == .v5, refusal != .unreplicatedSession else { return true }
-        // The operator has asked for the other refusals, and a bridge has its messages sent again.
+        // The operator has configured the other refusals, and a bridge arranges for its messages to be sent again.
         guard refusal == .storage, !self.isBridgeLink else { return false }
         let now: NIODeadline = self.shard.now
         let since: NIODeadline = min(self.shard.shared.storageFault.since ?? now, self.delayed?.lastProgress ?? now)

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// The rate that a publisher keeps however slow its subscribers are, so that they delay no sensor or alarm.
+/// The minimum rate at which a publisher can send, however slow its subscribers are, so that they delay no sensor or
+/// alarm.
 struct PublisherFloor {
     /// A message counts as this many bytes more than its payload.
     private static let messageBytes: Int64 = 64 << 10

@@ -1,10 +1,10 @@
 import NIOCore
 
-/// How much a client has taken since it connected, and whether it is slow enough for backpressure.
+/// How much a client has consumed since it connected, and whether it is slow enough for backpressure.
 struct ReceiverProgress {
     private var byteCongestion = Congestion()
     private(set) var bytes: UInt64 = 0
-    /// When it last took something that was written to it.
+    /// When its socket last accepted bytes.
     private(set) var lastTaken: NIODeadline
     private(set) var messages: UInt64 = 0
     var pacing = QueuePacing()

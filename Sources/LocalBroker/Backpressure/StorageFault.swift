@@ -1,7 +1,7 @@
 import NIOCore
 import Synchronization
 
-/// What keeps this node from storing messages. Shared by all shards.
+/// The faults that keep this node from storing messages. Shared by all shards.
 final class StorageFault: Sendable {
     /// No replica is in sync, and the operator has chosen to reject messages then.
     let lacksReplica = Atomic<Bool>(false)

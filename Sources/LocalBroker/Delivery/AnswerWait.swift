@@ -1,8 +1,8 @@
-/// What must happen before an acknowledgement is sent. Earlier ones go first in any case.
+/// The conditions for sending an acknowledgement. Earlier acknowledgements are always sent first.
 struct AnswerWait {
-    /// Everything that this tick stores must be stored.
+    /// This tick's changes must be stored.
     var storage = false
-    /// The peers must have what this tick sends them.
+    /// The peers must have the messages that this tick sends them.
     var peers = false
     /// The message is a retransmission, and the original may still be waiting for disk space.
     var earlierMessages: Bool = false
@@ -11,8 +11,8 @@ struct AnswerWait {
 extension Delivery {
     /// The result of `publish`.
     struct Outcome {
-        /// False if the message was to be retained and the store is full. A publisher that cannot be told so has it
-        /// delivered all the same, to the present subscribers.
+        /// False if the message was to be retained and the store is full. If the publisher cannot be told that, the
+        /// message is still delivered to the current subscribers.
         var isTaken = true
         var awaits = AnswerWait()
         /// Why the publisher should wait, if it has no connection that can be stalled.

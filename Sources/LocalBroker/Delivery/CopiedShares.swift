@@ -1,15 +1,16 @@
 import NIOCore
 import Protocol
 
-/// What a stand-in needs to give each message of a share group to one member.
+/// The state that a promoted replica needs to give each message of a share group to only one member.
 struct CopiedShares {
-    /// The groups that have members in the copy.
+    /// The groups that have members in the replica.
     private var groups: Set<FilterKey> = []
-    /// The number of the last message that each of these members has in the copy.
+    /// The number of the last message that each of those members has in the replica.
     private var lastMessages: [ClientID: UInt64] = [:]
-    /// QoS 2 messages for other groups, each preceded by its length; nil once they are released. They were meant for members whose
-    /// sessions end with their connections, and wait here for two things: other nodes' tables, which say where there are members,
-    /// and the owner's death, as a living owner gets them too. They are bounded by what other nodes keep for the owner.
+    /// QoS 2 messages for other groups, each preceded by its length; nil once they are released. They were meant for
+    /// members without persistent sessions. They wait until the other nodes' routes show where there are members, and
+    /// until the primary is known to be dead, because a running primary gets them too. Their size is bounded by the
+    /// backlogs that other nodes keep for the primary.
     private var withheld: ByteBuffer? = ByteBuffer()
 
     mutating func add(_ state: SessionState, of clientID: ClientID) {
@@ -18,12 +19,12 @@ struct CopiedShares {
         self.lastMessages[clientID] = state.log.lastMessage
     }
 
-    /// 0 if the client is no member in the copy.
+    /// 0 if the client is not a member of any group in the replica.
     func lastMessage(of clientID: ClientID) -> UInt64 { self.lastMessages[clientID] ?? 0 }
 
     /// Keeps a message for a group that has no member here, until `release`. [MQTT-4.8.2-5]
     ///
-    /// - Returns: false if it is for a member at another node.
+    /// - Returns: false if the message is not withheld, and must go to a member at another node.
     mutating func withhold(_ message: MessageView, for filter: [UInt8], key: UInt32) -> Bool {
         guard message.qos == .exactlyOnce, !self.groups.contains(FilterKey(filter)), var records = self.withheld.take()
         else { return false }
@@ -32,6 +33,6 @@ struct CopiedShares {
         return true
     }
 
-    /// The owner counts as dead, and other nodes' members are known. Returns what was withheld.
+    /// Returns the withheld messages. Call it when the primary counts as dead and the other nodes' members are known.
     mutating func release() -> ByteBuffer? { self.withheld.take() }
 }

@@ -1,10 +1,10 @@
 import Protocol
 import Synchronization
 
-/// QoS 2 messages that an earlier process of this broker took, and that a client sends again.
+/// Handles a client's retransmission of a QoS 2 message that an earlier process of this broker had accepted.
 extension Delivery {
-    /// Sends such a message to the peers, and to the sessions that are here only since then: they may not have got it. The
-    /// other sessions here have it already, as it was stored for them.
+    /// Sends the message to the peers, and to the sessions that have arrived since the restart, because these may lack
+    /// it. The other local sessions already have it in their stored queues.
     func publishAgain(_ message: MessageView, from source: Connection) {
         var message = message
         self.identify(&message)
@@ -47,8 +47,8 @@ extension Delivery {
         self.join(receiver, session: session)
     }
 
-    /// Retained stores become equal by themselves, but the peers' subscribers must get the message too. If another
-    /// message has been retained for the topic since, this one is sent as an ordinary one.
+    /// Forwards a retained message to all peers. Their retained stores converge anyway, but their subscribers must get
+    /// the message too. If another value has been retained for the topic since, the message is sent as an ordinary one.
     private func retainAgain(_ message: inout MessageView, _ context: inout PublishContext) {
         let payload = message.payload
         let entry = self.shared.retained.message(topic: message.topic, nowMilliseconds: self.shard.nowMilliseconds)
@@ -61,8 +61,8 @@ extension Delivery {
         self.forwardToAllPeers(message, &context)
     }
 
-    /// Sends a group's message to a peer or to a member that is here only since then, unless another member here has got it.
-    /// That is known only with the strategy `local`, which prefers this node's members.
+    /// Sends a group's message to a peer or to a member that has arrived since the restart, unless a local member
+    /// already received it. That is known only with the strategy `local`, which prefers this node's members.
     private func shareAgain(
         _ message: MessageView,
         group: UInt32,

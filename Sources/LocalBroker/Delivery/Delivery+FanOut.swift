@@ -1,24 +1,25 @@
 import NIOCore
 import Protocol
 
-/// A message with so many receivers on this shard that they are served in turns. Otherwise all other clients would wait
-/// meanwhile, above all if memory must be found for receivers that do not read.
+/// A message with so many receivers on this shard that it is delivered in turns. Otherwise all other clients would have
+/// to wait, especially if memory must be allocated for receivers that do not read.
 ///
-/// A publisher's next messages for the same receivers may join it. Then each receiver gets all of them at a time: most of a
-/// delivery is waiting for the receiver's state to come from memory.
+/// A publisher's next messages for the same receivers may join it. Each receiver then gets all of them at once, which
+/// is faster because a delivery mostly waits for the receiver's state to be loaded into the CPU cache.
 struct FanOut {
-    /// Who published it: decides about order and whom to slow down.
+    /// The publisher, which determines the order of messages and who gets backpressure.
     struct Origin: Equatable {
         /// The shard that posted it.
         var shard: Int
         /// The publisher's connection there; 0 for a peer, a will or the broker itself.
         var connection: UInt64
 
-        /// Stands for the application's messages in place of a connection.
+        /// The value of `connection` for the embedding application's messages.
         static let application = UInt64.max
     }
 
-    /// So many messages go together at most, and so many bytes of them: a turn serves at least one receiver.
+    /// The maximum number and size of the messages in one fan-out. They bound a turn, which serves at least one
+    /// receiver.
     static let countMax = 32
     static let bytesMax = 16 * 1024
 
@@ -31,12 +32,12 @@ struct FanOut {
     let identifiers: [(identifier: UInt32, next: UInt32)]
     /// Its part of `fanOutWork`.
     var work: Int
-    /// The node that it comes from, and the number of its first message in the fan-out queue.
+    /// The node where the messages were published, and the number of the first one in the fan-out queue.
     let node: PeerSlot
     let number: UInt64
     /// The next receiver.
     var next = 0
-    /// To be called when all receivers have it.
+    /// Called when all receivers have the messages.
     var afterwards: [() -> Void] = []
 
     static func append(_ message: MessageView, size: Int, to records: inout ByteBuffer) {
@@ -60,14 +61,14 @@ struct FanOut {
     }
 }
 
-/// Messages with many receivers.
+/// Delivers messages with many receivers in turns.
 ///
-/// They wait in one queue, so that messages to one topic stay in order, whoever sent them. Later messages of the same
-/// publisher wait behind them. All other messages overtake.
+/// These messages wait in one queue, so that messages on one topic stay in order, whoever sent them. Later messages of
+/// the same publisher wait behind them. All other messages overtake them.
 extension Delivery {
-    /// How many receivers get a message at once, which costs less than turns. The lower limit holds where memory must
-    /// be found for each of them: while some do not read, and at QoS 1 and 2, whose messages are kept until they are
-    /// acknowledged.
+    /// How many receivers get a message at once, which costs less than turns. The lower limit applies when memory must
+    /// be allocated for each receiver: while some do not read, and at QoS 1 and 2, where messages are kept until they
+    /// are acknowledged.
     static let receiversAtOnceMax = 2048
     static let receiversAtOnceMin = 128
 
@@ -90,7 +91,7 @@ extension Delivery {
 
     private func isBehind(_ context: PublishContext) -> Bool {
         let hasConnection: Bool = context.connection != 0 && context.connection != FanOut.Origin.application
-        // A will must come after its client's last messages, and these may have come by any connection.
+        // A will must follow its client's last messages, which may have come from any connection.
         guard hasConnection || context.scope == .clients else { return true }
         return self.isBehind(FanOut.Origin(shard: self.shard.index, connection: context.connection))
     }
@@ -143,7 +144,8 @@ extension Delivery {
             last.records.readableBytes + size <= FanOut.bytesMax, last.identifiers.isEmpty,
             self.joinedIdentifiers.isEmpty, last.receivers == self.receivers
         else { return false }
-        // What a hook is shown and what is stored are made once for all who get a message one after the other.
+        // A hook's view of a message and its stored record are created once for all receivers, which requires
+        // delivering one message at a time.
         guard self.hook == nil else { return false }
         return last.count > 1 || self.shared.storage == nil
             || last.receivers.allSatisfy { self.sessions[slot: $0.slot]?.state.storedNumber ?? 0 == 0 }
@@ -154,7 +156,7 @@ extension Delivery {
 
     /// Delivers until `end`, but at least to one receiver.
     func deliverFanOuts(until end: NIODeadline) {
-        // A shard that stops comes here before it closes its clients.
+        // A stopping shard calls this before it disconnects its clients.
         if self.shard.isStopping { self.closeEntrance() }
         while var fanOut = self.fanOuts.popFirst() {
             var context = PublishContext(node: fanOut.node, fanOut: fanOut.number)
@@ -195,7 +197,7 @@ extension Delivery {
         guard let session = self.sessions[slot: receiver.slot] else { return }
         context.fanOut = first
         for message in messages {
-            // The session may be a stored one by now.
+            // The session may have become a stored one since the fan-out was queued.
             self.storedMessage = 0
             self.deliver(message, to: session, receiver: receiver, isShared: false, &context)
             context.fanOut += 1

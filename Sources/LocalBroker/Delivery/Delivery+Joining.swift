@@ -9,7 +9,7 @@ extension Delivery {
         self.joinedIdentifiers.removeAll(keepingCapacity: true)
     }
 
-    /// Adds a receiver of the current message, or joins it with the one that the same session has already.
+    /// Adds a receiver of the current message, or merges it with the session's existing receiver.
     func join(_ receiver: Outbox.Receiver, session: Session) {
         guard session.lastPublish == self.publishSerial else {
             session.lastPublish = self.publishSerial

@@ -2,9 +2,9 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// QoS 2 messages that clients send again because their node died before it had answered.
+/// Recognizes QoS 2 messages that clients retransmit because their node failed before it had acknowledged them.
 extension Delivery {
-    /// Adds to a client's QoS 2 message what other nodes know it by.
+    /// Adds a `MessageOrigin` to a client's QoS 2 message, by which other nodes can recognize a retransmission.
     @inline(__always)
     func withOrigin(_ message: MessageView, _ packet: PublishedPacket, of session: Session) -> MessageView {
         guard session.state.storedNumber != 0 || session.state.former != nil, let storage = self.shared.storage else {
@@ -30,14 +30,14 @@ extension Delivery {
         if packet.isRepeated {
             origin.earlier = session.state.former?.messageSentAgain(packet.packetID)
         } else {
-            // A client first sends again what was not answered, and then goes on.
+            // A client retransmits all unacknowledged messages before it sends a new one.
             session.state.former?.endRepetition()
         }
         guard origin.earlier != nil || origin.batch > 0 else { return message }
         return self.judged(message, &origin)
     }
 
-    /// Notes a peer's message, and finds out whether it has come before.
+    /// Records a peer's message in `TakenMessages`. For a retransmission, it adds whether the original arrived here.
     func judgeOrigin(_ message: MessageView) -> MessageView {
         guard var origin = MessageOrigin(message.origin) else { return message }
         // A group's message may go to another member each time.
@@ -66,7 +66,8 @@ extension Delivery {
         return message
     }
 
-    /// Whether a session has a message already that its publisher sends again.
+    /// Whether a session must skip a retransmitted or redirected message, because it has it already or is not meant to
+    /// get it.
     func hasHad(_ message: MessageView, _ session: Session) -> Bool {
         guard let origin = MessageOrigin(message.origin), let earlier = origin.earlier else { return false }
         if let redirection = Redirection(origin) {

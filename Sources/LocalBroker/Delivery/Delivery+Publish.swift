@@ -2,15 +2,15 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// The way of a message from its publisher to its receivers' buffers.
+/// Routes a message from its publisher to its receivers.
 extension Delivery {
-    /// Routes one message to all who want it.
+    /// Routes one message to all matching subscribers.
     ///
     /// - Parameters:
     ///   - source: the publisher's connection, to be slowed down if receivers do not keep up; nil if the publisher is
     ///     not a client of this shard.
     ///   - publisher: the publishing session.
-    /// - Returns: what the publisher is told, and when.
+    /// - Returns: whether the message was accepted, and what its acknowledgement must wait for.
     @discardableResult
     func publish(
         _ message: MessageView,
@@ -43,7 +43,8 @@ extension Delivery {
             )
             // A bridge would retry a refused message forever, so it is delivered without being retained.
             if publisher?.isBridge == true { outcome.isTaken = true }
-            // MQTT 5 can tell the publisher that the message was refused, and so can the application be. Then nobody gets it.
+            // An MQTT 5 client or the application can be told that the message was refused. It is then not delivered at
+            // all.
             if !outcome.isTaken,
                 publisher?.isApplication == true || message.qos != .atMostOnce && source?.version == .v5
             {
@@ -64,11 +65,12 @@ extension Delivery {
         self.reader.match(topic: message.topic, into: &self.matches)
         guard !self.matches.isEmpty else {
             self.shard.noteUnrouted(message, by: publisher, scope)
-            // A retained message goes to peers also without subscribers, and their links may be full.
+            // A retained message goes to peers even without subscribers, and their links may be full.
             outcome.conclude(context, source: source)
             return outcome
         }
-        // A redirected message may not reach the old owner, and the session's ledger removes it if it does.
+        // A redirected message may never reach the migration's source, and the session's ledger removes the duplicate
+        // if it does.
         if context.isFromStraggler, message.id.isPresent, message.isRedirected { context.isFromStraggler = false }
         self.publishSerial &+= 1
         self.beginMessage()
@@ -127,7 +129,7 @@ extension Delivery {
     private func collect(_ message: MessageView, _ context: inout PublishContext) {
         self.beginJoining()
         let isOnly = self.matches.runCount == 1
-        // A session is listed before any route names its slot, so this covers all matches.
+        // A session is listed in `Stragglers` before any route refers to its slot, so this covers all matches.
         let refusing: Set<SubscriberID>? = context.isFromStraggler ? self.sessions(refusing: context.node) : nil
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] {
@@ -148,7 +150,7 @@ extension Delivery {
         self.finish(message, &context)
     }
 
-    /// Hands a receiver of another shard to that shard.
+    /// Passes a route on to its shard if that is another one, and otherwise looks up its session.
     ///
     /// - Returns: the session, if it belongs to this shard and is to get the message.
     @inline(__always)
@@ -188,7 +190,8 @@ extension Delivery {
         self.add(Outbox.Receiver(route, message: message), of: message, toShard: Shard.linkShard, &context)
     }
 
-    /// Adds a receiver of another shard. A peer of this shard gets the message at once. `finish` must follow.
+    /// Adds a receiver on another shard, or a peer. On the link shard, a peer gets the message at once. `finish` must
+    /// follow.
     func add(_ receiver: Outbox.Receiver, of message: MessageView, toShard shard: Int, _ context: inout PublishContext)
     {
         if receiver.kind != .session, message.qos != .atMostOnce {
@@ -333,14 +336,14 @@ extension Delivery {
         case .peer:
             guard !self.redispatches(message, for: receiver) else { return }
             guard let outlet = self.outlets[Int(receiver.slot)] else { return }
-            // Peers that are linked got it with all others, in `forwardToAllPeers`. A peer that is away will find it in
-            // its retained store when it is back, but its persistent sessions would not get it.
+            // Linked peers have already received it from `forwardToAllPeers`. An absent peer will get the value when
+            // the retained stores are synchronized, but its persistent sessions would miss the message.
             if message.retain, message.groups.count == 0, outlet.takesAllRetained { return }
             // Several filters of a peer may match. It gets one copy and matches again itself. The first filter may ask
             // for a lower QoS than the others, so the message keeps its own.
             self.append(message, qos: isOnly ? self.qos(of: message, for: receiver) : message.qos, to: outlet)
         case .allPeers:
-            // Peers that are away get it later, when the retained stores are made equal.
+            // Absent peers get it later, when the retained stores are synchronized.
             for case let outlet? in self.outlets where outlet.takesAllRetained {
                 self.append(message, qos: message.qos, to: outlet)
             }

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Messages that were queued for a node whose sessions have moved on without them.
+/// Redirects messages that were queued for a node whose sessions have since migrated or failed over.
 extension Delivery {
     /// Routes the messages again, marked so that only the node's former sessions accept them. These sessions have ledgers,
     /// which remove duplicates.

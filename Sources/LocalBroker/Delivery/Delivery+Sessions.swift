@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// The last step of a message: into the connection or the queue of a session of this shard.
+/// The last step of delivery: placing a message in the connection or the queue of a session on this shard.
 extension Delivery {
     /// Gives a session of this shard a message that it has subscribed to, if its client may read it.
     @inline(__always)
@@ -135,7 +135,7 @@ extension Delivery {
         return false
     }
 
-    /// Whether a QoS 0 message must be queued: the client is away, or earlier messages still wait.
+    /// Whether a QoS 0 message must be queued, because the client is offline or earlier messages are still queued.
     @inline(__always)
     func queuesAtMostOnce(_ session: Session) -> Bool {
         guard self.shard.limits.queuesAtMostOnce else { return false }
@@ -145,7 +145,7 @@ extension Delivery {
         return session.state.log.atMostOnce > 0 || session.state.log.tail.count > 0
     }
 
-    /// Puts a message behind all that are queued for the session, and sends what the client's receive window allows.
+    /// Appends a message to the session's queue, and sends as much as the client's receive window allows.
     func enqueue(
         _ message: MessageView,
         for session: Session,
@@ -170,7 +170,7 @@ extension Delivery {
             )
             return
         }
-        // Whether an arriving session has had a repeated message is known only when the session is here.
+        // Whether an arriving session already has a retransmitted message is known only once its state is here.
         let keepsOrigin: Bool = message.hasOnlyTime || session.phase == .arriving && share == 0 && message.isSentAgain
         PublicationTime.with(keepsOrigin ? nil : self.shard.wallMilliseconds, asOriginOf: message) {
             self.append($0, to: session, qos, retain, subscriptionIdentifier, share, &context)
@@ -225,7 +225,7 @@ extension Delivery {
             if session.state.storedNumber != 0 {
                 self.shard.storeLastDelivery(message, of: session)
             } else if session.phase == .arriving, session.crossing == nil, self.shared.storage != nil {
-                // The old owner keeps such a session until it is stored here.
+                // The source keeps such a session until it is stored here.
                 self.shard.journal.arriving.insert(session.slot)
             }
         }

@@ -55,7 +55,7 @@ extension Delivery {
         return connection.isTaking && session.state.log.waitingCount == 0
     }
 
-    /// What the choice of a group's member depends on.
+    /// The inputs for choosing a group's member.
     func shareQuestion(_ message: MessageView, _ context: PublishContext = PublishContext()) -> ShareChooser.Question {
         var question = ShareChooser.Question()
         question.isOwnOnly = context.scope != .everyone
@@ -80,7 +80,7 @@ extension Delivery {
     {
         guard route.subscriber.isGroup else { return self.deliverToPeer(message, by: route, &context) }
         let group: UInt32 = route.subscriber.slot
-        // Peers name the share groups that a message is for; one without names is for no group.
+        // A peer names the share groups that a message is for, so a peer's message without names is for no group.
         guard context.scope != .clients,
             let member: Route = self.chooseMember(ofGroup: group, self.shareQuestion(message, context))
         else { return }
@@ -108,9 +108,9 @@ extension Delivery {
         self.deliver(message, to: session, receiver: receiver, isShared: false, &context)
     }
 
-    /// Gives the messages that a member took for its groups, and has not delivered, to other members: its session ends.
+    /// Reassigns the undelivered group messages of a session that is ending to other members.
     ///
-    /// The session's routes are gone by then, so it is not chosen again.
+    /// The session's routes have been removed by then, so it is not chosen again.
     func redistribute(_ session: Session) {
         guard !session.state.shares.isEmpty, !session.clientID.holdsJobs || session.crossing != nil else { return }
         self.shard.enterTable()
@@ -162,11 +162,11 @@ extension Delivery {
         self.remoteShares.append((receiver, group))
     }
 
-    /// In `share`: the member's node is out of reach, and was chosen because there is no other.
+    /// A value of `Outbox.Receiver.share`: the member's node is unreachable, and was chosen because there is no other.
     private static let shareOfGone: UInt16 = 1
 
-    /// Sends the current message to the peers that were chosen for groups, one copy each. The copy names the groups and
-    /// is for nobody else there: ordinary subscribers get another one, at their own QoS.
+    /// Sends the current message to the peers that were chosen for groups, one copy each. That copy names the groups,
+    /// and is only for their members. Ordinary subscribers get a separate copy, at their own QoS.
     func forwardShares(
         _ message: MessageView,
         key: UInt32,
@@ -201,8 +201,8 @@ extension Delivery {
     /// Delivers a message that a peer sent for groups with members here. If a group has none left here, this node
     /// chooses a member elsewhere.
     ///
-    /// - Parameter isOwnFirst: false for a message of this node: then members of all nodes are alike.
-    /// - Returns: what must happen before the peer may forget the message.
+    /// - Parameter isOwnFirst: whether local members are preferred. It is false for a message that this node reassigns.
+    /// - Returns: what must happen before the peer may delete the message.
     @discardableResult
     func publishToGroups(_ message: MessageView, isOwnFirst: Bool) -> AnswerWait {
         guard let groups = NamedGroups(message.groups) else { return AnswerWait() }
@@ -228,7 +228,8 @@ extension Delivery {
         return context.awaits
     }
 
-    /// The owner of this stand-in counts as dead: what it might have delivered goes to members elsewhere.
+    /// Gives the withheld group messages to members on other nodes, once this promoted replica's primary counts as
+    /// dead.
     func releaseWithheldShares() {
         guard let records = self.copiedShares?.release() else { return }
         self.shard.beginTick()
@@ -245,7 +246,7 @@ extension Delivery {
         }
     }
 
-    /// Whether this peer was lost after it had been chosen for a group. Then other members get the message.
+    /// Reassigns a group's message if its peer was lost after it had been chosen. Returns whether it did.
     func redispatches(_ message: MessageView, for receiver: Outbox.Receiver) -> Bool {
         guard message.groups.count > 0 else { return false }
         let outlet = self.outlets[Int(receiver.slot)]
@@ -256,7 +257,7 @@ extension Delivery {
         return true
     }
 
-    /// Gives messages to other members of their groups: the peer that they were for is gone.
+    /// Reassigns messages to other members of their groups, because the peer that they were for has gone.
     ///
     /// - Parameter records: records that name groups, each preceded by its length.
     func redispatch(_ records: ByteBuffer) {

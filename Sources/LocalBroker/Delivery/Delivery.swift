@@ -2,8 +2,45 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Brings messages from their publisher to their receivers: to connections, queues of sessions, and the outboxes for
-/// other shards and nodes.
+/// Routes messages from their publishers to their receivers: connections, session queues, other shards and peers.
+///
+/// Each shard has one `Delivery`. The publisher's shard matches the topic in the routing table, which all shards share.
+/// A *route* leads to a session, a peer or a share group. A *receiver* (`Outbox.Receiver`) is a session or peer
+/// together with the QoS and options that apply to it. Only a session's own shard may touch the session, so a message
+/// for another shard is posted to it together with its receivers, and is not matched again there.
+///
+/// ```text
+/// publish: assign an identity, retain, match the topic
+///   share group                choose one member, which is a session or a peer
+///   session on this shard      deliver
+///   session on another shard   Outbox, posted at the end of the tick --> deliverPosted --> deliver
+///   peer                       PeerOutlet on the link shard --> link --> the peer matches for its own clients
+///
+/// deliver: check permissions and duplicates
+///   QoS 0                      into the connection's send buffer
+///   QoS 1 or 2                 into the session's queue, and the journal if the session is stored;
+///                              sent at once if the client's window has room
+/// ```
+///
+/// The rules are:
+///
+/// - A session gets one copy of a message, however many of its ordinary subscriptions match. So does a peer. Each share
+///   group is served separately.
+/// - A publisher's messages stay in order, because mailboxes, links and the fan-out queue are all first in, first out.
+/// - A message from a peer goes only to this node's clients. The exception is a message for a share group that has no
+///   member left here.
+/// - A `MessageView` points into a buffer that is valid only during the call, so anything that keeps it must copy it.
+///
+/// Delivery never blocks. It collects its requirements in the `PublishContext`, and `publish` returns them:
+///
+/// - If a stored session or a peer's persistent session receives the message at QoS 1 or 2, the acknowledgement must
+///   wait for storage (`ShardJournal`) or for that peer (`PeerPromise`).
+/// - If a receiver or a link cannot keep up, the publisher is stalled (`StallReason`). If a queue is full anyway, its
+///   `QueueFullPolicy` decides which message is dropped.
+/// - If a message has very many receivers, it waits in the fan-out queue and is delivered in turns (`FanOut`).
+///
+/// The fields for the *current message* are scratch space that is reused for every message. A publish must therefore
+/// not start another one in the middle of its deliveries, which is why connections are flushed only afterwards.
 ///
 /// Owned by its shard's event loop.
 final class Delivery {
@@ -23,15 +60,15 @@ final class Delivery {
     var receivers: [Outbox.Receiver] = []
     /// Further subscription identifiers of the receivers: linked lists, see `Outbox.Receiver.furtherIdentifiers`.
     var joinedIdentifiers: [(identifier: UInt32, next: UInt32)] = []
-    /// Peers that get it for one of their members of a group, with the group's number.
+    /// The peers that get the message for one of their group members, each with the group's number.
     @exclusivity(unchecked) var remoteShares: [(receiver: Outbox.Receiver, group: UInt32)] = []
     @exclusivity(unchecked) var publishSerial: UInt64 = 0
-    /// The number and the record under which it is stored; 0 while it is not.
+    /// The number and the record under which the message is stored; 0 until a stored session gets it.
     @exclusivity(unchecked) var storedMessage: UInt64 = 0
     @exclusivity(unchecked) private var record: [UInt8]?
     @exclusivity(unchecked) private var recordScratch = ByteBuffer()
     @exclusivity(unchecked) var template = PublishTemplate()
-    /// Its origin if this node has written that.
+    /// The message's origin field, if this node has written it.
     @exclusivity(unchecked) var originBytes = ByteBuffer()
     /// The identity of the last message that was published on this shard.
     @exclusivity(unchecked) private var lastID: MessageID
@@ -49,14 +86,14 @@ final class Delivery {
     var lastFanOut: UInt64 = 0
     /// Deliveries in this tick of messages with many receivers.
     var tickWork = 0
-    /// When a message was last kept for a client that does not keep up.
+    /// The last second in which a message had to be buffered for a client that does not keep up.
     var lastStuckSecond = Int.min
     @exclusivity(unchecked) private var outboxes: [Outbox]
     /// Exempt from the exclusivity check like the outboxes: only the record encoder runs while it is being changed.
     @exclusivity(unchecked) var peerEncoder: PeerEncoder = PeerEncoder()
     @exclusivity(unchecked) private(set) var outboxesTouched: UInt64 = 0
 
-    // The application around the broker.
+    // The embedding application.
 
     var local = LocalPublishing()
 
@@ -67,14 +104,14 @@ final class Delivery {
     var jobChooser = ShareChooser(strategy: .roundRobin, start: 0)
     /// Groups that had connected members here when the last process of this broker ended.
     var groupsServedBefore: Set<FilterKey> = []
-    /// Set in a stand-in.
+    /// Nil unless this broker is a promoted replica.
     var copiedShares: CopiedShares?
     /// See `OutboxRouter.onUnassigned`.
     var keepUnassigned: ((ByteBuffer) -> Bool)?
 
-    /// Nil if the application has none.
+    /// Nil if the application has no delivery hook.
     let hook: DeliveryHook?
-    /// Those of the publish hook, where they can be compared with a message's topic without counting a reference.
+    /// The topics of the publish hook, kept here so that checking a message needs no reference counting.
     let hookTopics: HookTopics
 
     init(_ shard: Shard) {
@@ -112,7 +149,7 @@ final class Delivery {
     }
 
     /// The number under which the current message is stored for a session. All sessions of the shard share it, except
-    /// those that have a higher one already: numbers must tell the order of a session's messages.
+    /// those that already have a higher one, because numbers must increase within a session's queue.
     func storedNumber(for session: Session) -> UInt64 {
         if self.storedMessage == 0 { self.record = nil }
         if self.storedMessage <= session.state.log.lastMessage {
@@ -134,8 +171,8 @@ final class Delivery {
 
     // MARK: Work
 
-    /// After so many deliveries in a tick a publisher waits for its next turn. One read may hold hundreds of messages,
-    /// each with thousands of receivers.
+    /// After this many deliveries in a tick, a publisher waits for its next turn. One read may hold hundreds of
+    /// messages, each with thousands of receivers.
     static let workMax = 16 * 1024
 
     /// Counts a message with many receivers.
@@ -144,14 +181,14 @@ final class Delivery {
         if self.tickWork > Self.workMax, context.stall == nil { context.stall = .turn }
     }
 
-    /// Counts a message that was kept for a client which does not keep up. Finding memory for it takes much longer than
-    /// passing it on.
+    /// Counts a message that was buffered for a client that does not keep up. Allocating memory for it takes much
+    /// longer than sending it.
     func noteStuck() {
         self.tickWork += 64
         self.lastStuckSecond = self.shard.now.seconds
     }
 
-    /// Whether a stall that has run its time must be followed by another.
+    /// Whether the reason for an expired stall still applies, so that another stall must follow.
     func stillApplies(_ reason: StallReason) -> Bool {
         reason == .congestedLink && self.shared.congestedPeers.isAny || reason == .turn && self.isFull
     }

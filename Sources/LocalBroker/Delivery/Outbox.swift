@@ -25,8 +25,8 @@ struct Outbox {
         var share: UInt16 = 0
         /// Further identifiers of joined subscriptions: the index, plus one, of the first in `joinedIdentifiers`.
         var furtherIdentifiers: UInt32 = 0
-        /// The publisher is told that the message is safe only when it is stored for this receiver, or this peer has
-        /// it. Not posted: only the publisher's shard needs it.
+        /// The publisher's acknowledgement waits until the message is stored for this session, or confirmed by this
+        /// peer. This field is not posted, because only the publisher's shard needs it.
         var isAwaited = false
     }
 
@@ -41,7 +41,7 @@ struct Outbox {
 
     /// Begins a message. `add` follows for each receiver, then `finish`.
     ///
-    /// - Parameter publisher: its connection on this shard, to be slowed down if need be; 0 for none.
+    /// - Parameter publisher: the publisher's connection on this shard, for backpressure; 0 for none.
     mutating func begin(publisher: UInt64) {
         self.entryStart = self.buffer.writerIndex
         self.entryReceivers = 0

@@ -14,7 +14,7 @@ struct PublishContext {
     }
 
     var scope: Scope = .everyone
-    /// A connection of this shard has just read it.
+    /// A connection of this shard has just read the message.
     var isFromClient: Bool = false
     /// The publisher's connection on this shard, as in `FanOut.Origin`.
     var connection: UInt64 = 0

@@ -1,7 +1,7 @@
 import NIOCore
 
 extension Redirection {
-    /// No publisher can use packet identifier 0.
+    /// The redirection as a `MessageOrigin`. It is recognized by packet identifier 0, which no publisher can use.
     var encoded: ByteBuffer {
         var buffer: ByteBuffer = ByteBuffer()
         let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: self.formerNode, batch: 0, isCopied: false)

@@ -7,7 +7,7 @@ final class RetainedPublishers {
     private let access: AccessControl
     /// The origin of the message that is being published.
     private var origin = ByteBuffer()
-    /// The publisher that was checked last, and its rules. The next message often has the same one.
+    /// The publisher that was checked last, and its ACL rules. The next message often has the same publisher.
     private var last: (bytes: [UInt8], rules: TopicRules?)?
 
     init(_ access: AccessControl) {
@@ -16,7 +16,7 @@ final class RetainedPublishers {
 
     func onRulesChanged() { self.last = nil }
 
-    /// Adds its publisher to a retained message, if the file of rules is what allows it to publish.
+    /// Adds the publisher to a retained message, if its permission to publish comes from an ACL file.
     ///
     /// A bridge is always recorded, so that it does not send its remote broker's values back.
     func add(_ session: Session?, to message: inout MessageView) {

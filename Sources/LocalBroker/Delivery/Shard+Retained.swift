@@ -5,7 +5,7 @@ extension Shard {
     /// Makes a message its topic's retained one, or clears the topic if the message has no payload. [MQTT-3.3.1-5],
     /// [MQTT-3.3.1-6]
     ///
-    /// A client's message gets its stamp here, by which every node orders it.
+    /// A client's message gets its timestamp here, by which every node orders it.
     ///
     /// - Parameters:
     ///   - isOwn: the message is published here, but `WillOrdering` has chosen its stamp.
@@ -36,7 +36,7 @@ extension Shard {
         }
     }
 
-    /// How often to try again with a new stamp if another message was faster.
+    /// How often to retry with a new timestamp if another message was stored first.
     static let stampsMax = 8
 
     /// Retains a message that is published here, with a stamp above the topic's last value. This node's clock alone may
@@ -60,7 +60,7 @@ extension Shard {
         return outcome
     }
 
-    /// Retains a message that a peer sent to make the stores equal.
+    /// Retains a message that a peer sent to synchronize the retained stores.
     ///
     /// - Returns: false if the record cannot be read or has no stamp.
     func storeFromPeer(_ record: UnsafeRawBufferPointer) -> Bool {
@@ -84,7 +84,7 @@ extension Shard {
     /// - Parameters:
     ///   - writer: the connection to this node that the message comes from.
     ///   - expected: if given, the message counts as superseded unless this is still the topic's entry.
-    ///   - tombstoneEnd: when to forget the tombstone, if the message clears its topic; nil if it does so just now.
+    ///   - tombstoneEnd: when to forget the tombstone, if the message clears its topic; nil if the deletion is new.
     @discardableResult
     func store(
         _ message: MessageView,
@@ -97,7 +97,7 @@ extension Shard {
         let stamp = HybridTimestamp(rawValue: message.stamp)
         if origin == .peer {
             self.shared.observe(stamp)
-            // Each node has its own figures.
+            // Each node has its own `$SYS` statistics.
             if message.isSystemTopic, !ConnectionState.isTopic(message.topic) { return .superseded }
             if message.id.isWill { self.raiseLaterValue(above: message) }
         }

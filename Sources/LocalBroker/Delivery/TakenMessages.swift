@@ -1,7 +1,8 @@
-/// Remembers the QoS 2 messages that peers have sent, the latest ones. If a publisher's node dies, the publisher may send a
-/// message again that is here already.
+/// Remembers the latest QoS 2 messages from peers. If a publisher's node fails, the publisher may retransmit a message
+/// that has already arrived here.
 struct TakenMessages: Sendable {
-    /// A publisher gets its answer within seconds, or its node has many more messages than this under way.
+    /// A publisher normally gets its acknowledgement within seconds, and a node rarely has this many messages in
+    /// flight.
     static let countMax = 65_536
 
     private struct Key: Hashable {
@@ -17,9 +18,10 @@ struct TakenMessages: Sendable {
 
     /// A ring buffer once it is full.
     private var entries: [Entry] = []
-    /// How many have come in all. Each message is known by this number.
+    /// How many messages have arrived in total. Each message's number is the count after its arrival.
     private(set) var count: UInt64 = 0
-    /// The last message of each key, as far as it was looked for: while all nodes live nobody asks.
+    /// The number of the last message for each key. It is built on demand, because nothing is looked up until a node
+    /// fails.
     private var numbers: [Key: UInt64] = [:]
     private var indexedCount: UInt64 = 0
 
@@ -34,7 +36,7 @@ struct TakenMessages: Sendable {
         self.count += 1
     }
 
-    /// The number of the message that a publisher sends again; 0 if it has not come, or too long ago.
+    /// The number of the original of a retransmitted message; 0 if it never arrived, or has been forgotten.
     mutating func number(of earlier: MessageOrigin.Earlier, publisher: UInt64, packetID: UInt16) -> UInt64 {
         self.index()
         let key = Key(node: earlier.node, publisher: publisher, packetID: packetID)

@@ -1,9 +1,9 @@
 import NIOCore
 import Protocol
 
-/// The short way of most messages: they are sent as they come, and acknowledged in order.
+/// The fast path: most messages are sent as they arrive, and acknowledged in order.
 extension OutboundLog {
-    /// Whether a message may be sent without waiting, to a client that takes `window` unfinished ones.
+    /// Whether a message may be sent without waiting, to a client that accepts `window` messages in flight.
     @inline(__always)
     mutating func canSendAtOnce(window: Int) -> Bool {
         self.entries.count == self.inFlight && self.tail.count == 0 && !self.hasGaps && self.hasRoom(inWindow: window)
@@ -11,7 +11,7 @@ extension OutboundLog {
 
     /// Appends a QoS 1 or 2 message as in flight. `canSendAtOnce` must be true.
     ///
-    /// - Parameter keepsRecord: false if nothing will ever ask for the message again. It counts against the limits all the same.
+    /// - Parameter keepsRecord: false if the message will never be needed again. It still counts against the limits.
     /// - Returns: its packet identifier.
     @inline(__always)
     mutating func appendSent(
@@ -43,7 +43,7 @@ extension OutboundLog {
         return entry.packetID
     }
 
-    /// As `onAck` if the PUBACK is for the oldest message and that was sent on this connection, but notes no change.
+    /// A fast `onAck` for the oldest message, if that was sent on this connection. It adds nothing to `changes`.
     ///
     /// - Returns: the number under which the message is stored, or 0; nil if `onAck` must follow.
     @inline(__always)

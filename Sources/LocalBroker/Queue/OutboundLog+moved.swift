@@ -1,9 +1,10 @@
 import NIOCore
 import Protocol
 
-/// Messages that come with their session from another node.
+/// Messages that migrate with their session.
 extension OutboundLog {
-    /// Calls `body` for each message that the client has not completed, in order. QoS 0 messages do not move.
+    /// Calls `body` for each message in memory that the client has not completed, in order. QoS 0 messages are skipped,
+    /// because they do not migrate.
     func forEachUnfinished(_ body: (Entry, UnsafeRawBufferPointer) -> Void) {
         for entry in self.entries where entry.state != .done && entry.qos != .atMostOnce {
             self.withBytes(of: entry) { body(entry, $0) }
@@ -46,8 +47,8 @@ extension OutboundLog {
         }
     }
 
-    /// Puts the waiting messages of another log behind the first `count` that wait here. Those that follow must not be stored
-    /// yet.
+    /// Inserts the waiting messages of another log after the first `count` waiting messages of this one. The messages
+    /// that follow them must not be stored yet.
     ///
     /// - Parameter filter: selects which of the following messages are kept.
     mutating func insertWaiting(of other: OutboundLog, after count: Int, filter: (OutboundLog) -> OutboundLog) {
@@ -65,7 +66,8 @@ extension OutboundLog {
         self.appendWaiting(of: filter(later))
     }
 
-    /// No other member of a share group gets the stored messages up to this number when the session ends.
+    /// Detaches the stored messages up to this number from their share groups, so that they are not reassigned when the
+    /// session ends.
     mutating func forgetShares(through number: UInt64) {
         for index in self.entries.indices
         where self.entries[index].message != 0 && self.entries[index].message <= number {

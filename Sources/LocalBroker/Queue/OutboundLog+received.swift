@@ -2,8 +2,8 @@ import NIOCore
 import Protocol
 
 extension OutboundLog {
-    /// Hands out the message that the client has by what it says now. Calls nothing if it has said so before, or if
-    /// there is no such message.
+    /// Calls `body` with the message that this PUBACK or PUBREC confirms. Does nothing if the message was already
+    /// confirmed, or is not in flight.
     mutating func withMessage(
         receivedBy kind: AckKind,
         _ packetID: UInt16,

@@ -29,19 +29,20 @@ extension OutboundLog {
         self.entries.compactMap { $0.message != 0 && $0.state != .done ? $0.message : nil }
     }
 
-    /// Ends the session in the storage. Its messages in memory must be deleted one by one.
+    /// The change that deletes the session from storage. Its messages in memory must be deleted one by one first.
     func endOfSession(_ number: UInt64) -> JournalEntry {
         self.tail.count > 0 ? .endSession(number, tailAfter: self.tail.after) : .deleteSession(number)
     }
 
-    /// The messages are not stored any more.
+    /// Marks the messages as no longer stored, and forgets the tail.
     mutating func forgetNumbers() {
         for index in self.entries.indices { self.entries[index].message = 0 }
         self.tail = Tail()
         self.storedThrough = .max
     }
 
-    /// Gives numbers to waiting messages that came before the session was stored. They go behind all that have numbers.
+    /// Assigns numbers to the waiting messages that arrived before the session was stored. They follow all numbered
+    /// ones.
     mutating func numberUnstored(
         _ next: (_ record: UnsafeRawBufferPointer, _ last: UInt64) -> UInt64,
         _ body: (Entry, UnsafeRawBufferPointer) -> Void
@@ -56,7 +57,7 @@ extension OutboundLog {
         }
     }
 
-    /// Appends a message from the storage: of an earlier process, or from the tail.
+    /// Appends a message from storage, at startup or from the tail.
     ///
     /// If the client has received it, all messages before it must have been sent too.
     mutating func restore(_ record: UnsafeRawBufferPointer, _ entry: Entry) {

@@ -3,12 +3,12 @@ import Protocol
 
 /// Messages of a stored session that do not fit into its share of memory.
 extension OutboundLog {
-    /// The messages that only the storage has. While there are any, all newer ones join them.
+    /// The messages that are only in storage. While there are any, all newer messages join them.
     struct Tail: Sendable {
         var count = 0
         /// Bytes of their records.
         var bytes = 0
-        /// Their numbers are above this one, those in memory are not.
+        /// The tail's messages have higher numbers than this, and those in memory do not.
         var after: UInt64 = 0
         /// The packet identifier of the oldest one. After a removal, this assumes that identifiers are consecutive.
         var firstPacketID: UInt16?
@@ -18,7 +18,7 @@ extension OutboundLog {
     @inline(__always)
     mutating func continuesInTail(memory: Int) -> Bool {
         if self.tail.count > 0 { return true }
-        // `waitingMemory` leaves out what is in flight, but takes longer: look at it only if need be.
+        // `waitingMemory` excludes the messages in flight but is slower, so it is checked only if necessary.
         return self.heldBytes + self.entries.count * Self.entryBytes >= memory && self.waitingMemory >= memory
     }
 
@@ -38,7 +38,7 @@ extension OutboundLog {
         return Int(end - self.entry(self.inFlight + self.dropped).offset) + count * Self.entryBytes
     }
 
-    /// Counts a message that is in the storage only.
+    /// Adds a message to the tail. The caller must store it.
     mutating func appendToTail(_ entry: inout Entry, storedAs number: UInt64) {
         if self.tail.count == 0 { self.tail.after = self.lastMessage }
         self.setNumber(number, of: &entry)
@@ -63,7 +63,7 @@ extension OutboundLog {
         if self.tail.count > before { self.compact() }
     }
 
-    /// Counts a stored message of an earlier process, behind all others.
+    /// Adds a message that an earlier process has stored to the end of the tail.
     mutating func restoreInTail(_ stored: Stored.Delivery) {
         if self.tail.count == 0 {
             self.tail.after = self.lastMessage
@@ -75,7 +75,7 @@ extension OutboundLog {
         self.tail.bytes += Int(stored.size)
     }
 
-    /// The same for many, behind a tail that has begun.
+    /// Like `restoreInTail`, for many messages. The tail must not be empty.
     mutating func extendTail(_ summary: TailSummary) {
         guard let last = summary.messages.last else { return }
         self.lastMessage = last

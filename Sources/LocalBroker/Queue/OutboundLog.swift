@@ -1,14 +1,41 @@
 import NIOCore
 import Protocol
 
-/// The queue of one client: QoS 1 and 2 messages, and those of QoS 0 that are kept for it. First come those in flight,
-/// then the waiting ones, in order.
+/// A session's queue: its QoS 1 and 2 messages, and any QoS 0 messages that have to wait.
 ///
-/// All records lie in one byte buffer, and each entry says where. Sending the next message moves a boundary, not bytes.
-/// Acknowledgements nearly always come in order, so the buffer's head is released with them. A value without IO: the
-/// session carries out what it says.
+/// The queue keeps each message until the client has completed it, retransmits after a reconnect, and can grow far
+/// beyond the available memory. It is a value without IO. The shard sends the messages and stores the `changes`.
+///
+/// ```text
+/// oldest                                                                 newest
+/// | in flight           | dropped | waiting in memory | tail, only in storage |
+/// |<------------------ entries ---------------------->|
+///           ^ resendIndex
+/// ```
+///
+/// - A message *in flight* has been sent. Once it is *finished*, it stays as `done` until all before it are finished
+///   too. After a reconnect, those from `resendIndex` on have yet to be retransmitted.
+/// - A *dropped* message was removed before it was sent, and its memory has not been reclaimed yet.
+/// - A *waiting* message has not been sent.
+/// - The *tail* consists of the newest waiting messages of a stored session. Only its count and size are in memory.
+///
+/// All records are in one byte buffer, to which the entries refer. Sending a message moves a boundary instead of bytes.
+/// Acknowledgements nearly always arrive in order, so the buffer is released from its head.
+///
+/// A stored message has a *number*, which is its key in storage. Numbers increase along the queue, so storage returns
+/// the messages in order. Once there is a tail, all new messages join it, so none can overtake it.
+///
+/// For example, a client goes offline. Its messages are stored, and stay in memory until the queue has used its share.
+/// Later ones go to the tail. When the client returns, the messages in flight are retransmitted and the waiting ones
+/// follow. Whenever few are left in memory, `Shard.readTail` fetches the next page of the tail.
+///
+/// Storage does not record that a message was sent, only that it was received (PUBREC) or finished. A stored message
+/// gets its packet identifier when it is queued, and a QoS 2 message is sent only once it is stored (`storedThrough`).
+/// After a crash, a message is therefore sent again with the same identifier: a duplicate at QoS 1, and one that the
+/// client recognizes at QoS 2. If messages of the tail are missing from storage, the shard logs that and skips them.
 struct OutboundLog: Sendable {
-    /// What a message waits for: its turn, or the client's next answer. [MQTT-4.3.2-3], [MQTT-4.3.3-3]
+    /// What a message waits for: its turn to be sent, or the client's next acknowledgement. [MQTT-4.3.2-3],
+    /// [MQTT-4.3.3-3]
     enum State: UInt8, Sendable {
         case waiting
         case awaitingAck
@@ -24,9 +51,9 @@ struct OutboundLog: Sendable {
         var qos: QoS
         var state: State = .waiting
         var retain: Bool
-        /// False if it was sent at once and can never be needed again. Then it takes no room in `bytes`.
+        /// False if the message was sent at once and can never be needed again. It then takes no space in `bytes`.
         var hasRecord = true
-        /// The number of the shared subscription that it was taken for; 0 for an ordinary one.
+        /// The number of the shared subscription that the message was queued for; 0 for an ordinary subscription.
         var share: UInt16
         var subscriptionIdentifier: UInt32
         /// The number under which the message is stored; 0 if it is not.
@@ -36,15 +63,15 @@ struct OutboundLog: Sendable {
     /// A change to a stored message's delivery.
     enum Change: Sendable {
         case finished(message: UInt64)
-        /// The client has it. PUBCOMP is still to come.
+        /// The client has sent PUBREC, and PUBCOMP is still to come.
         case received(Entry)
     }
 
-    /// When so much waits a queue is likely to grow further, so it gets a buffer that grows without copies and goes back to
-    /// the system with it.
+    /// A queue with this many waiting bytes is likely to grow further. It then gets a buffer that grows without
+    /// copying, and whose memory returns to the system when it is freed.
     private static let largeBytes = 16 * 1024
-    /// Messages in flight count only from here on: most are soon gone, and each page of such a buffer costs a fault. Those
-    /// of a client that does not read stay.
+    /// The threshold if the messages are in flight. It is higher because most are soon finished, and each page of such
+    /// a buffer costs a page fault. Only a client that does not read keeps many in flight.
     private static let largeInFlightBytes = 96 * 1024
     /// Shared by all logs until their first message, because even an empty `CircularBuffer` allocates.
     private static let noEntries: CircularBuffer<Entry> = CircularBuffer(initialCapacity: 1)
@@ -61,7 +88,7 @@ struct OutboundLog: Sendable {
     var dropped = 0
     /// QoS 0 messages that have not been sent.
     var atMostOnce = 0
-    /// Messages that only the storage has. They are newer than all entries.
+    /// The messages that are only in storage. They are newer than all entries.
     var tail = Tail()
     /// Changes still to be stored. Messages that are not stored have none.
     private(set) var changes: [Change] = []
@@ -73,8 +100,8 @@ struct OutboundLog: Sendable {
     var lastPacketID: UInt16 = 0
     /// The highest number of a stored message. Numbers rise in the order of the log.
     var lastMessage: UInt64 = 0
-    /// QoS 2 messages up to this number may be sent. If the broker sent one and forgot it in a crash, the client would
-    /// get it twice. [MQTT-4.3.3-10]
+    /// QoS 2 messages up to this number are stored, and so may be sent. If the broker sent one and forgot it in a
+    /// crash, the client would get it twice. [MQTT-4.3.3-10]
     var storedThrough: UInt64 = 0
     /// Some dropped messages had packet identifiers, so those in the log are not consecutive.
     var hasGaps = false
@@ -90,7 +117,7 @@ struct OutboundLog: Sendable {
     var waitingCount: Int { self.heldWaitingCount + self.tail.count }
     /// Whether messages are still to be sent on this connection, for the first time or again.
     var hasUnsent: Bool { self.waitingCount > 0 || self.unsentAgain > 0 }
-    /// Those of them in memory.
+    /// The waiting messages that are in memory.
     var heldWaitingCount: Int { self.entries.count - self.inFlight - self.dropped }
     /// Messages that were sent and are not finished: they count against the client's receive maximum.
     var unfinishedCount: Int { self.unfinishedInFlight }
@@ -146,7 +173,7 @@ struct OutboundLog: Sendable {
         if entry.packetID == 0 { entry.packetID = self.nextPacketID() }
     }
 
-    /// Consecutive identifiers differ for all messages in flight, and are found without a search.
+    /// Identifiers are consecutive, which keeps those in flight distinct and lets `find` avoid a search.
     mutating func nextPacketID() -> UInt16 {
         self.lastPacketID = self.packetID(after: self.lastPacketID)
         return self.lastPacketID
@@ -158,11 +185,11 @@ struct OutboundLog: Sendable {
         return last & size == size ? last - size + 1 : last + 1
     }
 
-    /// Whether the next waiting message may be sent, to a client that takes `window` unfinished ones.
+    /// Whether the next waiting message may be sent, to a client that accepts `window` messages in flight.
     ///
-    /// Messages that an earlier connection left in flight come first, and count whether they were sent again or not. A
-    /// finished message stays in the log until all before it are finished, so the number in flight is bounded too;
-    /// otherwise consecutive identifiers would meet.
+    /// Messages that an earlier connection left in flight come first, and count whether or not they were retransmitted.
+    /// A finished message stays in the log until all before it are finished, so the total in flight is bounded too.
+    /// Otherwise the identifiers could wrap around and collide.
     ///
     /// Nothing is changed, but without `mutating` each call would copy the whole log.
     @inline(__always)
@@ -210,7 +237,7 @@ struct OutboundLog: Sendable {
         if !isSent || entry.qos == .atMostOnce { self.finish(index) }
     }
 
-    /// The client has acknowledged a QoS 1 message. False if no message waits for that. [MQTT-4.3.2-3]
+    /// Handles a PUBACK. Returns false if no message is waiting for it. [MQTT-4.3.2-3]
     mutating func onAck(_ packetID: UInt16) -> Bool {
         guard let index = self.find(packetID), self.entries[index].state == .awaitingAck else { return false }
         self.finish(index)
@@ -248,11 +275,12 @@ struct OutboundLog: Sendable {
         return true
     }
 
-    /// After an acknowledgement that was not accepted: the kind that the message waits for instead; nil if the client
-    /// made no mistake.
+    /// For an acknowledgement that was not accepted, returns the kind that its message is waiting for; nil if the
+    /// client has made no protocol error.
     ///
-    /// It made none if the message has not been sent on this connection: then it means one that had the identifier on
-    /// an earlier connection. And it may repeat PUBREC until PUBREL comes.
+    /// There is no error if the message has not been sent on this connection, because the acknowledgement then refers
+    /// to a message that had the same identifier on an earlier one. A client may also repeat PUBREC until it gets
+    /// PUBREL.
     mutating func kindDue(insteadOf kind: AckKind, _ packetID: UInt16) -> AckKind? {
         guard let index = self.find(packetID),
             self.entries.distance(from: self.entries.startIndex, to: index) < self.resendIndex
@@ -265,7 +293,7 @@ struct OutboundLog: Sendable {
         }
     }
 
-    /// The client is back: everything in flight must be sent again. [MQTT-4.4.0-1]
+    /// Marks all messages in flight for retransmission, because the client has reconnected. [MQTT-4.4.0-1]
     mutating func onReconnect() {
         self.resendIndex = 0
         self.unsentAgain = self.unfinishedInFlight
@@ -302,9 +330,10 @@ struct OutboundLog: Sendable {
         self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)]
     }
 
-    /// The waiting messages without those that were sent again and that a session from a dead node's copy has had.
+    /// Returns the waiting messages, except for retransmissions that a session already has from its failed primary's
+    /// replica.
     ///
-    /// - Parameter former: of that session.
+    /// - Parameter former: that session's `SessionState.former`.
     func withoutRepeated(_ former: FormerNode?) -> OutboundLog {
         var hasOrigins = false
         self.forEachWaiting { hasOrigins = hasOrigins || MessageRecord.read($1)?.isSentAgain == true }
@@ -371,7 +400,7 @@ struct OutboundLog: Sendable {
         }
     }
 
-    /// Releases unused memory: that of dropped messages, and what is left of a longer queue.
+    /// Frees unused memory: that of dropped messages, and the spare capacity of a queue that was once longer.
     mutating func compact() {
         var kept = CircularBuffer<Entry>(initialCapacity: self.entries.count - self.dropped + 1)
         var bytes = ByteBufferAllocator().buffer(capacity: self.heldBytes)
@@ -395,14 +424,15 @@ struct OutboundLog: Sendable {
         self.changes.append(.finished(message: message))
     }
 
-    /// The changes are with the storage.
+    /// Clears the changes once they have been added to the journal.
     mutating func forgetChanges() {
         self.changes.removeAll(keepingCapacity: !self.entries.isEmpty)
     }
 
     // MARK: Shared subscriptions
 
-    /// Whether a message for this shared subscription may be unfinished. What the tail has is not known.
+    /// Whether a message for this shared subscription may be unfinished. Always true if there is a tail, whose contents
+    /// are unknown.
     func holds(share: UInt16) -> Bool {
         self.tail.count > 0 || self.entries.contains { $0.share == share && $0.state != .done }
     }
@@ -459,8 +489,8 @@ struct OutboundLog: Sendable {
         }
     }
 
-    /// Finds an entry in flight by its packet identifier. Identifiers are consecutive, so the distance to the first one
-    /// nearly always leads there.
+    /// Finds an entry in flight by its packet identifier. Identifiers are consecutive, so the distance from the first
+    /// one nearly always gives its index.
     func find(_ packetID: UInt16) -> CircularBuffer<Entry>.Index? {
         guard self.inFlight > 0, let first = self.entries.first else { return nil }
         let hasWrapped: Bool = self.staysInRange && packetID < first.packetID

@@ -1,7 +1,7 @@
-/// The packet identifiers of QoS 2 messages that a client has sent and not released. [MQTT-4.3.3-10]
+/// A set of packet identifiers, such as those of a client's unreleased QoS 2 messages. [MQTT-4.3.3-10]
 ///
-/// A bitmap in sixteen pages, which are made when they are needed: constant time, and no memory for clients without QoS
-/// 2.
+/// It is a bitmap in sixteen pages, which are allocated on demand. Operations take constant time, and a client that
+/// does not use QoS 2 costs no memory.
 struct PacketIDSet: Sendable {
     private static let wordsPerPage = 64
     private var pages: [[UInt64]] = []

@@ -1,7 +1,7 @@
-/// Short numbers for a session's shared subscriptions, so that a queued message needs only two bytes to name the one it
-/// was taken for.
+/// Short numbers for a session's shared subscriptions, so that a queued message needs only two bytes to refer to its
+/// subscription.
 ///
-/// A number is in use as long as the subscription exists or messages that were taken for it.
+/// A number stays in use while the subscription exists, or any message that was queued for it.
 struct ShareNumbers: Sendable {
     private var numbers: [FilterKey: UInt16] = [:]
     private var filters: [UInt16: [UInt8]] = [:]
@@ -9,7 +9,7 @@ struct ShareNumbers: Sendable {
 
     var isEmpty: Bool { self.numbers.isEmpty }
 
-    /// The number of a shared subscription, made if need be; nil if there are too many.
+    /// Returns the number of a shared subscription, assigning one if necessary; nil if all numbers are in use.
     mutating func assign(_ filter: [UInt8]) -> UInt16? {
         if let number = self.numbers[FilterKey(filter)] { return number }
         guard self.numbers.count < Int(UInt16.max) else { return nil }

@@ -4,7 +4,7 @@ struct TailRead: Sendable {
     /// Reads messages with higher numbers than this.
     var after: UInt64
     var countMax: Int
-    /// Memory that they may take together. The first one comes in any case.
+    /// The memory that the messages may take in total. The first one is returned even if it is larger.
     var bytesMax: Int
     /// Whether to return messages that are waiting for disk space, instead of waiting until they are stored.
     var includesPostponed: Bool = false

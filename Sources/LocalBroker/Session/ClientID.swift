@@ -6,8 +6,8 @@ import Musl
 import Darwin
 #endif
 
-/// A client identifier as a dictionary key, compared by bytes. Swift's strings would be equal if canonically
-/// equivalent.
+/// A client identifier as a dictionary key, compared by bytes. `String` would treat canonically equivalent Unicode as
+/// equal.
 struct ClientID: Hashable, Sendable {
     var text: String
 

@@ -12,7 +12,7 @@ struct LoadedSession: Sendable {
     var disconnectedAt: UInt64
     /// The client was connected when that process ended.
     let wasConnected: Bool
-    /// The will whose delay runs, and when it is due.
+    /// The will whose Will Delay Interval is running, and when it is due.
     var will: (StoredWill, dueAt: UInt64)?
     /// Nil if the session has no QoS 2 subscription, belongs to a bridge, or was stored by release 0.3.0.
     private(set) var identifiers: StoredIdentifiers?
@@ -75,7 +75,7 @@ struct LoadedSession: Sendable {
 
     /// Call this after its messages.
     ///
-    /// - Returns: identifiers to store, so that the next load does not take later messages for sent ones.
+    /// - Returns: identifiers to store, so that the next load does not mistake later messages for sent ones.
     mutating func finishQueue() -> StoredIdentifiers? {
         if self.sentThrough != 0 { self.state.log.markSent(through: self.sentThrough) }
         guard var identifiers: StoredIdentifiers = self.identifiers, self.possiblySent.count > 0 else { return nil }
@@ -83,7 +83,8 @@ struct LoadedSession: Sendable {
         return identifiers
     }
 
-    /// Whether the next message is loaded into memory, where waiting ones may take `memory` bytes. If so it is counted.
+    /// Decides whether the next message is loaded into memory, of which waiting messages may take `memory` bytes. If
+    /// so, the message is counted.
     mutating func takes(_ stored: Stored.Delivery, memory: Int) -> Bool {
         let mayBeInFlight: Bool = self.possiblySent.count > 0 && self.possiblySent.reach > 0
         guard self.memory < memory || mayBeInFlight else { return false }

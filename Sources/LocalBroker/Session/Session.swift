@@ -8,53 +8,53 @@ struct HeldSubscription: Sendable, Equatable {
     var identifier: UInt32
 }
 
-/// What outlives a session's connection: this moves when the client comes back on another shard.
+/// The part of a session that outlives its connection. It is transferred when the session changes shards or nodes.
 struct SessionState: Sendable {
     var log = OutboundLog()
     /// Retained messages still to be sent for new subscriptions.
     var retained: [RetainedDelivery] = []
     var retainedCredit: RetainedCredit = RetainedCredit()
-    /// The user that the session belongs to. No other user gets it.
+    /// The user that the session belongs to. No other user can resume it.
     var userName: UserName?
-    /// By filter; of shared ones the whole filter.
+    /// Keyed by filter, including the `$share/` prefix of a shared subscription.
     var subscriptions: [FilterKey: HeldSubscription] = [:]
     /// The size of all filters.
     var filterBytes = 0
     var shares = ShareNumbers()
-    /// It does not need the QoS 2 messages that publishers sent to an earlier process of this broker and send again: that
-    /// process had the session, or it is a new one and replaces none that was lost.
+    /// The session does not need retransmissions of QoS 2 messages that an earlier process of this broker accepted.
+    /// Either that process had the session, or the session is new and does not replace a lost one.
     var needsNoRepeated = false
-    /// Its share groups have been told that the client is away.
+    /// The session's routes for shared subscriptions are marked offline.
     var isAwayInGroups = false
     /// Shared subscriptions without a route, because the client may not read their topics at present.
     var suspendedShares: Set<FilterKey> = []
-    /// QoS 2 messages received from the client and not released by it.
+    /// The packet identifiers of the client's QoS 2 messages that await PUBREL.
     var received = PacketIDSet()
-    /// Those that an earlier process of this broker received: the peers may not have the messages.
+    /// Those of `received` whose messages the peers may lack, such as the ones that an earlier process received.
     var unconfirmed = PacketIDSet()
-    /// Packet identifiers of another session of the client that was united with this one. Until the client has PUBREL for one, it
-    /// would drop a new message with it as a duplicate.
+    /// Packet identifiers that a merged copy of the session had in use. Until the client gets PUBREL for one, it would
+    /// drop a new message with that identifier as a duplicate.
     var owedReleases = PacketIDSet()
     /// Packet identifiers that queued QoS 2 messages have kept from another copy of the session, which may have sent them.
     /// Any that remain when the queue is empty become `owedReleases`.
     var carriedIdentifiers = PacketIDSet()
-    /// The peers' confirmations that were missing when the client went away; nil if there are none.
+    /// The peers' confirmations that were outstanding when the client disconnected; nil if there were none.
     var openReceipts: OpenReceipts?
-    /// The storage knows that the peers have the messages of all `received`.
+    /// Storage records that the peers have the messages of all `received` identifiers.
     var isConfirmationStored = false
-    /// Seconds that the session outlives its connection; `UInt32.max` for ever. [MQTT-3.1.2-23]
+    /// How many seconds the session outlives its connection; `UInt32.max` if it never expires. [MQTT-3.1.2-23]
     var expirySeconds: UInt32 = 0
     /// The number under which it is stored; 0 if it is not.
     var storedNumber: UInt64 = 0
     /// The number of its last message whose storing was deferred.
     var lastDeferred: UInt64 = 0
-    /// Nil unless the session's node has died.
+    /// Nil unless the session was recovered from the replica of a failed node.
     var former: FormerNode?
     /// Valid only on this node.
     var subscriptionStarts = SubscriptionStarts()
-    /// Orders the client's connections over all nodes: each has a higher epoch.
+    /// Orders the client's connections across all nodes: each later one has a higher epoch.
     var epoch: UInt64 = 0
-    /// What is due for it. Set only if it moves while its client is away.
+    /// The expiry and will deadlines. Set only while an offline session is being transferred.
     var absence: Absence?
     /// Nil unless another node may have a second copy of the session.
     var ledger: SessionLedger?
@@ -75,16 +75,18 @@ struct SessionState: Sendable {
 /// A client's session. Owned by the event loop of the shard that holds it.
 final class Session {
     enum Phase {
-        /// Its state is on the way from another shard. Messages queue, and the connection waits for its CONNACK.
+        /// Its state is in transit from another shard or node. Messages are queued, and the connection waits for
+        /// CONNACK.
         case arriving
-        /// All of it is here and stored. Its client waits for its CONNACK until other nodes have the will.
+        /// Its state is complete. CONNACK waits until the will is stored and replicated, and earlier wills are
+        /// delivered.
         case joining
         case present
-        /// Another shard takes it over. Messages queue and move with it.
+        /// It is ending, or moving to another shard or node. Messages are queued and move with it.
         case departing
     }
 
-    // What each message for the client needs, close together: see `Connection`.
+    // The fields that every delivery uses, kept close together. See `Connection`.
 
     var phase: Phase
     /// It is the local session of one of this cluster's bridges.
@@ -96,12 +98,12 @@ final class Session {
     /// it was given. Every access is a single load or store.
     @exclusivity(unchecked) var followsReplay: Bool = false
     @exclusivity(unchecked) var lastDelivered: MessageID = .absent
-    /// The client's connection; nil while it is away. Every access is a single load or store.
+    /// The client's connection; nil while it is offline. Every access is a single load or store.
     @exclusivity(unchecked) var connection: Connection?
-    /// The last publish that reached this session, and the index of its receiver: joins overlapping subscriptions.
+    /// The last publish that reached this session, and the index of its receiver. They merge overlapping subscriptions.
     var lastPublish: UInt64 = 0
     var lastReceiver = 0
-    /// How many QoS 1 and 2 messages the client takes at a time.
+    /// How many QoS 1 and 2 messages may be in flight to the client.
     var window = 0
     @exclusivity(unchecked) var readable = ReadableTopics.unknown
     /// The position of its newest entry in the shard's `RecentAcknowledgements`, or 0. Every access is a single load or
@@ -111,7 +113,7 @@ final class Session {
     @exclusivity(unchecked) var roundTrip: RoundTripEstimate = RoundTripEstimate()
     @exclusivity(unchecked) var state = SessionState()
 
-    // All else.
+    // All other fields.
 
     let clientID: ClientID
     let slot: UInt32
@@ -122,23 +124,23 @@ final class Session {
     var bridge: BridgeSession?
     /// The listener of the last connection; nil if the session was restored or has migrated since.
     var listener: ListenerContext?
-    /// The last connection's will, while its delay runs. [MQTT-3.1.3-9]
+    /// The last connection's will, during its Will Delay Interval. [MQTT-3.1.3-9]
     var delayedWill: StoredWill?
-    /// When the delayed will is really due, if it waits longer because its client's node may be alive. If the client comes
-    /// here after that, the will is published at once.
+    /// When the delayed will would be due if it were not postponed because its client's node may still be alive. If the
+    /// client connects here after that time, the will is published at once.
     var heldWillDue = NIODeadline.distantFuture
     var storedWill = WillStore.Record()
     /// Counts lost connections, so that a timer set for an earlier loss can be ignored.
     var disconnects: UInt64 = 0
-    /// When the delayed will is due, and when the session ends if its client stays away.
+    /// When the delayed will is due, and when the session expires if its client stays offline.
     var willDue = NIODeadline.distantFuture
     var endDue = NIODeadline.distantFuture
     var timerReach = TimerReach()
-    /// Routes have named its slot. So a delivery may be on its way even after they are removed.
+    /// Routes have referred to its slot, so a delivery may still be in transit after they are removed.
     @exclusivity(unchecked) var wasSubscribed = false
-    /// By which other nodes know the client as a publisher.
+    /// The hash of the client ID, by which other nodes identify the client as a publisher.
     private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
-    /// Decides which messages it takes while it moves between nodes.
+    /// Decides which messages the session accepts while it migrates between nodes.
     var crossing: Crossing?
     /// Receives a queue in pages while its claim is open.
     var sink: PageSink?
@@ -148,11 +150,11 @@ final class Session {
     var isUnstored = false
     /// It has just received its stored number, so storage has no messages of it yet.
     var isNumberedOnArrival: Bool = false
-    /// Until then its client's QoS 2 messages wait, as the backup may not have the session yet.
+    /// Until this time the client's QoS 2 messages wait, because the replica node may not have the session yet.
     var copyAwaitedUntil = NIODeadline.distantPast
     /// Until then, the node that it has migrated from may still have it on disk.
     var sourceSyncedAt: NIODeadline = .distantPast
-    /// The client is connected here, and its other session is being fetched from another node.
+    /// Another copy of the session is being claimed from another node, to be merged into this one.
     var isUniting = false
     /// Set from the arrival of that other session until the two are merged.
     var heldRedirections: HeldRedirections?
@@ -164,11 +166,11 @@ final class Session {
     var hasUnofferedJobs: Bool = false
     /// How much of the oldest messages `QueueFullPolicy.dropOldest` has yet to drop.
     var displacement: (count: Int, bytes: Int) = (0, 0)
-    /// It only stands for the application as a publisher, and is in no slot.
+    /// The session only represents the application as a publisher, and has no slot.
     var isApplication = false
     /// Its slot may be given to another session.
     var isSlotFree = false
-    /// Requests for the session that came while it was arriving.
+    /// Requests for the session that wait because it is busy, for example arriving or merging.
     var heldHandOvers: [HandOver] = []
     /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
     var deliveriesInFlight: Set<MessageID> = []
@@ -184,9 +186,9 @@ final class Session {
     var jobsInTransit: [() -> Void]?
     /// The tail is being read.
     var isReadingTail = false
-    /// Messages for it that were dropped, if that is still to be told.
+    /// The dropped messages that have yet to be reported.
     var drops: RecentDrops?
-    /// When the client connected or went away, by the wall clock: milliseconds since the Unix epoch.
+    /// When the client connected or disconnected, in milliseconds since the Unix epoch.
     var since: UInt64 = 0
     /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
     var replaySerial: UInt64 = 0
@@ -207,24 +209,24 @@ final class Session {
 @available(*, unavailable)
 extension Session: Sendable {}
 
-/// A request of one shard for a session that another one has.
+/// A shard's request for a session that another shard, or an earlier connection on the same shard, holds.
 struct HandOver: Sendable {
     var clientID: ClientID
     /// The session's owner when the request was made.
     var previous: SessionDirectory.Owner
     /// The slot where the session continues.
     var target: SubscriberID
-    /// The client starts anew and wants nothing of the old session. [MQTT-3.1.2-4]
+    /// The client has set Clean Start, so the old session is discarded. [MQTT-3.1.2-4]
     var discards: Bool
     /// The client's user.
     var userName: UserName?
-    /// Who takes the session over.
+    /// Who requests the session.
     var newcomer: Newcomer
     /// Another node adopts or merges the session, and no client has connected.
     var isTransfer: Bool = false
     /// Limits further reads from the old connection. A read that is already awaited can take up to 8 s.
     var readMillisecondsLeft: Int = 20
-    /// Called on the session's shard with its state; nil if nothing is kept.
+    /// Called on the session's shard with its state; nil if the session has ended or is discarded.
     var reply: @Sendable (SessionState?) -> Void
 
     var isForLocalClient: Bool {

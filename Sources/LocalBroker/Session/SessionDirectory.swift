@@ -1,19 +1,19 @@
 import Synchronization
 
-/// Which shard has a client's session. Used by CONNECT and when a session ends, never for a message.
+/// Maps each client ID to the shard that has its session. Used by CONNECT and when a session ends, never for a message.
 ///
-/// A shard becomes the owner before it has the session. So connections of one client that come at the same time form a
-/// chain: each asks the shard of the one before, which answers as soon as it has the session itself.
+/// A shard becomes the owner before it has the session. Concurrent connections of one client therefore form a chain:
+/// each requests the session from the previous owner, which replies as soon as it has the session itself.
 final class SessionDirectory: Sendable {
     struct Owner: Sendable, Equatable {
         var shard: Int
-        /// Tells this session from earlier ones of the same client on the same shard.
+        /// Distinguishes this session from earlier ones of the same client on the same shard.
         var token: UInt64
     }
 
     private struct Entry {
         var owner: Owner
-        /// The user that the session belongs to; nil for one of an anonymous client.
+        /// The user that the session belongs to; nil for an anonymous client.
         var userName: UserName?
         /// The session is being claimed from other nodes.
         var isClaiming = false
@@ -32,12 +32,12 @@ final class SessionDirectory: Sendable {
         self.state.withLock { $0.entries.reserveCapacity(count) }
     }
 
-    /// Makes `shard` the owner of the client's session, unless that belongs to another user: anybody can name any
-    /// client identifier, and must not end another user's session with it. A session without a user can be taken by
-    /// all.
+    /// Makes `shard` the owner of the client's session, unless that belongs to another user. A client can choose any
+    /// client ID, and must not be able to end another user's session that way. Any client can take over a session that
+    /// has no user.
     ///
-    /// - Parameter isClaiming: other nodes are asked for the session as well; `settle` follows.
-    /// - Returns: the new owner, and the one that has the session now; nil if it belongs to another user.
+    /// - Parameter isClaiming: the session is also claimed from other nodes, and `settle` must follow.
+    /// - Returns: the new owner and the previous one, if any; nil if the session belongs to another user.
     func claim(
         _ clientID: ClientID,
         shard: Int,
@@ -54,7 +54,7 @@ final class SessionDirectory: Sendable {
         }
     }
 
-    /// Makes `shard` the owner of a session that another node gives away.
+    /// Makes `shard` the owner of a session that has no client yet, such as one that another node offers.
     ///
     /// - Returns: nil if the client has a session here.
     func claimFree(_ clientID: ClientID, shard: Int, userName: UserName?) -> Owner? {
@@ -67,7 +67,7 @@ final class SessionDirectory: Sendable {
         }
     }
 
-    /// All other nodes have answered.
+    /// Marks the claim as complete.
     func settle(_ clientID: ClientID, owner: Owner) {
         self.state.withLock { state in
             guard let index = state.entries.index(forKey: clientID), state.entries.values[index].owner == owner else {
@@ -91,7 +91,7 @@ final class SessionDirectory: Sendable {
         case taken(owner: Owner, previous: Owner)
     }
 
-    /// As `claim`, but only if there is a session. It stays its user's.
+    /// Like `claim`, but only if a session exists. The session's user does not change.
     func take(_ clientID: ClientID, shard: Int, userName: UserName?) -> Taken {
         self.state.withLock { state in
             guard let previous = state.entries[clientID] else { return .none }

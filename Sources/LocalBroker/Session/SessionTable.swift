@@ -6,7 +6,7 @@ final class SessionTable {
     @exclusivity(unchecked) private(set) var slots: [Session?] = []
     private var freeSlots: [UInt32] = []
     private var byClient: [ClientID: Session] = [:]
-    /// Sessions that are still to be handed over, while their clients have connected again on this shard; by token.
+    /// Sessions that have yet to be handed over although their clients have reconnected to this shard, keyed by token.
     private var superseded: [UInt64: Session] = [:]
     /// The sessions of bridges.
     private(set) var bridges: [Session] = []
@@ -50,7 +50,7 @@ final class SessionTable {
         self.superseded[earlier.owner.token] = earlier
     }
 
-    /// Leaves the session only in its slot. Requests that are waiting for it get nothing.
+    /// Makes the session reachable only through its slot. Requests that are waiting for it get nil.
     func hide(_ session: Session) {
         self.superseded[session.owner.token] = nil
         if self.byClient[session.clientID] === session { self.byClient[session.clientID] = nil }
@@ -60,7 +60,8 @@ final class SessionTable {
     func remove(_ session: Session) {
         if self.contains(session) { self.slots[Int(session.slot)] = nil }
         if session.isBridge { self.bridges.removeAll { $0 === session } }
-        // Routes of the session that is being fetched may still name this slot. `remove` is called again after that.
+        // Routes of the copy that is being merged may still refer to this slot. `remove` is called again after the
+        // merge.
         if !session.isUniting, !session.isSlotFree {
             session.isSlotFree = true
             self.freeSlots.append(session.slot)

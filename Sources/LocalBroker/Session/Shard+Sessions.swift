@@ -6,12 +6,12 @@ import Synchronization
 extension Shard {
     private static let storagePatience = TimeAmount.seconds(1)
 
-    /// What a client asks for in CONNECT.
+    /// The session parameters of a CONNECT.
     struct SessionRequest {
         var clientID: ClientID
         var isCleanStart: Bool
         var expirySeconds: UInt32
-        /// The client's user. Sessions of other users are not for it.
+        /// The client's user. It cannot resume the sessions of other users.
         var userName: String?
     }
 
@@ -46,7 +46,8 @@ extension Shard {
             self.onArrived(session, connection, request, isPresent: false, nil)
             return
         }
-        // Also if this shard has the session, it is asked for it: so several claims are served in order.
+        // The request goes through the mailbox even if this shard has the session, so that requests are served in
+        // order.
         let session = self.makeSession(request.clientID, owner: owner, phase: .arriving)
         let bound = NIOLoopBound(
             (connection: connection, session: session, request: request),
@@ -77,7 +78,7 @@ extension Shard {
         return session
     }
 
-    /// Makes a session that cannot be found by its client, as it is on its way to another shard.
+    /// Creates a session that cannot be found by its client ID, because it will move to another slot.
     func makeTransient(_ clientID: ClientID) -> Session {
         self.makeInSlot(clientID, owner: SessionDirectory.Owner(shard: self.index, token: 0), phase: .arriving)
     }
@@ -93,7 +94,7 @@ extension Shard {
         return session
     }
 
-    /// The session's old shard has answered; nil if nothing is kept.
+    /// Continues CONNECT with the state from the session's previous shard; nil if the old session has ended.
     private func arrive(
         _ state: SessionState?,
         session: Session,
@@ -104,7 +105,8 @@ extension Shard {
         self.migration.claimElsewhere(session, connection, request, isPresent: state != nil)
     }
 
-    /// All parts of the session are here. Checks whether the client may keep its subscriptions, and goes on.
+    /// Checks whether the client may keep its subscriptions, once all parts of the session have arrived, and then
+    /// continues CONNECT.
     ///
     /// - Parameter onTaken: called when the session is stored in its new form, or has ended.
     func authorize(
@@ -114,14 +116,14 @@ extension Shard {
         isPresent: Bool,
         onTaken: (@Sendable () -> Void)? = nil
     ) {
-        // The client may have lost rights since it subscribed.
+        // The client may have lost permissions since it subscribed.
         guard connection.isOpen else {
             return self.onArrived(session, connection, request, isPresent: false, isKnown: isPresent, onTaken)
         }
         connection.authorizeSubscriptions(of: session) { isDecided in
             var request = request
             if !isDecided {
-                // No decision is not a refusal: the session stays as it was, and the client can try again.
+                // A timeout is not a denial: the session stays unchanged, and the client can try again.
                 request.expirySeconds = session.state.expirySeconds
                 if connection.isOpen {
                     connection.refuse(.serverBusy, "client refused: authorization of its subscriptions timed out")
@@ -131,7 +133,7 @@ extension Shard {
         }
     }
 
-    /// - Parameter isKnown: its client has been told of the session before; nil if that is so when it is present.
+    /// - Parameter isKnown: the client has been told of the session before; nil for the same value as `isPresent`.
     private func onArrived(
         _ session: Session,
         _ connection: Connection,
@@ -142,7 +144,8 @@ extension Shard {
     ) {
         session.state.expirySeconds = request.expirySeconds
         session.state.userName = request.userName.map { UserName($0) }
-        // Only with copies is a client promised what was acknowledged while its old session could not be found.
+        // Only with replication must a new session receive messages that were acknowledged while its client's old
+        // session could not be found.
         if !isPresent, request.isCleanStart || self.shared.storage?.hasCopies != true {
             session.state.needsNoRepeated = true
         }
@@ -168,7 +171,7 @@ extension Shard {
         let finish: () -> Void = {
             self.settle(session, onTaken) {
                 guard connection.isOpen else {
-                    // The client has gone meanwhile. It does not know of a new session.
+                    // The client has disconnected in the meantime, without learning of a new session.
                     if !isPresent { session.state.expirySeconds = 0 }
                     self.forgetWill(of: session)
                     return self.keepAway(session, isKnown: isPresent)
@@ -183,14 +186,14 @@ extension Shard {
         self.whenConnectionIsStored(connection, of: session) { self.wills.accept(connection, of: session, finish) }
     }
 
-    /// Keeps a session whose client has gone before it was told that it is connected.
+    /// Keeps a session offline because its client disconnected before CONNACK.
     private func keepAway(_ session: Session, isKnown: Bool) {
         guard !isKnown, session.state.expirySeconds == 0 else { return self.migration.keepAway(session) }
-        // Nobody has heard of this session, so nobody is told of its end.
+        // The session was never announced, so its end is not reported either.
         self.end(session, nil)
     }
 
-    /// The session is here and goes on as `body` has it.
+    /// Makes the session present, runs `body`, and then resumes the requests that have waited for the session.
     private func settle(_ session: Session, _ onTaken: (@Sendable () -> Void)?, _ body: () -> Void) {
         session.phase = .present
         self.shared.directory.settle(session.clientID, owner: session.owner)
@@ -200,8 +203,9 @@ extension Shard {
         self.goOn(withHeldHandOversOf: session)
     }
 
-    /// CONNACK waits until the will is stored and replicated, and so is the fact that queued QoS 2 messages may now be
-    /// sent (`StoredIdentifiers`). The wait is limited, because a failing disk must not keep clients out.
+    /// Delays CONNACK until the will is stored and replicated, together with the fact that queued QoS 2 messages may
+    /// now be sent (`StoredIdentifiers`). The wait is limited, because a failing disk must not keep clients from
+    /// connecting.
     private func whenConnectionIsStored(_ connection: Connection, of session: Session, _ body: @escaping () -> Void) {
         let sendsExactlyOnce: Bool = session.state.log.staysInRange && session.state.log.waitingCount > 0
         guard connection.will != nil || sendsExactlyOnce, self.shared.storage != nil else { return body() }
@@ -222,7 +226,7 @@ extension Shard {
         for handOver in held { self.handOver(handOver) }
     }
 
-    // MARK: Giving up
+    // MARK: Handing over
 
     /// Another connection or node takes over a session of this shard.
     func handOver(_ request: HandOver) {
@@ -298,7 +302,7 @@ extension Shard {
         return session.state.expirySeconds == 0 ? .sessionExpired : .userChanged
     }
 
-    /// Redirects or removes the session's routes, and replies when no message can come by the old ones any more.
+    /// Retargets or removes the session's routes, and replies once no message can arrive by the old ones.
     private func giveUp(_ session: Session, _ request: HandOver, ends: Bool) {
         session.phase = .departing
         let from = session.subscriberID
@@ -311,7 +315,7 @@ extension Shard {
         let isStoredEnd = ends && session.state.storedNumber != 0
         var movedThrough: UInt64 = 0
         if case .earlier = request.newcomer, let copied = self.delivery.copiedShares {
-            // These have moved with the session.
+            // These jobs have migrated with the session.
             movedThrough = copied.lastMessage(of: session.clientID)
             session.state.log.forgetShares(through: movedThrough)
         } else if isStoredEnd, request.discards, !request.isTransfer {
@@ -319,7 +323,7 @@ extension Shard {
         }
         if ends { self.noteEnded(session, request.discards ? .cleanStart : .disconnected) }
         if ends, !LeftoverJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
-        // Before the client is told elsewhere that it is connected.
+        // The events must be reported before the client gets CONNACK elsewhere.
         self.handOverEvents()
         self.retire(session, operations) { session in
             let reply: () -> Void = {
@@ -349,19 +353,19 @@ extension Shard {
     /// Ends a session that nobody takes over.
     ///
     /// - Parameters:
-    ///   - ending: why, for those who read events; nil if they are not told.
-    ///   - done: called when nothing is left of it.
+    ///   - ending: the reason for the event; nil to report no event.
+    ///   - done: called when the session has been removed completely.
     func end(_ session: Session, _ ending: SessionEnding?, then done: @escaping () -> Void = {}) {
         if let ending {
             self.noteEnded(session, ending)
             self.noteDiscardedQueue(of: session, DiscardReason(ending))
         }
-        // Before the client can connect to another shard, which does not ask here any more.
+        // The events must be reported before the client can connect to another shard without involving this one.
         self.handOverEvents()
         self.publishWill(ofEnding: session)
         let isStoredEnd = session.state.storedNumber != 0
         if !LeftoverJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
-        // If the session was stored, a client that comes back waits until its end is stored too.
+        // If the session was stored, a client that reconnects waits until its deletion is stored too.
         if !isStoredEnd { self.shared.directory.release(session.clientID, owner: session.owner) }
         session.phase = .departing
         let from = session.subscriberID
@@ -376,8 +380,8 @@ extension Shard {
         }
     }
 
-    /// Applies a session's last route changes. Calls `body` when no message can come by the old routes any more, to
-    /// hand over the session or `forget` it.
+    /// Applies a session's last route changes. Calls `body` once no message can arrive by the old routes, so that it
+    /// can hand over the session or `forget` it.
     func retire(_ session: Session, _ operations: [RouteOperation], _ body: @escaping (Session) -> Void) {
         let bound = NIOLoopBound((session: session, body: body), eventLoop: self.eventLoop)
         let mailbox = self.shared.mailboxes[self.index]
@@ -427,7 +431,7 @@ extension Shard {
         self.scheduleTimer(of: session)
     }
 
-    /// A time of `nowMilliseconds` as one of the loop's clock.
+    /// Converts a time of the broker's clock (`nowMilliseconds`) to a deadline of the event loop's clock.
     func due(at time: UInt64) -> NIODeadline {
         time > self.nowMilliseconds ? self.now + .milliseconds(Int64(clamping: time - self.nowMilliseconds)) : self.now
     }
@@ -437,7 +441,7 @@ extension Shard {
         self.eventLoop.now + .seconds(Int64(clamping: seconds))
     }
 
-    /// Checks what is due for a session whose client is away: its end or its will.
+    /// Expires an offline session or publishes its will, if either is due.
     func onTimer(of session: Session) {
         if session.delayedWill != nil, self.shared.wills.awaitsRoutes.load(ordering: .relaxed) {
             RecoveryBranch.willWaitsForRoutes.mark()

@@ -3,7 +3,7 @@ import Protocol
 
 /// Sessions that outlive the process. Each is stored under a number.
 extension Shard {
-    /// Stores a session as it is now, or forgets it if it ends with its connection.
+    /// Stores a session's current state, or deletes it from storage if it ends with its connection.
     ///
     /// A session with a tail stays in the storage until it ends, even if its expiry is 0. A later process then drops
     /// it.
@@ -50,7 +50,8 @@ extension Shard {
         self.store(.put(.setting(identifiers.setting(ofSession: session.state.storedNumber))))
     }
 
-    /// Removes what storage has about a session besides its row, its subscriptions and its queue.
+    /// Deletes the settings that storage has for a session: its marks, history, fingerprints, owed releases and
+    /// identifier range.
     func deleteExchanges(of session: Session) {
         self.reconciler.deleteMark(of: session)
         self.reconciler.histories.deleteRows(of: session)
@@ -77,7 +78,7 @@ extension Shard {
         session.state.isConfirmationStored = false
     }
 
-    /// - Parameter cursor: how far retained messages have been sent for it; nil if none are left.
+    /// - Parameter cursor: how far its retained messages have been sent; nil if none are left.
     func storeSubscription(
         _ filter: [UInt8],
         _ held: HeldSubscription,
@@ -111,7 +112,7 @@ extension Shard {
         self.store(.delete(.subscription(session: session.state.storedNumber, filter: filter)))
     }
 
-    /// Takes in a stored session of an earlier process. The caller starts its timer.
+    /// Installs a session that an earlier process has stored. The caller starts its timer.
     ///
     /// - Returns: its routes.
     func adopt(_ loaded: LoadedSession, owner: SessionDirectory.Owner) -> [RouteOperation] {

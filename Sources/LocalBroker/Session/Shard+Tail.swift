@@ -4,12 +4,13 @@ import Protocol
 import Support
 import Synchronization
 
-/// The tail of a stored session's queue: messages that only the storage has, as too many wait for memory.
+/// Moves messages between memory and the tail of a stored session's queue. `OutboundLog` explains the tail.
 ///
-/// They are read in pages as the client takes the ones before. A connected client will soon take its messages, so more
-/// of them stay in memory than for an absent one.
+/// The tail is read in pages as the client consumes the earlier messages. A connected client will soon consume its
+/// messages, so more of them stay in memory than for an offline one.
 extension Shard {
-    /// How many times more memory a connected client's messages may take: room for bursts of many publishers.
+    /// How many times more memory a connected client's messages may take. This leaves room for bursts from many
+    /// publishers.
     private static let connectedFactor = 256
     /// How many times `queueMemoryBytes` a page for a connected client may take.
     private static let pageFactor = 4
@@ -45,7 +46,7 @@ extension Shard {
         }
     }
 
-    /// The client has gone away, so its queue gets less memory.
+    /// Moves messages to the tail until the queue fits in the memory for an offline session.
     func shrinkQueue(of session: Session) {
         guard session.state.storedNumber != 0 else { return }
         session.state.log.moveToTail(memory: self.offlineQueueBytes)
@@ -124,7 +125,7 @@ extension Shard {
         )
     }
 
-    /// Takes in the next messages of a session's tail.
+    /// Appends a page that was read from the tail to the session's queue.
     ///
     /// - Parameters:
     ///   - after: where the tail began when they were requested.
@@ -145,7 +146,7 @@ extension Shard {
         self.readTail(of: session)
     }
 
-    /// Reads the whole tail into memory, as the session moves to another node or its queue is replaced.
+    /// Reads the whole tail into memory, because the session migrates or its queue is replaced.
     func readWholeTail(of session: Session, _ done: @escaping () -> Void) {
         guard session.state.log.tail.count > 0 else { return done() }
         let mailbox = self.shared.mailboxes[self.index]
@@ -161,7 +162,7 @@ extension Shard {
                 mailbox.post(
                     .command { shard in
                         let (session, crossing, done) = bound.value
-                        // The session may be staying after all.
+                        // The migration may have been rolled back in the meantime.
                         guard session.crossing === crossing else { return }
                         for message in page {
                             guard crossing?.storedBeside.contains(message.delivery.message) != true else {
@@ -204,8 +205,8 @@ extension Shard {
         session.state.log.hasGaps = true
     }
 
-    /// Appends messages that came for a session while its state was on the way: they are newer than all that it
-    /// brought.
+    /// Appends the messages that arrived for a session while its state was in transit. They are newer than all messages
+    /// in that state.
     func appendEarly(_ early: OutboundLog, to session: Session) {
         let early = early.withoutRepeated(session.state.former)
         if early.waitingCount > 0 { self.queueRetained(for: session) }
@@ -216,7 +217,7 @@ extension Shard {
     func appendAndStore(_ messages: OutboundLog, to session: Session) {
         guard session.state.log.tail.count > 0 else {
             session.state.log.appendWaiting(of: messages)
-            // Store them before the next message comes, as numbers must tell the order.
+            // They must be stored before the next message arrives, because numbers must increase along the queue.
             return self.storeEarly(session)
         }
         messages.forEachWaiting { entry, record in

@@ -1,4 +1,4 @@
-/// What storage knows about the QoS 2 deliveries of a session, beyond its queue.
+/// The stored state of a session's QoS 2 deliveries, in addition to its queue.
 ///
 /// It is a setting named `pubrel/<session>/range`. Release 0.3.0 replicates that prefix, and ignores this name.
 struct StoredIdentifiers: Equatable, Sendable {

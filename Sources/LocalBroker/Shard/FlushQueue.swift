@@ -26,7 +26,7 @@ final class FlushQueue {
         self.outlets.append(outlet)
     }
 
-    /// The connection has collected so much that it is flushed right after the current publish.
+    /// Schedules a connection with a large send buffer to be flushed right after the current publish.
     func addOverdue(_ connection: Connection) {
         self.overdue.append(connection)
     }
@@ -59,8 +59,8 @@ final class FlushQueue {
         for connection in connections { connection.flush() }
     }
 
-    /// Flushes this tick's connections, but not too many at once: a write takes ten microseconds, a message may have a
-    /// hundred thousand receivers, and other sockets must be read in between.
+    /// Flushes this tick's connections, up to `flushesMax`, and leaves the others for later turns. A write takes ten
+    /// microseconds, a message may have a hundred thousand receivers, and other sockets must be read in between.
     func flushDirty() {
         guard !self.dirty.isEmpty else { return }
         // Connections that are added meanwhile wait for the next tick.

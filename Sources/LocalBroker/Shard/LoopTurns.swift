@@ -3,8 +3,8 @@ import Synchronization
 
 /// Runs the steps of long jobs on an event loop, with a pause in which the loop serves its sockets.
 ///
-/// A loop reads its sockets only when no task is ready. If each job had a timer of its own, one job's pause would end during
-/// another one's step, and clients would wait until all but one are done. So the jobs share one pause.
+/// A loop reads its sockets only when no task is ready. If each job had its own timer, one job's pause would end during
+/// another's step, and clients would wait until all jobs but one had finished. The jobs therefore share one pause.
 package final class LoopTurns: Sendable {
     static let pause = TimeAmount.microseconds(50)
 

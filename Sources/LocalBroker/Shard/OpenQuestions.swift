@@ -1,15 +1,15 @@
 import NIOCore
 import Synchronization
 
-/// What the application has asked event loops and not heard yet. Safe on any thread.
+/// Tracks the application's requests to event loops that have no response yet. Safe on any thread.
 ///
-/// A loop that is shut down runs nothing any more, so who asks one would wait for ever. When the broker stops, all who
-/// wait get nil, and nobody is asked after that.
+/// A loop that has been shut down runs no further tasks, so a request to it would never complete. When the broker
+/// stops, all pending requests return nil, and so do all later ones.
 final class OpenQuestions: Sendable {
     private struct State {
         var isClosed = false
         var lastNumber: UInt64 = 0
-        /// By number: each ends the wait without an answer.
+        /// By request number, a closure that completes the request with nil.
         var open: [UInt64: @Sendable () -> Void] = [:]
     }
 
@@ -18,9 +18,9 @@ final class OpenQuestions: Sendable {
     /// Whether the broker has been stopped.
     var isClosed: Bool { self.state.withLock(\.isClosed) }
 
-    /// Waits for an answer.
+    /// Posts a request and waits for its response.
     ///
-    /// - Parameter post: has an event loop call `answer`. Must not call it itself.
+    /// - Parameter post: must make an event loop call `answer`, and must not call it directly.
     /// - Returns: nil if the broker has been stopped.
     func ask<Answer: Sendable>(
         _ post: (_ answer: @escaping @Sendable (Answer) -> Void) -> Void
@@ -31,7 +31,7 @@ final class OpenQuestions: Sendable {
                 state.lastNumber += 1
                 let number = state.lastNumber
                 state.open[number] = { waiter.resume(returning: nil) }
-                // Under the lock: so the loops are there as long as anything is posted to them.
+                // Posting under the lock ensures that `close` has not run, so the loops still exist.
                 post { answer in
                     if self.finish(number) { waiter.resume(returning: answer) }
                 }
@@ -41,12 +41,12 @@ final class OpenQuestions: Sendable {
         }
     }
 
-    /// False if nobody waits for this answer any more.
+    /// Removes a request. Returns false if it has already been completed.
     private func finish(_ number: UInt64) -> Bool {
         self.state.withLock { $0.open.removeValue(forKey: number) != nil }
     }
 
-    /// The broker stops. The loops may be shut down afterwards.
+    /// Completes all pending requests with nil. The loops may be shut down afterwards.
     func close() {
         let open = self.state.withLock { state in
             state.isClosed = true
@@ -58,7 +58,7 @@ final class OpenQuestions: Sendable {
 }
 
 extension Broker {
-    /// Has a shard answer on its loop.
+    /// Runs `body` on a shard's event loop, and returns its result.
     ///
     /// - Returns: nil if the broker has been stopped.
     func ask<Answer: Sendable>(_ shard: Int, _ body: @escaping @Sendable (Shard) -> Answer) async -> Answer? {

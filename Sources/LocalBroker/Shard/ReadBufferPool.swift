@@ -2,13 +2,13 @@ import NIOCore
 
 /// One large read buffer for all connections of a shard.
 ///
-/// Owned by the shard's event loop. A read of 64 KiB takes in hundreds of packets with one system call, but a buffer of
-/// that size for every connection would cost more than all else a connection holds. The loop reads one socket at a
-/// time, so one buffer is enough: it is lent to the read and given back by the handler.
+/// Owned by the shard's event loop. A read of 64 KiB fetches hundreds of packets with one system call, but such a
+/// buffer for every connection would take more memory than the rest of the connection. The loop reads one socket at a
+/// time, so one buffer is enough: it is lent to the read and returned by the handler.
 struct ReadBufferPool {
     static let plainCapacity = 64 * 1024
-    /// A TLS handler keeps a buffer of its own for what was decrypted of a read; this is what that one takes without
-    /// growing.
+    /// A TLS handler keeps its own buffer for the decrypted bytes of a read. A read of this size does not make that
+    /// buffer grow.
     static let encryptedCapacity = 32 * 1024
 
     let capacity: Int
@@ -34,13 +34,13 @@ struct ReadBufferPool {
     }
 }
 
-/// Hands the shard's read buffer to NIO's channels.
+/// Supplies the shard's read buffer to NIO's channels.
 ///
-/// NIO keeps the first buffer of a channel and reads into it again, unless somebody else holds it. So the first one is
-/// small, and the connection holds it all the time: every later read must ask for a buffer, and gets the shard's. NIO
-/// checks that only if `nextBufferSize` returns a size.
+/// NIO keeps a channel's first buffer and reads into it again, unless there is another reference to it. The first
+/// buffer is therefore small, and the connection holds it permanently. Every later read must then allocate, and gets
+/// the shard's buffer. NIO makes that check only if `nextBufferSize` returns a size.
 struct SharedReadBufferAllocator: RecvByteBufferAllocator {
-    /// Enough for most CONNECT packets; what does not fit arrives with the next read.
+    /// Enough for most CONNECT packets. The remainder of a larger one arrives with the next read.
     static let firstCapacity = 128
 
     let pool: NIOLoopBoundBox<ReadBufferPool>

@@ -1,16 +1,16 @@
 import NIOCore
 
-/// Timers of connections, and of sessions whose clients are away.
+/// Timers of connections and offline sessions.
 extension Shard {
     enum Timer {
         case connection(UInt64)
-        /// A session without a connection: its will, its end.
+        /// The delayed will or the expiry of an offline session.
         case session(ClientID, token: UInt64, disconnects: UInt64)
     }
 
-    /// Has `look` called when the timer is due, or shortly before.
+    /// Schedules a call of `look` for when the timer is due. A distant timer is first checked shortly before.
     ///
-    /// - Returns: when that will be.
+    /// - Returns: the time of that call.
     @discardableResult
     func schedule(_ timer: Timer, at due: NIODeadline) -> NIODeadline {
         let (time, isFirst) = self.timers.schedule(timer, at: due, now: self.now)
@@ -30,7 +30,7 @@ extension Shard {
         }
     }
 
-    /// The session that a timer was set for, if its client is still away since then.
+    /// The session that a timer was set for, if its client has stayed offline since then.
     private func session(_ clientID: ClientID, token: UInt64, disconnects: UInt64) -> Session? {
         guard let session = self.sessions[clientID], session.owner.token == token, session.connection == nil,
             session.phase == .present, session.disconnects == disconnects

@@ -2,16 +2,49 @@ import Logging
 import NIOCore
 import Protocol
 
-/// One event loop's part of the broker: its connections with their sessions, and the sessions of absent clients that
-/// were last here. Owned by that loop. Other loops post to its mailbox.
+/// One event loop's part of the broker: its connections, their sessions, and the offline sessions that were last here.
 ///
-/// The unit of work is the tick, not the packet. All sockets that are ready are read and their messages delivered; the
-/// tick's end then posts once to each other shard and writes once to each connection.
+/// A shard is owned by its event loop, so its state needs no locks. Other threads reach it only through its
+/// `ShardMailbox`. Shard 0, the *link shard*, also owns the links to all peers.
 ///
-/// Fields used for every message, here, in `Connection` and in what that owns, are exempt from the runtime's exclusivity check, which took
-/// a quarter of a QoS 0 message's time. The check would find nothing: one loop owns the fields, and code that changes
-/// one in place (a matcher, an encoder, an outbox) touches nothing else. In `template`, `append` defers whatever could
-/// publish again.
+/// ## The tick
+///
+/// A system call, a wake-up of another thread or a storage write for each packet would cost far more than routing it.
+/// The unit of work is therefore the *tick*: the loop handles all ready sockets and mailbox messages, and only collects
+/// the output. Code that collects anything calls `beginTick`, which schedules `endTick` to run after the current
+/// events, and updates the cached clocks (`now`, `nowMilliseconds`). An idle shard has no tick.
+///
+/// ```text
+/// during the tick   read sockets, drain the mailbox, route messages
+/// endTick           1. pass events to the application
+///                   2. post one batch of messages to each other shard
+///                   3. pass each peer's messages to its link
+///                   4. release acknowledgements whose deferred deliveries have finished
+///                   5. write once to each connection that has output
+///                   6. continue the fan-out queue for one turn
+///                   7. submit the journal to the storage writer
+///                   8. ask the link shard to report the peers' confirmations
+///                   9. write to postponed connections for one turn
+///                  10. leave the routing table
+/// ```
+///
+/// If a read contains 200 messages for one subscriber on another shard, the first shard posts once, and the second
+/// writes to the subscriber's socket once.
+///
+/// A shard enters the routing table at its first lookup, and leaves it only after posting its messages. Once every
+/// shard has left an old version of the routes, no delivery by those routes is still on its way to a mailbox. Moving or
+/// ending a session relies on this (`retire`).
+///
+/// A loop reads its sockets only when no task is ready. Long work, such as a message with thousands of receivers, is
+/// therefore split into *turns* of `turnTime`, and `endTick` runs again after `pauseTime`. A tick never blocks: it does
+/// not wait for a slow client, the disk or a peer, but holds back the affected acknowledgements or publishers.
+///
+/// ## Exclusivity checks
+///
+/// Fields that are used for every message, here, in `Connection` and in the values that it owns, are exempt from the
+/// runtime's exclusivity check, which took a quarter of a QoS 0 message's time. The check would find nothing: one loop
+/// owns the fields, and code that changes one in place (a matcher, an encoder, an outbox) touches nothing else. While
+/// `Delivery.template` is in use, `Connection.append` defers anything that could publish again.
 final class Shard {
     let index: Int
     let eventLoop: any EventLoop
@@ -23,17 +56,17 @@ final class Shard {
     let sessions = SessionTable()
     let flushes = FlushQueue()
     let buffers: BufferPool
-    /// Changes of subscriptions that are not answered until the routing table has them.
+    /// The number of subscription changes whose acknowledgements wait for the routing table.
     var awaitedRouteChanges = 0
     @exclusivity(unchecked) var spareChange: SubscriptionChange?
     @exclusivity(unchecked) var statistics = ShardStatistics()
     /// `BrokerShared.configuration` with the changes of `Broker.applyLimits`.
     @exclusivity(unchecked) var configuration: BrokerConfiguration
     @exclusivity(unchecked) var limits: ShardLimits
-    /// Connections that hold too much while memory is short, still to be dealt with.
+    /// Connections that hold too much memory during a shortage, and have yet to be shed.
     var connectionsToShed: [Connection] = []
     var timers = TimerWheel<Timer>()
-    /// The broker stops: sessions do not end with their connections any more.
+    /// The broker is stopping, so sessions no longer end with their connections.
     var isStopping = false
     /// Clients are being sent to other servers. Their sessions follow.
     var isDraining = false
@@ -54,7 +87,7 @@ final class Shard {
     /// On the link shard, until the cluster takes it.
     var loadedOutbox: StoredOutbox?
     @exclusivity(unchecked) var peerPromises = PeerPromises()
-    /// What has happened in this tick, for those who read events.
+    /// This tick's events, for the application's event streams.
     @exclusivity(unchecked) var newEvents: [BrokerEvent] = []
     /// Sessions that have lost messages within the last second.
     var droppingSessions: [Session] = []
@@ -108,7 +141,8 @@ final class Shard {
         return delivery
     }
 
-    /// Breaks the reference cycles that spare a running shard weak references. Its event loop must have ended.
+    /// Breaks the reference cycles that a running shard uses in place of weak references. Its event loop must have
+    /// ended.
     func release() {
         self.ownDelivery = nil
         self.tickEnd = {}
@@ -117,7 +151,7 @@ final class Shard {
 
     // MARK: Connections
 
-    /// - Returns: its number. Connections are numbered from 1 in the order of their opening.
+    /// - Returns: the connection's number. Connections are numbered from 1 in the order in which they open.
     func add(_ connection: Connection) -> UInt64 {
         self.statistics.connectionsOpened += 1
         self.connections[self.statistics.connectionsOpened] = connection
@@ -128,7 +162,7 @@ final class Shard {
         self.connections[connection.id] = nil
     }
 
-    /// Stops the broker's clients: each is told, and its will is published.
+    /// Disconnects all clients because the broker is stopping, and publishes their wills.
     func closeClients() {
         self.isStopping = true
         self.beginTick()
@@ -171,8 +205,7 @@ final class Shard {
         self.beginTick()
     }
 
-    /// Sends everything that the tick has collected. The table is left only after the outboxes are posted: then, once
-    /// every reader has left an old version of the routes, no delivery by it is still on its way to a mailbox.
+    /// Sends everything that the tick has collected. The routing table must be left only after the outboxes are posted.
     private func endTick() {
         self.tick = .scheduled
         self.delivery.tickWork = 0
@@ -241,7 +274,7 @@ final class Shard {
     /// Handles the timers of a time that `schedule` returned.
     func onTimers(at time: NIODeadline) {
         self.beginTick()
-        // The current tick may have begun earlier; by its clock the timers would not be due.
+        // The current tick may have begun earlier, and by its cached clock the timers would not be due yet.
         self.updateClocks()
         for timer in self.timers.take(at: time) { self.look(at: timer) }
     }

@@ -1,7 +1,7 @@
 import NIOConcurrencyHelpers
 import NIOCore
 
-/// What is posted to a shard.
+/// An item in a shard's mailbox.
 enum ShardMessage: Sendable {
     /// Messages with their receivers, as shard `from` wrote them in its `Outbox`.
     case deliveries(ByteBuffer, from: Int, StorageTie?, forPeers: [PeerRecords])
@@ -9,10 +9,10 @@ enum ShardMessage: Sendable {
     case command(@Sendable (Shard) -> Void)
 }
 
-/// The only way into a shard from elsewhere. Messages are handled in order.
+/// The only way to reach a shard from another thread. Messages are handled in order.
 ///
-/// The loop is woken once for everything that is posted until it looks. Shards post once per tick and target, not per
-/// message, so the lock costs next to nothing.
+/// The loop is woken once for all messages that are posted before it drains the mailbox. Shards post once per tick and
+/// target, not per message, so the cost of the lock is negligible.
 final class ShardMailbox: Sendable {
     private struct State {
         var messages: [ShardMessage] = []
@@ -27,7 +27,7 @@ final class ShardMailbox: Sendable {
         self.eventLoop = eventLoop
     }
 
-    /// Sets what is called on the loop after something was posted. It must call `takeAll`.
+    /// Sets the closure that runs on the loop after a message was posted. It must call `takeAll`.
     func open(_ drain: @escaping @Sendable () -> Void) {
         let mustWake = self.state.withLockedValue { state in
             state.drain = drain
@@ -36,7 +36,7 @@ final class ShardMailbox: Sendable {
         if mustWake { self.eventLoop.execute(drain) }
     }
 
-    /// Drops the shard, and whatever it has not taken.
+    /// Releases the shard, and discards the messages that it has not taken.
     func close() {
         _ = self.state.withLockedValue { exchange(&$0, with: State()) }
     }

@@ -3,7 +3,7 @@ package struct ShardStatistics: Sendable, Equatable {
     package var connectionsOpened: UInt64 = 0
     package var connectionsRefused: UInt64 = 0
     package var connectsReceived: UInt64 = 0
-    /// Sessions that ended because their client did not come back in time.
+    /// Sessions that expired because their client did not reconnect in time.
     package var sessionsExpired: UInt64 = 0
     /// MQTT packets of all types.
     package var packetsReceived: UInt64 = 0
@@ -19,7 +19,7 @@ package struct ShardStatistics: Sendable, Equatable {
     package var droppedSlowConsumer: UInt64 = 0
     /// QoS 1 and 2 messages dropped because the session's queue was full.
     package var droppedQueueFull: UInt64 = 0
-    /// Messages larger than their receiver takes.
+    /// Messages that exceeded their receiver's maximum packet size.
     package var droppedTooLarge: UInt64 = 0
     /// Messages that expired before they could be sent.
     package var droppedExpired: UInt64 = 0
@@ -28,23 +28,23 @@ package struct ShardStatistics: Sendable, Equatable {
     /// Wills dropped because their client had connected again.
     package var willsSuperseded: UInt64 = 0
     package var protocolErrors: UInt64 = 0
-    /// Messages that their publisher had no right to publish.
+    /// Messages that their publisher had no permission to publish.
     package var publishesDenied: UInt64 = 0
-    /// Topic filters that a client had no right to subscribe to.
+    /// Topic filters that a client had no permission to subscribe to.
     package var subscriptionsDenied: UInt64 = 0
-    /// Connections whose TLS handshake, or a record after it, was wrong.
+    /// Connections with a failed TLS handshake or an invalid TLS record.
     package var tlsFailures: UInt64 = 0
-    /// WebSocket requests that were refused, and connections that broke the rules of frames.
+    /// WebSocket requests that were refused, and connections that sent invalid frames.
     package var webSocketFailures: UInt64 = 0
-    /// Connections that did not begin with the PROXY protocol's header where they must.
+    /// Connections that did not begin with a required PROXY protocol header.
     package var proxyHeaderFailures: UInt64 = 0
     /// Connections closed at once because too many were over a limit already.
     package var closedAtAccept: UInt64 = 0
-    /// Clients refused because there were as many connections as are allowed.
+    /// Clients refused because the node's connection limit was reached.
     package var refusedConnections: UInt64 = 0
-    /// Clients refused because their listener had as many connections as are allowed.
+    /// Clients refused because their listener's connection limit was reached.
     package var refusedListenerConnections: UInt64 = 0
-    /// Clients refused because their address had as many connections as are allowed.
+    /// Clients refused because the connection limit for their address was reached.
     package var refusedAddressConnections: UInt64 = 0
     /// Clients refused because memory was short.
     package var refusedMemory: UInt64 = 0
@@ -52,15 +52,15 @@ package struct ShardStatistics: Sendable, Equatable {
     package var refusedFlapping: UInt64 = 0
     /// Connections closed because CONNECT was not complete in time.
     package var connectTimeouts: UInt64 = 0
-    /// How often a listener let connections wait because they came too fast.
+    /// How often a listener paused accepting because connections arrived too fast.
     package var acceptPauses: UInt64 = 0
-    /// Clients granted a session that ends with its connection because as many existed as are allowed.
+    /// Clients that were denied a persistent session because the session limit was reached.
     package var sessionsNotKept: UInt64 = 0
     /// Messages and subscriptions refused because the topic had too many levels or bytes.
     package var refusedTopics: UInt64 = 0
-    /// Subscriptions refused because the client had as many as are allowed.
+    /// Subscriptions refused because the client's subscription limit was reached.
     package var refusedSubscriptions: UInt64 = 0
-    /// Retained messages not kept because the store was full.
+    /// Messages that were not retained because the store was full.
     package var refusedRetained: UInt64 = 0
     /// Clients disconnected because their queue was full.
     package var disconnectedQueueFull: UInt64 = 0
@@ -68,7 +68,7 @@ package struct ShardStatistics: Sendable, Equatable {
     package var subscribeTimeouts: UInt64 = 0
     /// Messages rejected because a subscriber's queue was full.
     package var rejectedQueueFull: UInt64 = 0
-    /// How often a client was left unread because it sent more than is allowed.
+    /// How often reading from a client was paused because it exceeded its rate limit.
     package var rateLimitedReads: UInt64 = 0
     package var incompleteReplays: UInt64 = 0
     /// How often memory exceeded `memoryMark`. Filled in by the broker, as it concerns no shard.

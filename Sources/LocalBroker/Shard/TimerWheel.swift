@@ -1,13 +1,14 @@
 import NIOCore
 
-/// Timers that cost next to nothing.
+/// Cheap timers for large numbers of connections and sessions.
 ///
-/// Setting one is an append, and none is ever cancelled: whoever checks the item decides whether it is still due, and
-/// sets the timer again if not. Times are rounded up to a sixteenth of a second, so that many items share a wake-up.
+/// Setting a timer is an append, and none is ever cancelled. When a timer fires, its owner checks whether the item is
+/// really due, and sets the timer again if not. Times are rounded up to a sixteenth of a second, so that many items
+/// share a wake-up.
 ///
-/// Items that are due in more than two seconds are checked first at the whole second before. By then most clients have
-/// been heard or are back, and need no second check. So idle clients wake a loop at most once a second, however many
-/// they are.
+/// An item that is due in more than two seconds is first checked at the preceding whole second. By then most clients
+/// have sent a packet or reconnected, and need no second check. Idle clients therefore wake a loop at most once a
+/// second, however many there are.
 ///
 /// A value without a clock: its owner must call `take` at the times that `schedule` returns.
 struct TimerWheel<Item> {
@@ -30,7 +31,7 @@ struct TimerWheel<Item> {
         return (.uptimeNanoseconds(slot * Self.slotNanoseconds), isFirst)
     }
 
-    /// Takes out the items of a time that `schedule` returned.
+    /// Removes and returns the items for a time that `schedule` returned.
     mutating func take(at time: NIODeadline) -> [Item] {
         self.slots.removeValue(forKey: time.uptimeNanoseconds / Self.slotNanoseconds) ?? []
     }
@@ -38,8 +39,8 @@ struct TimerWheel<Item> {
 
 /// When to check an item that is due much later: after a minute, then after twice as long each time, up to an hour.
 ///
-/// So the timers of clients that come and go do not pile up for as long as their sessions may last, and clients that
-/// stay away cost next to nothing.
+/// This keeps the timers of reconnecting clients from piling up for a whole session expiry interval, and clients that
+/// stay offline cost almost nothing.
 struct TimerReach {
     private static let secondsMax: UInt16 = 3600
     private var seconds: UInt16 = 60
