@@ -28,7 +28,8 @@ struct ClientTopics {
         try self.inboundAliases.resolve(publish, topic: topic, maximum: maximum)
     }
 
-    /// A message as the client gets it. Nil if it is not below the mount point: the session may be from another listener.
+    /// The message with its topic as the client sees it. Nil if the topic is not below the mount point, which can
+    /// happen if the session comes from another listener.
     func unmounted(_ message: MessageView) -> MessageView? {
         guard let mountPoint: MountPoint = self.mountPoint else { return message }
         guard let topic: UnsafeRawBufferPointer = mountPoint.unmounted(message.topic) else { return nil }

@@ -6,8 +6,8 @@ import Protocol
 extension Connection {
     static let storageFails = "storage is temporarily unavailable"
 
-    /// Acknowledges a message as soon as it is safe: stored and with the peers, if it must be. All earlier
-    /// acknowledgements go first.
+    /// Acknowledges a message once storage and the peers have it, as far as `awaits` requires. All earlier
+    /// acknowledgements are sent first.
     @inline(__always)
     func acknowledge(_ kind: AckKind, _ packetID: UInt16, after awaits: AnswerWait) {
         if awaits.storage || awaits.peers || !self.acknowledgements.isEmpty {

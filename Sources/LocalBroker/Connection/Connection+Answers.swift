@@ -2,10 +2,10 @@ import Logging
 import NIOCore
 import Protocol
 
-/// Answers must not be larger than the client takes, nor tell it more than it wants to know.
+/// Keeps responses within the client's Maximum Packet Size, and honors its Request Problem Information.
 extension Connection {
-    /// Sends an answer, without its reason string if the packet would be too large with it. If it is too large even so,
-    /// the connection ends with 0x95, as the client would wait for the answer for ever. [MQTT-3.1.2-24]
+    /// Sends a response, without its reason string if that would make the packet too large. If it is still too large,
+    /// the connection ends with 0x95, because the client would otherwise wait forever. [MQTT-3.1.2-24]
     func answer(_ packet: Packet) {
         if self.appendIfTaken({ self.encode(packet, into: &$0) }) { return }
         let bare = packet.withoutReasonString
@@ -13,7 +13,7 @@ extension Connection {
         self.onAnswerTooLarge()
     }
 
-    /// Sends an answer that `body` writes.
+    /// Sends a response that `body` encodes.
     func answer(_ body: (inout ByteBuffer) -> Void) {
         if !self.appendIfTaken(body) { self.onAnswerTooLarge() }
     }

@@ -1,12 +1,12 @@
 import NIOCore
 import Protocol
 
-/// The bytes that are collected for the client.
+/// Collects the bytes to send to the client.
 extension Connection {
-    /// Adds bytes to what the client is sent at the end of the tick.
+    /// Appends bytes to the send buffer, which is written at the end of the tick.
     ///
-    /// Does not write: that can fail and close the connection, which may publish a will in the middle of the current
-    /// publish. If much has been collected, it is written right after that publish.
+    /// This does not write, because a failed write closes the connection, which may publish a will in the middle of the
+    /// current publish. A large buffer is written right after that publish.
     @inline(__always)
     func append(_ body: (inout ByteBuffer) -> Void) {
         self.outbound.append(from: self.shard.buffers, body)
@@ -34,8 +34,7 @@ extension Connection {
         }
     }
 
-    /// Whether queued messages may be moved into the connection: the socket takes more, and not too much is waiting
-    /// here.
+    /// Whether queued messages may be moved into the connection: the socket is writable, and the send buffer is small.
     var isTaking: Bool {
         self.isWritable && self.outbound.count < Self.flushThreshold && self.core.phase == .connected
             && !self.isParked

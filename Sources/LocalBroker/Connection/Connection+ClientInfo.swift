@@ -4,15 +4,15 @@ import Protocol
 
 /// The client, as hooks and events show it to the embedding application.
 extension Connection {
-    /// Always the same object, until the client authenticates again.
+    /// Returns the same object until the client re-authenticates.
     ///
-    /// For a client to whom no rule applies it is made when it is first asked for. By then most of CONNECT may be
-    /// forgotten: only `AccessControl.keepsClientInfo` has it kept.
+    /// For a client to which no access rule applies, the object is created on first use. By then most of CONNECT may
+    /// have been discarded, unless `AccessControl.keepsClientInfo` is set.
     func clientInfo() -> ClientInfo {
         if let info = self.clientAccess?.proof.info { return info }
         let info = self.makeClientInfo(userName: self.clientAccess?.userName, attachment: nil)
         guard let access = self.clientAccess else {
-            // It restricts nothing.
+            // This access restricts nothing, and only holds the object.
             let unrestricted = ClientAccess(
                 clientID: info.clientID,
                 client: AcceptedClient(userName: nil),
@@ -31,7 +31,7 @@ extension Connection {
         return info
     }
 
-    /// Makes the object anew, with what the one before it had of CONNECT. Without another attachment that stays too.
+    /// Creates a new object with the previous one's CONNECT data. The previous attachment is kept unless one is given.
     func makeClientInfo(userName: String?, attachment: (any Sendable)?) -> ClientInfo {
         let earlier = self.clientAccess?.proof.info
         return ClientInfo(
@@ -45,7 +45,7 @@ extension Connection {
         )
     }
 
-    /// What the connection itself needs of CONNECT, and so still knows.
+    /// Reconstructs CONNECT from the fields that the connection keeps for its own use.
     private var rememberedConnect: Connect {
         var connect = Connect(
             version: self.version,
@@ -62,10 +62,10 @@ extension Connection {
     /// The client's certificate in DER. TLS has verified it.
     var certificate: [UInt8]? {
         guard let tls = self.listener.tls, tls.options.clientCertificates != .none, let context = self.context,
-            // This throws only without such a handler, and then there is no certificate.
+            // This throws only if there is no TLS handler, and then there is no certificate.
             let handler = try? context.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)
         else { return nil }
-        // What BoringSSL has read it can write.
+        // BoringSSL can encode any certificate that it has parsed.
         return try? handler.peerCertificate?.toDERBytes()
     }
 }

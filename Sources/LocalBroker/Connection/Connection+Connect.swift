@@ -96,13 +96,13 @@ extension Connection {
         return true
     }
 
-    /// How long the client wants to keep its session. Before MQTT 5 that is for ever or not at all.
+    /// The session expiry interval that the client requests. Before MQTT 5, it is either zero or unlimited.
     private func requestedExpiry(_ connect: Connect) -> UInt32 {
         if connect.version == .v5 { return connect.properties.sessionExpiryInterval ?? 0 }
         return connect.cleanStart ? 0 : .max
     }
 
-    /// The keep-alive that holds: the client's own, unless that is none or longer than the configured maximum.
+    /// The effective keep alive: the client's own, unless that is 0 or exceeds the configured maximum.
     /// [MQTT-3.1.2-21], [MQTT-3.2.2-21]
     private func grantedKeepAlive(_ connect: Connect) -> UInt16 {
         guard connect.version == .v5, let most = self.shard.configuration.maximumKeepAlive else {
@@ -111,7 +111,7 @@ extension Connection {
         return connect.keepAlive == 0 ? most : min(connect.keepAlive, most)
     }
 
-    /// Refuses a client whose CONNECT was correct, and logs why.
+    /// Refuses a client whose CONNECT was well-formed, and logs why.
     ///
     /// - Parameter connect: that CONNECT, if the client is not being authenticated yet.
     func refuse(
@@ -127,11 +127,11 @@ extension Connection {
         self.closeAfterFlush()
     }
 
-    /// Refuses a client whose CONNECT was malformed. It gets an answer if its version is known. [MQTT-3.1.4-1]
+    /// Refuses a client whose CONNECT was malformed. It gets CONNACK if its version has a suitable code. [MQTT-3.1.4-1]
     func refuseConnect(_ error: ProtocolError) {
         self.shard.statistics.connectionsRefused += 1
         self.noteRefused(error.reason)
-        // A client of an unknown version cannot know our codes, but all versions understand the one of MQTT 3.1.1.
+        // A client of an unknown version cannot know our reason codes, but all versions understand that of MQTT 3.1.1.
         // [MQTT3-3.1.2-2]
         let version: ProtocolVersion = error.reason == .unsupportedProtocolVersion ? .v311 : self.version
         if error.reason == .unsupportedProtocolVersion || error.reason == .clientIdentifierNotValid
@@ -190,13 +190,13 @@ extension Connection {
     }
 }
 
-/// What is kept of an accepted CONNECT.
+/// The values that are kept from an accepted CONNECT.
 struct AcceptedConnect {
     var isCleanStart: Bool = false
     var keepAlive: UInt16 = 0
     /// The keep-alive is not the one that the client asked for.
     var isKeepAliveOurs = false
-    /// How many QoS 1 and 2 messages are sent to the client at a time.
+    /// How many QoS 1 and 2 messages may be in flight to the client.
     var window = 0
     var assignedClientID: String?
     var requestedSessionExpiry: UInt32 = 0
@@ -204,7 +204,7 @@ struct AcceptedConnect {
     /// [MQTT-3.1.2-29]
     var wantsProblemInformation = true
     var wantsResponseInformation = false
-    /// Its subscriptions do not get its own messages, and get retained ones with their flag.
+    /// The client is an MQTT bridge, so its subscriptions have No Local and Retain As Published.
     var isBridge = false
     /// How many QoS 2 messages of the client may be unreleased, including those of earlier connections. In MQTT 3 there is
     /// no limit but the number of identifiers. [MQTT-3.3.4-7]

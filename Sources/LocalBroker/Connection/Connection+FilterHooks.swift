@@ -2,8 +2,8 @@ import Logging
 import NIOCore
 import Protocol
 
-/// Filters that the application's hooks judge. The packet is answered when there is a verdict on each; the client's later
-/// packets wait.
+/// Passes the filters of SUBSCRIBE and UNSUBSCRIBE to the application's hooks. The packet is acknowledged once each
+/// filter has a decision, and the client's later packets wait until then.
 extension Connection {
     // MARK: SUBSCRIBE
 
@@ -11,14 +11,14 @@ extension Connection {
         self.clientAccess.flatMap { self.hooks(of: $0)?.subscribe } != nil
     }
 
-    /// Has the hook judge those filters of a SUBSCRIBE that the rules allow.
+    /// Passes the filters of a SUBSCRIBE that the ACL allows to the hook.
     ///
-    /// - Returns: false if there is nothing to ask.
+    /// - Returns: false if the hook need not be called.
     func askHook(about requests: [SubscriptionRequest], _ packet: SubscribePacket) -> Bool {
         guard let access = self.clientAccess, let hooks = self.hooks(of: access), let hook = hooks.subscribe else {
             return false
         }
-        // The limits come before the hook. They are checked again for what it makes of the filter.
+        // The limits are checked before the hook, and again for the filter that it returns.
         let asked = requests.indices.filter {
             requests[$0].answer == nil && self.shard.isWithinLimits(topic: requests[$0].filter)
         }
@@ -75,7 +75,7 @@ extension Connection {
         self.disconnect(Self.reason(reason, in: .disconnect))
     }
 
-    /// From now on the client's packets wait.
+    /// Makes the client's later packets wait for the hook.
     private func hold(for hooks: ClientHooks, _ access: ClientAccess) {
         hooks.isRunning = true
         self.authorization.checkNextMessage()
@@ -85,9 +85,10 @@ extension Connection {
 
     // MARK: UNSUBSCRIBE
 
-    /// Has the hooks judge the filters of an UNSUBSCRIBE, and find those that a hook has changed.
+    /// Passes the filters of an UNSUBSCRIBE to the hooks, which also resolves filters that the subscribe hook had
+    /// rewritten.
     ///
-    /// - Returns: false if there is nothing to ask.
+    /// - Returns: false if no hook needs to be called.
     func askHook(about requests: [UnsubscriptionRequest], packetID: UInt16, _ session: Session) -> Bool {
         guard let access = self.clientAccess, let hooks = self.hooks(of: access) else { return false }
         let isKnown = requests.map { session.state.subscriptions[FilterKey($0.filter)] != nil }
@@ -96,7 +97,8 @@ extension Connection {
         let filters = requests.map { String(decoding: $0.filter, as: UTF8.self) }
         self.hold(for: hooks, access)
         self.ask(hooks, count: filters.count) { index in
-            // What the hook made of the filter then it makes of it now. Whether it would still allow it does not matter.
+            // The subscribe hook rewrites the filter as it did for SUBSCRIBE. Whether it would still allow it does not
+            // matter.
             var subscription = Subscription(filter: filters[index], maximumQoS: .exactlyOnce)
             let verdict = try await unsubscribe?(filters[index], client) ?? .accept
             if verdict == .accept, !isKnown[index] { _ = try await subscribe?(&subscription, client) }
@@ -133,7 +135,7 @@ extension Connection {
     }
 }
 
-/// A filter with a hook's verdict, as the hook has left it.
+/// A hook's decision, and the subscription with the hook's changes.
 private struct JudgedSubscription: Sendable {
     var verdict: SubscribeVerdict
     var subscription: Subscription

@@ -1,13 +1,13 @@
 import NIOCore
 
-/// Writes what was collected for the client. NIO gets only one piece at a time, and tells when there is room again.
+/// Writes the send buffer to the socket. NIO gets only one piece at a time, and reports when there is room again.
 extension Connection {
-    /// The size of such a piece: if the socket does not take all, and if a handler such as TLS is in between.
+    /// The size of a piece after a partial direct write, and with a handler such as TLS in the pipeline.
     private static let pieceBytes = 64 * 1024
     private static let pipelinePieceBytes = 256 * 1024
 
-    /// How long messages for the console's page collect. A write for each would slow down other clients, and no eye is that
-    /// quick.
+    /// How long messages for the web console are collected. A write for each would slow down other clients, and nobody
+    /// would see the difference.
     static let pace = TimeAmount.milliseconds(50)
 
     func flushAtEndOfTick() {
@@ -17,7 +17,8 @@ extension Connection {
         self.pump()
     }
 
-    /// Whether the connection stays dirty for a moment. Answers to a page that is setting up are written at once.
+    /// Postpones the flush of a web console's connection, and returns whether it did. Responses to a console that has
+    /// just sent a packet are written at once.
     private func putsOffFlush() -> Bool {
         let due = self.progress.lastTaken + Self.pace
         guard self.listener.isPaced, self.shard.now < due, self.timer.lastPacket + Self.pace < self.shard.now,
@@ -73,7 +74,7 @@ extension Connection {
         self.traceSent(piece, piece.readableBytes)
         self.onTaken(piece.readableBytes)
         context.writeAndFlush(self.wrapOutboundOut(piece), promise: nil)
-        // The pipeline might take more at once, but other connections come first.
+        // The pipeline might accept more at once, but other connections come first.
         self.onWritable()
     }
 
@@ -91,7 +92,7 @@ extension Connection {
         buffer.withUnsafeReadableBytes { self.goOn(trace, sent: UnsafeRawBufferPointer(rebasing: $0.prefix(count))) }
     }
 
-    /// Much has been collected. If the client keeps up, it is written to soon.
+    /// The send buffer is large. If the client keeps up, it is flushed after the current publish.
     func onLargeOutbound() {
         if self.isWritable {
             self.shard.flushes.addOverdue(self)
@@ -107,7 +108,7 @@ extension Connection {
         self.pacer.onWritten()
     }
 
-    /// The socket takes bytes again, or the pipeline does.
+    /// The socket or the pipeline has become writable again.
     func onWritable() {
         guard self.isWritable, self.isOpen, !self.isDirty else { return }
         self.shard.markDirty(self)

@@ -4,7 +4,7 @@ import Protocol
 import Support
 import Synchronization
 
-/// What all hooks have in common: how a connection asks one, and waits for it.
+/// The code that all hooks share: calling a hook and waiting for its result.
 extension Connection {
     /// The hooks of a client; nil if there are none.
     @inline(__always)
@@ -14,17 +14,17 @@ extension Connection {
         return access.hooks
     }
 
-    /// Has what hooks may want to know of a client kept from the beginning. Called before its CONNECT is handled.
+    /// Makes the broker keep the CONNECT data that hooks may need. Called before CONNECT is handled.
     func expectHooks() {
         guard !self.shard.shared.configuration.hooks.isEmpty else { return }
         self.shard.shared.access.keepsClientInfo.store(true, ordering: .relaxed)
     }
 
-    /// Asks a hook about several things, one after another.
+    /// Calls a hook for `count` items, one after another.
     ///
     /// - Parameters:
-    ///   - isWhole: all outcomes are needed at once.
-    ///   - then: called on this loop, also if the connection has ended meanwhile.
+    ///   - isWhole: `then` needs all outcomes in one call.
+    ///   - then: called on this loop, even if the connection has ended in the meantime.
     @discardableResult
     func ask<Answer: Sendable>(
         _ hooks: ClientHooks,
@@ -52,7 +52,7 @@ extension Connection {
         return series
     }
 
-    /// Counts and logs that a hook gave no verdict, or made a mistake.
+    /// Counts and logs a hook that failed or returned an invalid result.
     func noteHookFailure(_ what: String, _ reason: String) {
         guard let unsaid = self.shard.shared.access.questions.hooks.noteFailure(self.shard.now) else { return }
         var metadata = self.metadata
@@ -60,28 +60,28 @@ extension Connection {
         self.shard.logger.error("the hook for \(what) failed: \(reason.logged)", metadata: metadata)
     }
 
-    /// The reason that a hook gives, if such a packet can carry it.
+    /// Returns a hook's reason code if it is an error that this packet type can carry, and `notAuthorized` otherwise.
     static func reason(_ reason: ReasonCode, in type: PacketType) -> ReasonCode {
         reason.isError && reason.isAllowed(in: type, from: .server) ? reason : .notAuthorized
     }
 
     // MARK: Waiting
 
-    /// Whether a packet must wait for what a hook is being asked about. If so it is handled again afterwards.
+    /// Whether a packet must wait for a running hook. If so, it is handled again afterwards.
     func waitsForHook() -> Bool {
         guard let hooks = self.clientAccess?.hooks, hooks.isBusy else { return false }
         self.holdBack(behind: hooks)
         return true
     }
 
-    /// The current packet must not overtake what a hook is being asked about.
+    /// Keeps the current packet from overtaking those that a hook is processing.
     func holdBack(behind hooks: ClientHooks) {
         hooks.hasHeldBack = true
         if hooks.isRunning { self.stall(for: hooks) }
     }
 
-    /// Handles no more packets until the hook has answered. The socket is read once more, as most hooks answer soon and to stop
-    /// reading costs two system calls.
+    /// Handles no more packets until the hook has returned. The socket is read once more, because most hooks return
+    /// quickly, and pausing reads costs two system calls.
     func stall(for hooks: ClientHooks) {
         guard !self.isStalled else { return }
         self.inbound.isStalled = true
@@ -94,7 +94,7 @@ extension Connection {
         self.inbound.isStalled = false
     }
 
-    /// The hook has answered. Handles what waited, and reads again.
+    /// Resumes reading after the hook has returned, and first handles the packets that have waited.
     func goOn(after hooks: ClientHooks, _ access: ClientAccess) {
         hooks.review = nil
         hooks.isRunning = false
@@ -102,7 +102,7 @@ extension Connection {
         access.isAsking = false
         self.endStall(for: hooks)
         guard self.isOpen else { return }
-        // If a receiver does not keep up, reading goes on when that stall ends.
+        // If the connection is stalled for a slow subscriber, reading resumes when that stall ends.
         if !self.isStalled {
             self.inbound.backoff.reset()
             if self.shard.now < access.endDeadline { self.resume() }

@@ -40,7 +40,7 @@ extension Connection {
         return true
     }
 
-    /// Handles a packet that is neither a message nor about one.
+    /// Handles a packet other than PUBLISH and its acknowledgements.
     private func handleOther(
         _ type: PacketType,
         _ frame: Frame,
@@ -56,7 +56,7 @@ extension Connection {
             _ = try PacketDecoder.decode(frame, in: span, version: self.version)
             self.append { ShortPackets.writePingResp(into: &$0) }
         default:
-            // Read the version first: it decides how a client hears that its CONNECT is malformed. [MQTT-3.1.4-1]
+            // The version is read first, because it decides how a malformed CONNECT is reported. [MQTT-3.1.4-1]
             if type == .connect { self.version = Connect.version(frame, in: span) ?? self.version }
             try self.onControl(PacketDecoder.decode(frame, in: span, version: self.version))
         }
@@ -95,7 +95,8 @@ extension Connection {
         return try self.take(publish, message, session)
     }
 
-    /// Handles a message with a topic alias, to a topic that begins with `$`, or of a listener that has a policy for it.
+    /// Handles a message that has a topic alias or a topic that begins with `$`, or whose listener has a message
+    /// policy.
     private func onUncommonPublish(
         _ publish: PublishView,
         _ message: MessageView,
@@ -126,7 +127,7 @@ extension Connection {
 
     /// Routes and acknowledges a message whose topic is known.
     ///
-    /// - Returns: false if the message must wait for the authorizer, a hook or the backup.
+    /// - Returns: false if the message must wait for the authorizer, a hook or the replica node.
     private func take(
         _ publish: PublishView,
         _ message: MessageView,
@@ -216,7 +217,7 @@ extension Connection {
                 self.delivery.publishAgain(message, from: self)
                 self.shard.storeReceipt(packet.packetID, of: session)
             }
-            // Earlier the message may not have been acknowledged, as nothing could be stored or peers had not confirmed
+            // The original may not have been acknowledged, because storage had failed or the peers had not confirmed
             // it.
             var awaits = AnswerWait(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())
             awaits.earlierMessages = true
@@ -240,7 +241,7 @@ extension Connection {
         self.keepReceipt(packet.packetID, session, after: outcome.awaits)
     }
 
-    /// Acknowledges a message that nobody gets.
+    /// Acknowledges a message without delivering it.
     func drop(_ packet: PublishedPacket, _ session: Session) {
         switch packet.qos {
         case .atMostOnce: break
@@ -258,7 +259,7 @@ extension Connection {
 
     private static let retainedStoreIsFull = "the retained message store is full"
 
-    /// Gives a message the topic that its alias stands for.
+    /// Replaces the message's topic alias with its topic.
     private func resolveAlias(of publish: PublishView, in message: inout MessageView) throws(ProtocolError) {
         let maximum = self.shard.shared.configuration.topicAliasMaximum
         guard let topic = try self.topics.resolveAlias(of: publish, topic: message.topic, maximum: maximum) else {
@@ -316,7 +317,7 @@ extension Connection {
 
     // MARK: Acknowledgements
 
-    /// Ignores acknowledgements of messages that are not in flight: these come late or repeated.
+    /// Acknowledgements of messages that are not in flight are late or repeated, and are not an error.
     func onAck(_ ack: AckView) throws(ProtocolError) {
         guard let session = self.session else { return }
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
@@ -381,7 +382,8 @@ extension Connection {
         )
     }
 
-    /// First store that the client has the message: the client forgets it with PUBREL, and must not get it again.
+    /// Sends PUBREL, for a stored message only once its PUBREC is stored. PUBREL makes the client forget the message,
+    /// so it must never be sent again.
     func release(_ packetID: UInt16, isStored: Bool) {
         if isStored {
             self.holdRelease(.pubRel, packetID, .success)
@@ -390,7 +392,8 @@ extension Connection {
         }
     }
 
-    /// First store that the identifier is free: the client may use it for another message as soon as it has PUBCOMP.
+    /// Sends PUBCOMP, for a stored session only once the receipt's deletion is stored. The client may reuse the
+    /// identifier as soon as it has PUBCOMP.
     private func complete(_ packetID: UInt16, isKnown: Bool, _ session: Session) {
         let reason: ReasonCode = isKnown ? .success : .packetIdentifierNotFound
         guard session.state.storedNumber != 0 else { return self.acknowledge(.pubComp, packetID, reason) }
@@ -402,7 +405,7 @@ extension Connection {
 
     private func onDisconnect(_ disconnect: Disconnect) throws(ProtocolError) {
         if let expiry = disconnect.properties.sessionExpiryInterval, let session = self.session, !session.isBridge {
-            // A session that ends with its connection cannot be prolonged. (MQTT 5, section 3.14.2.2.2)
+            // A session that ends with its connection cannot be made persistent here. (MQTT 5, section 3.14.2.2.2)
             guard expiry == 0 || session.state.expirySeconds != 0 else {
                 throw ProtocolError(
                     reason: .protocolError,
@@ -416,7 +419,7 @@ extension Connection {
         // Only a normal disconnection discards the will. [MQTT-3.14.4-3]
         if disconnect.reason == .success { self.will = nil }
         self.ending = .goodbye(disconnect.reason)
-        // Send the answers to earlier packets of the same read.
+        // Send the responses to earlier packets of the same read.
         self.flush()
         self.close()
     }

@@ -5,7 +5,8 @@ import Protocol
 extension Connection {
     // MARK: Connecting
 
-    /// Counts the connection. If a limit is exceeded by far it is closed, else the client is refused after its CONNECT.
+    /// Counts the connection against the limits. If one is far exceeded, the connection is closed at once. Otherwise a
+    /// client that exceeds a limit is refused after its CONNECT.
     func enter() {
         guard !self.isBridgeLink else { return }
         self.admission = AdmissionTicket(entering: self.shard.shared.admission, through: self.listener)
@@ -16,12 +17,13 @@ extension Connection {
         self.shard.eventLoop.execute { bound.value.close() }
     }
 
-    /// Uncounts the connection, as its socket is closed.
+    /// Stops counting the connection, because its socket is closed.
     func leave() {
         self.admission.take()?.leave(self.shard.shared.admission, through: self.listener)
     }
 
-    /// The limit, if any, that keeps the client out, whoever it is. Checked before authentication, as it costs little.
+    /// The limit, if any, that prevents this connection regardless of its user. It is checked before authentication,
+    /// because that is cheaper.
     func limitReached(by connect: Connect) -> Limit? {
         if let limit = self.admission?.limit { return limit }
         if self.shard.limits.refusesClients, !self.resumesSession(connect) { return .memory }
@@ -36,7 +38,7 @@ extension Connection {
         !connect.cleanStart && self.shard.shared.directory.owner(of: ClientID(text: connect.clientIdentifier)) != nil
     }
 
-    /// Answers CONNECT with the reason, or with the nearest return code of MQTT 3, and closes.
+    /// Sends CONNACK with the limit's reason code, or the nearest MQTT 3 return code, and closes the connection.
     ///
     /// - Parameter connect: that CONNECT, if the client is not being authenticated yet.
     func refuse(_ limit: Limit, of connect: Connect? = nil) {
@@ -60,8 +62,8 @@ extension Connection {
 
     // MARK: Receiving
 
-    /// Whether a message may be added although the limit is reached: if that is lower only because memory is short and
-    /// the client keeps up, or if older messages can be dropped.
+    /// Whether a message may be added although the send buffer has reached its limit. It may if the limit is only
+    /// lowered by a memory shortage and the client keeps up, or if older messages can be dropped.
     func hasRoom(for size: Int) -> Bool {
         let configuration = self.shard.configuration
         if self.isWritable, self.backlog + size <= configuration.maximumQueuedBytes { return true }
@@ -91,7 +93,7 @@ extension Connection {
         if let session = self.session { self.shard.noteDropped(count, of: session, cause) }
     }
 
-    /// Disconnects the client, as its queue is full, after the current publish.
+    /// Disconnects the client after the current publish, because its queue is full.
     func condemn() {
         guard !self.isBridgeLink, self.core.condemn() else { return }
         self.shard.note(.queue, self.metadata)

@@ -1,9 +1,9 @@
 import NIOCore
 import Protocol
 
-/// What a listener serves of MQTT, and how it changes the names and topics of its clients.
+/// Applies a listener's restrictions on MQTT features, and its mount point.
 extension Connection {
-    /// Why a correct CONNECT is not served, with the words for the log; nil if it is.
+    /// Why a well-formed CONNECT is refused, with the text for the log; nil if it is allowed.
     func refusal(of connect: Connect) -> (reason: ReasonCode, text: String)? {
         if !self.listener.configuration.protocolVersions.contains(connect.version) {
             return (.unsupportedProtocolVersion, "its MQTT version is not allowed (setting: --protocol-version)")
@@ -15,7 +15,7 @@ extension Connection {
             let most = self.shard.configuration.maximumKeepAlive,
             connect.keepAlive == 0 || connect.keepAlive > most
         {
-            // MQTT 3 has no code for that. mosquitto answers with this one.
+            // MQTT 3 has no return code for this case. mosquitto uses this one.
             return (.clientIdentifierNotValid, "its keep alive is too long (setting: --max-keep-alive-mqtt3)")
         }
         guard self.checksMessages, let will = connect.will else { return nil }
@@ -31,7 +31,7 @@ extension Connection {
         return (.retainNotSupported, "retained messages are disabled (setting: --retain)")
     }
 
-    /// Checks that a message is of a kind that is served, and puts the mount point in front of its topic.
+    /// Checks that the message's QoS and retain flag are allowed, and prefixes its topic with the mount point.
     func applyListenerPolicy(to message: inout MessageView) throws(ProtocolError) {
         if let (reason, text) = self.refusal(qos: message.qos, retain: message.retain) {
             let requirement = reason == .qosNotSupported ? "MQTT-3.2.2-11" : "MQTT-3.2.2-14"
@@ -41,7 +41,7 @@ extension Connection {
         message.topic = self.shard.buffers.topic(message.topic, below: mountPoint)
     }
 
-    /// A filter of the client as the broker has it.
+    /// Prefixes a client's filter with the mount point, if there is one.
     @inline(__always)
     func mounted(_ filter: [UInt8]) -> [UInt8] {
         guard self.checksMessages, let mountPoint = self.listener.mountPoint else { return filter }

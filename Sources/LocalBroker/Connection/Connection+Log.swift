@@ -41,7 +41,7 @@ extension Connection {
         self.log(.warning, "dropping messages for a client: \(reason)")
     }
 
-    /// Logs that the client broke a rule. If a packet was too large, a setting may be the cause, and is named.
+    /// Logs a protocol error. If a packet was too large, the line names the setting that may be the cause.
     func logMistake(_ error: ProtocolError) {
         guard error.reason == .packetTooLarge else {
             self.log(.info, "disconnecting client: protocol error: \(error)")

@@ -35,8 +35,8 @@ extension Connection {
         self.append { header.encode(message, into: &$0) }
     }
 
-    /// Sends a message to a client that takes aliases or has a mount point, if `isRight` accepts its size. Returns whether it
-    /// did.
+    /// Sends a message to a client that uses topic aliases or has a mount point, if `isRight` accepts its size. Returns
+    /// whether it was sent.
     @discardableResult
     private func sendChanged(
         _ message: MessageView,
@@ -65,7 +65,7 @@ extension Connection {
             || self.takesMore(size)
     }
 
-    /// Whether a packet is sent that is too large for the client, or for which the queue has no room yet.
+    /// Decides whether to send a packet that exceeds the client's maximum packet size or the send buffer's limit.
     private func takesMore(_ size: Int) -> Bool {
         guard size <= self.maximumPacketSize else {
             self.shard.statistics.droppedTooLarge += 1
@@ -75,8 +75,8 @@ extension Connection {
         return self.hasRoom(for: size)
     }
 
-    /// Whether a message need not wait in the queue: none is before it, nothing must be stored first, and it will be neither
-    /// changed nor dropped.
+    /// Whether a message can skip waiting in the queue: no other is ahead of it, it need not be stored first, and it
+    /// will be neither changed nor dropped.
     @inline(__always)
     func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
@@ -86,7 +86,7 @@ extension Connection {
             && header.encodedLength(of: message) <= self.maximumPacketSize && self.linkHasRoom(for: session)
     }
 
-    /// - Parameter number: under which it is stored; 0 if it is not.
+    /// - Parameter number: the number under which the message is stored; 0 if it is not.
     @inline(__always)
     func sendAtOnce(
         _ message: MessageView,
@@ -111,7 +111,7 @@ extension Connection {
         self.progress.onMessageSent()
     }
 
-    /// Spares most acknowledgements the call.
+    /// Calls `pump` only if it may have work, which is not the case after most acknowledgements.
     @inline(__always)
     func pumpIfNeeded(_ session: Session) {
         if session.state.log.hasUnsent || session.state.log.hasChanges || session.mayBeReplaying
@@ -195,8 +195,8 @@ extension Connection {
         return isNew
     }
 
-    /// Sends again what an earlier connection left unfinished. False if the message is too large for this client: then
-    /// it counts as delivered. [MQTT-3.1.2-25]
+    /// Retransmits a PUBLISH or PUBREL that an earlier connection left unfinished. Returns false if the message is not
+    /// sent, for example because it is too large for this client. It then counts as delivered. [MQTT-3.1.2-25]
     private func sendAgain(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
         guard entry.state == .awaitingComplete else { return self.send(entry, record, isDuplicate: true) }
         self.release(entry.packetID, isStored: entry.message != 0)
@@ -212,7 +212,8 @@ extension Connection {
             || self.topics.changesOutgoing && self.topics.unmounted(message) == nil
         {
             self.noteDiscarded(entry, .notAuthorized)
-            // The client may have got it before, and would take the next message with its identifier for the same.
+            // The client may have received it before, and would mistake the next message with its identifier for a
+            // duplicate.
             if isDuplicate, entry.qos == .exactlyOnce {
                 _ = self.releasedUnknown.insert(entry.packetID)
                 self.acknowledge(.pubRel, entry.packetID, .success)

@@ -2,26 +2,26 @@ import Logging
 import NIOCore
 import Protocol
 
-/// Messages that the application's publish hook judges.
+/// Passes messages to the application's publish hook.
 ///
-/// The messages of one read are collected, and a task asks the hook about them one after another. Meanwhile the client's later
-/// packets wait. So its order holds, and it costs one change of thread a read.
+/// The messages of one read are collected, and a task calls the hook for one after another. The client's later packets
+/// wait meanwhile. This preserves their order, and costs one thread switch per read.
 extension Connection {
-    /// What becomes of a message before it is routed.
+    /// The result of checking a message before it is routed.
     enum Permission {
-        /// It is published.
+        /// The message is published.
         case passes
-        /// Its packet is handled again later.
+        /// The packet is handled again later.
         case waits
-        /// It was refused, or is with the hook.
+        /// The message was refused, or the hook has taken it over.
         case isTaken
     }
 
-    /// How long to wait before looking again whether the publisher may go on.
+    /// How long to wait before checking again whether the publisher may continue.
     private static let pauseTime = TimeAmount.milliseconds(1)
     private static let pauseTimeMax: TimeAmount = .milliseconds(128)
 
-    /// Shows a message that the rules allow to the publish hook, if it wants to see it.
+    /// Passes a message that the ACL allows to the publish hook, if the hook covers its topic.
     @inline(__always)
     func review(
         _ message: MessageView,
@@ -36,7 +36,8 @@ extension Connection {
         return self.collect(message, packet, session, hooks, access, isAsked: isAsked)
     }
 
-    /// Whether the client repeats a message that was judged, or makes a mistake for which the connection ends anyway.
+    /// Whether the packet retransmits a QoS 2 message that the hook has already seen, or exceeds the receive maximum,
+    /// which ends the connection anyway.
     private func needsNoVerdict(_ packet: PublishedPacket, _ session: Session, open: Int = 0) -> Bool {
         guard packet.qos == .exactlyOnce else { return false }
         return session.state.received.contains(packet.packetID)
@@ -95,7 +96,7 @@ extension Connection {
         return .isTaken
     }
 
-    /// The hook is asked when this read has been handled, so that it gets all messages in it.
+    /// The hook is called after the current read has been handled, so that it gets all messages of that read.
     private func beginReview(_ hooks: ClientHooks, _ access: ClientAccess) -> PublishReview {
         let review = PublishReview(arrival: self.shard.nowMilliseconds)
         hooks.review = review
@@ -132,23 +133,23 @@ extension Connection {
         }
     }
 
-    // MARK: Verdicts
+    // MARK: Decisions
 
-    /// Publishes what has been judged, as if it came only now.
+    /// Applies the hook's decisions so far, and publishes the accepted messages as if they had just arrived.
     private func settle(_ review: PublishReview, _ hooks: ClientHooks, _ access: ClientAccess) {
-        // From here on a receiver that does not keep up stalls the connection, as always.
+        // From here on, a slow subscriber stalls the connection as usual.
         self.endStall(for: hooks)
         let wasStalled = self.isStalled
         while self.isOpen, let session = self.session, let (packet, outcome) = review.next() {
             self.settle(packet, outcome, session)
-            // The verdict has ended the connection. Nothing that came later may be published.
+            // The decision has ended the connection, so no later message may be published.
             guard self.isOpen else { return self.giveUp(review, hooks, access) }
             if self.isStalled, !wasStalled, review.hasNext { return self.pause(review, hooks, access) }
         }
         if !self.isOpen { self.settleLate(review, access) }
         guard !review.isDone else { return self.goOn(after: hooks, access) }
         if self.isOpen { self.stall(for: hooks) }
-        // The client has gone, and was given enough time.
+        // The client has disconnected, and the time for its remaining messages is over.
         if self.shard.now >= access.endDeadline { self.giveUp(review, hooks, access) }
     }
 
@@ -157,7 +158,7 @@ extension Connection {
         self.goOn(after: hooks, access)
     }
 
-    /// The publisher must wait for others. So must those of its messages that have been judged.
+    /// Delays the remaining decisions while the publisher is stalled.
     private func pause(
         _ review: PublishReview,
         _ hooks: ClientHooks,
@@ -188,7 +189,7 @@ extension Connection {
             if self.version == .v5 || packet.qos == .atMostOnce {
                 self.refuse(packet, .implementationSpecificError, "the message could not be validated")
             } else {
-                // Without an acknowledgement the client sends the message again when it is back.
+                // Without an acknowledgement, the client retransmits the message when it reconnects.
                 self.disconnect(.implementationSpecificError)
             }
         }
@@ -214,7 +215,7 @@ extension Connection {
         }
     }
 
-    /// Reads an accepted message. Nil if the hook gave it a topic that is closed to the client or beyond the limits.
+    /// Reads an accepted message. Nil if the hook gave it a topic that is reserved or exceeds the limits.
     private func publishable(_ record: UnsafeRawBufferPointer, _ clientID: ClientID) -> MessageView? {
         guard let message = MessageRecord.read(record) else {
             preconditionFailure("a message that was written here cannot be read")
@@ -223,8 +224,8 @@ extension Connection {
             || !self.shard.isWithinLimits(topic: message.topic) ? nil : message
     }
 
-    /// The broker has ended the connection since the messages came. Without hooks those of QoS 0 would have been published
-    /// before. The others the client sends again, as they are not acknowledged.
+    /// Publishes the accepted QoS 0 messages of a connection that the broker has ended since they arrived. Without a
+    /// hook, they would have been published before that. The client retransmits the others, which are not acknowledged.
     private func settleLate(_ review: PublishReview, _ access: ClientAccess) {
         while let (packet, outcome) = review.next() {
             guard packet.qos == .atMostOnce, case .success(let judgement) = outcome, judgement.verdict == .accept else {

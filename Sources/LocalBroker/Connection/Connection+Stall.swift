@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Backpressure, from the side of the receiver and of the publisher.
+/// Backpressure, for the connection as a subscriber and as a publisher. `StallReason` explains the mechanism.
 extension Connection {
     /// Returns whether the session's queue calls for backpressure.
     @inline(__always)

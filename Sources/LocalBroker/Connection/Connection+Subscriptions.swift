@@ -10,7 +10,7 @@ extension Connection {
         guard !self.mustHold(subscribe, span, bytes) else { return false }
         let packet = SubscribePacket(id: subscribe.packetID, identifier: subscribe.subscriptionIdentifier)
         var remaining = subscribe.subscriptions
-        // The hook is asked about all of them together. Without one, a list would only take time.
+        // The hook gets all filters together. Without a hook, building that list would waste time.
         if self.hasSubscribeHook {
             var requests: [SubscriptionRequest] = []
             requests.reserveCapacity(subscribe.count)
@@ -44,7 +44,7 @@ extension Connection {
         return request
     }
 
-    /// Why the client may not subscribe to a filter, whatever it has subscribed to; nil if it may.
+    /// Why the client may not subscribe to a filter, regardless of its other subscriptions; nil if it may.
     private func refusal(of request: SubscriptionRequest) -> ReasonCode? {
         // MQTT 3 has no shared subscriptions, so its decoder does not check them. Its clients may use them like those of
         // MQTT 5.
@@ -54,7 +54,7 @@ extension Connection {
         return self.maySubscribe(to: request.filter, qos: request.maximumQoS.rawValue) ? nil : .notAuthorized
     }
 
-    /// Subscribes the client, and answers its packet.
+    /// Subscribes the client, and sends SUBACK.
     func subscribe(_ session: Session, to requests: [SubscriptionRequest], _ packet: SubscribePacket) {
         let change = self.shard.subscribe(session, to: requests, identifier: packet.identifier)
         self.finish(change, of: session, packet)
@@ -104,7 +104,7 @@ extension Connection {
         self.finishUnsubscribing(change, of: session, packetID: unsubscribe.packetID)
     }
 
-    /// Ends subscriptions of the client, and answers its packet.
+    /// Unsubscribes the client, and sends UNSUBACK.
     func unsubscribe(_ session: Session, from requests: [UnsubscriptionRequest], packetID: UInt16) {
         self.finishUnsubscribing(self.shard.unsubscribe(session, from: requests), of: session, packetID: packetID)
     }
@@ -134,7 +134,7 @@ extension Connection {
     }
 }
 
-/// What a SUBSCRIBE says beside its filters.
+/// The fields of a SUBSCRIBE other than its filters.
 struct SubscribePacket {
     var id: UInt16
     /// The subscription identifier; 0 for none.

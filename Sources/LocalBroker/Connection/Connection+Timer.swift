@@ -2,9 +2,9 @@ import Logging
 import NIOCore
 import Protocol
 
-/// Time limits: for CONNECT, between packets, and to read why the connection is closed.
+/// Timeouts: for CONNECT, for the keep alive, and for the client to read the reason of a disconnection.
 extension Connection {
-    /// Checks whether a time limit is over.
+    /// Checks whether a timeout has expired.
     func onTimer() {
         let now = self.shard.now
         guard self.timer.onTimer(now: now, schedule: self.scheduleTimer) else { return }
@@ -25,7 +25,7 @@ extension Connection {
             self.endForAccess(.notAuthorized, "its credentials have expired")
             return
         }
-        // Silence counts only while the client is read from.
+        // The keep alive does not run while reading is paused.
         if self.isStalled { self.timer.lastPacket = now }
         switch self.core.checkSilence(since: self.timer.lastPacket, now: now) {
         case .isAllowed: self.scheduleSilenceCheck()

@@ -5,7 +5,7 @@ import NIOTLS
 import Protocol
 import Support
 
-/// What is below MQTT: the client's address and certificate, and transport errors.
+/// The layers below MQTT: the client's address and certificate, and transport errors.
 extension Connection {
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case TLSUserEvent.handshakeCompleted? = event as? TLSUserEvent { self.onHandshake() }
@@ -19,7 +19,7 @@ extension Connection {
         self.checkRevocation()
     }
 
-    /// Ends the connection if the client's certificate is revoked, or if that cannot be told.
+    /// Ends the connection if the client's certificate is revoked, or cannot be parsed for that check.
     func checkRevocation() {
         guard self.isOpen, let tls = self.listener.tls, tls.revoked != nil, let bytes = self.certificate,
             PeerCertificate(der: bytes).map(tls.isRevoked) ?? true
@@ -41,7 +41,7 @@ extension Connection {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard let reason = self.mistake(error) else {
-            // A reset, a failed write, or an end without goodbye: the connection is of no use any more.
+            // After a reset, a failed write or an unclean shutdown, the connection is unusable.
             context.close(promise: nil)
             return
         }
@@ -53,18 +53,18 @@ extension Connection {
         self.close()
     }
 
-    /// An error of the client below MQTT.
+    /// A client's error in a layer below MQTT.
     private struct TransportMistake {
         var text: String
         var counter: WritableKeyPath<ShardStatistics, UInt64>
         var level = Logger.Level.info
     }
 
-    /// Nil for an error that nobody made, such as a reset.
+    /// Nil for an error that is not the client's fault, such as a reset.
     private func mistake(_ error: any Error) -> TransportMistake? {
         switch error {
         case let error as WebSocketError:
-            // The cause may be the broker's limit, so say it louder.
+            // The cause may be the broker's own limit, so this is logged as a warning.
             if case .violation(.messageTooBig, _) = error {
                 return TransportMistake(text: "\(error)", counter: \.webSocketFailures, level: .warning)
             }

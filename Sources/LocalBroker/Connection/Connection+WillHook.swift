@@ -1,11 +1,11 @@
 import NIOCore
 import Protocol
 
-/// Wills, which are judged when their clients connect: by the authorizer first, then by the publish hook.
+/// Checks a will when its client connects: first with the authorizer, then with the publish hook.
 extension Connection {
     /// - Parameters:
-    ///   - question: the one for the authorizer.
-    ///   - then: gets the answer to it. Not called if the client has been refused.
+    ///   - question: the request for the authorizer.
+    ///   - then: gets the result. It is not called if the client has been refused.
     func judge(
         _ will: Will,
         _ question: TopicQuestion,
@@ -17,7 +17,7 @@ extension Connection {
         }
         guard ruling == .unknown else { return self.askHook(about: will, question, access, then) }
         self.askAuthorizer([question], access) { connection, answers, isComplete in
-            // A held answer does not expire, and would apply to the client's first message whenever that comes.
+            // A held result does not expire, and would apply to the client's first message whenever that arrives.
             access.releaseHeld()
             if !isComplete, connection.isOpen {
                 // Many clients do not retry after "not authorized".
@@ -77,7 +77,7 @@ extension Connection {
                 self.will = nil
                 return true
             case .refuse(let reason), .disconnect(let reason):
-                // A bridge connects without the report that its will would be.
+                // If the will reports a bridge's connection state, the bridge may connect without it.
                 if self.will?.isConnectionState == true { return false }
                 self.refuse(Self.reason(reason, in: .connAck), "client refused: a hook rejected its will")
                 return nil
@@ -88,7 +88,7 @@ extension Connection {
     private func accept(_ message: Message) -> Bool? {
         guard self.will != nil else { return true }
         let isValid = TopicName.isValid(message.topic) && self.shard.isWithinLimits(topic: message.topic.utf8)
-        // This throws if the hook has set a wrong property.
+        // This throws if the hook has set an invalid property.
         guard isValid, let will = try? StoredWill(Will(message)),
             !will.withMessage(
                 expiry: 0,
@@ -104,7 +104,7 @@ extension Connection {
     }
 }
 
-/// A will with the publish hook's verdict.
+/// A will with the publish hook's decision.
 private struct JudgedWill: Sendable {
     var verdict: PublishVerdict
     var message: Message

@@ -3,31 +3,31 @@ import NIOCore
 import Protocol
 import Support
 
-/// One client's network connection: finds the packets in what is read, asks the core whether they are legal, handles
-/// them, and collects the answers until the end of the tick. Owned by its shard's event loop.
+/// One client's network connection. It splits the input into packets, checks their order with `ConnectionCore`, handles
+/// them, and buffers the output until the end of the tick. Owned by its shard's event loop.
 ///
-/// The only handler in its pipeline that knows MQTT. Packets are parsed in the read buffer, and never travel through
-/// the pipeline.
+/// It is the only handler in its pipeline that knows MQTT. Packets are parsed in the read buffer, and never travel
+/// through the pipeline.
 final class Connection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// With so many outbound bytes a connection is written to before the tick ends.
+    /// A send buffer of this size is written before the tick ends.
     static let flushThreshold = 64 * 1024
-    /// How many bytes of answers may wait for a client in addition to its messages.
+    /// How many bytes of responses may be buffered for a client in addition to its messages.
     static let maximumAnswerBytes = 1024 * 1024
     /// How much of an incomplete CONNECT is kept while memory is short.
     static let maximumStrangerBytes = 8 * 1024
 
-    // What each message for the client needs, close together: a message to a thousand clients waits for memory, not for
-    // the processor.
+    // The fields that every delivery uses, kept close together: a fan-out to a thousand clients is limited by cache
+    // misses rather than by CPU time.
 
     let shard: Shard
     var session: Session?
     @exclusivity(unchecked) var outbound = SendBuffer()
-    /// It is written to at the end of the tick.
+    /// The connection will be flushed at the end of the tick.
     var isDirty = false
-    /// Whether its messages have a mount point, or may be of a kind that is not served.
+    /// Whether the listener has a mount point, or restricts the QoS or the retain flag.
     let checksMessages: Bool
     /// It is the broker's end of a `BridgeLink`.
     let isBridgeLink: Bool
@@ -39,7 +39,7 @@ final class Connection: ChannelInboundHandler {
     /// The socket if nothing is between it and this handler; -1 otherwise, and after the end.
     private(set) var descriptor: CInt = -1
     private(set) var context: ChannelHandlerContext?
-    /// Notes the packets that go to and fro; nil unless somebody asks for that.
+    /// Records the packets in both directions; nil unless the client is being traced.
     var trace: ConnectionTrace?
     @exclusivity(unchecked) var authorization = ClientAuthorization()
     @exclusivity(unchecked) var core = ConnectionCore()
@@ -47,9 +47,9 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) var pacer: SendPacer = SendPacer()
     @exclusivity(unchecked) var topics: ClientTopics
 
-    // All else.
+    // All other fields.
 
-    /// The shard's. Kept here too, as every message needs it.
+    /// The shard's `Delivery`, cached here because every message needs it.
     let delivery: Delivery
     let listener: ListenerContext
     private(set) var id: UInt64 = 0
@@ -62,8 +62,8 @@ final class Connection: ChannelInboundHandler {
     var connect = AcceptedConnect()
     /// The CONNECT whose client is being authenticated.
     var login: Login?
-    /// Identifiers without a message for which the client was sent PUBREL. Its PUBCOMP may come when a new message has
-    /// the identifier.
+    /// Identifiers for which the client was sent PUBREL although no message had them. The PUBCOMP may arrive when a new
+    /// message has the identifier.
     var releasedUnknown = PacketIDSet()
     /// Jobs that count as in flight without having been sent, and when they are queued again. This needs no
     /// exclusivity check, because no other code runs while it is being changed.
@@ -117,7 +117,7 @@ final class Connection: ChannelInboundHandler {
         self.context = context
         // The clock was read in the last tick, which may be a second ago.
         self.shard.beginTick()
-        // The channel has it already; the context would ask the system again.
+        // The channel has cached the address, while the context would make a system call.
         self.remote = RemoteEndpoint(context.channel.remoteAddress)
         self.descriptor = self.socket(context)
         self.id = self.shard.add(self)
@@ -174,7 +174,7 @@ final class Connection: ChannelInboundHandler {
         self.checkBacklog()
     }
 
-    /// A client that sends requests and never reads the answers would make its buffer grow without end.
+    /// Disconnects a client that sends requests and never reads the responses, whose buffer would grow without limit.
     private func checkBacklog() {
         let limit = self.shard.configuration.maximumQueuedBytes + Self.maximumAnswerBytes
         guard self.backlog > limit, self.isOpen, !self.isBridgeLink else { return }
@@ -203,7 +203,7 @@ final class Connection: ChannelInboundHandler {
         self.checkStranger()
     }
 
-    /// Handles all complete packets. Returns where the first begins that is incomplete or must wait.
+    /// Handles all complete packets. Returns the offset of the first packet that is incomplete or must wait.
     private func parse(_ bytes: UnsafeRawBufferPointer, from: Int) -> Int {
         let span = bytes.bytes
         var at = from
@@ -225,7 +225,7 @@ final class Connection: ChannelInboundHandler {
         } catch {
             self.fail(error)
         }
-        // Only whole packets are signs of life. [MQTT-3.1.2-22]
+        // Only complete packets reset the keep alive. [MQTT-3.1.2-22]
         if at > from { self.timer.lastPacket = self.shard.now }
         return at
     }
@@ -248,7 +248,7 @@ final class Connection: ChannelInboundHandler {
         return nil
     }
 
-    /// While memory is short, little is kept for a client that has not connected yet.
+    /// While memory is short, closes a connection that has buffered too much of an incomplete CONNECT.
     private func checkStranger() {
         guard self.core.phase == .awaitingConnect, self.inbound.count > Self.maximumStrangerBytes,
             self.shard.limits.refusesClients
@@ -257,8 +257,8 @@ final class Connection: ChannelInboundHandler {
         self.close()
     }
 
-    /// The client has closed, and NIO has read everything that it sent. Handles that even if the client is stalled, as
-    /// DISCONNECT may be among it.
+    /// Handles the remaining input after the client has closed the connection. This ignores any stall, because the
+    /// input may include DISCONNECT.
     private func takeRest() {
         self.core.onEndOfInput()
         guard self.isStalled else { return }
@@ -266,7 +266,7 @@ final class Connection: ChannelInboundHandler {
         self.resume()
     }
 
-    /// Reads again, and first handles what was held back.
+    /// Resumes reading, and first handles the buffered packets.
     func resume() {
         self.timer.lastPacket = self.shard.now
         self.setReading(true)
@@ -285,7 +285,7 @@ final class Connection: ChannelInboundHandler {
 
     // MARK: The session
 
-    /// The shard has found the session. Now handles what the client sent after CONNECT.
+    /// Completes CONNECT with the session that the shard has found, and then handles the packets that followed it.
     func onSession(_ session: Session, isPresent: Bool) {
         self.session = session
         self.core.onConnected(
@@ -344,7 +344,8 @@ final class Connection: ChannelInboundHandler {
 
     // MARK: Ending
 
-    /// The client broke a rule. Tells it which one, if its version allows that, and closes. [MQTT-4.13.1-1]
+    /// Handles a protocol error: reports the reason if the client's MQTT version allows that, and closes.
+    /// [MQTT-4.13.1-1]
     func fail(_ error: ProtocolError) {
         guard self.core.handlesPackets else { return }
         self.core.onFailure()
@@ -357,8 +358,8 @@ final class Connection: ChannelInboundHandler {
         }
     }
 
-    /// The connection begins with another protocol, so there is nothing to wait for, and nobody to understand an
-    /// answer.
+    /// Closes a connection that begins with another protocol. No response is sent, because the client would not
+    /// understand it.
     private func refuse(_ foreign: ForeignProtocol) {
         self.core.onFailure()
         self.shard.statistics.protocolErrors += 1

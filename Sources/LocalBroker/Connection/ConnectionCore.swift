@@ -3,7 +3,7 @@ import Protocol
 
 /// The order of packets that MQTT prescribes, and the keep-alive.
 ///
-/// A value without IO or clock. The connection asks it before it handles a packet.
+/// A value without IO or clock. The connection consults it before handling each packet.
 struct ConnectionCore {
     enum Phase {
         /// The first packet must be CONNECT. [MQTT-3.1.0-1]
@@ -31,13 +31,13 @@ struct ConnectionCore {
     }
 
     private(set) var phase = Phase.awaitingConnect
-    /// After so much time without a packet the client is taken for gone; nil for never. [MQTT-3.1.2-22]
+    /// The connection times out after this long without a packet; nil for never. [MQTT-3.1.2-22]
     private(set) var silenceLimit: TimeAmount?
-    /// Since when the client whose silence is doubtful has not been heard.
+    /// The time of the client's last packet when a check last returned `isDoubtful`.
     private var doubtfulSince: NIODeadline?
-    /// CONNECT named a method of authentication, so the client may authenticate again. [MQTT-4.12.1-1]
+    /// CONNECT had an Authentication Method, so the client may re-authenticate. [MQTT-4.12.1-1]
     private var mayAuthenticateAgain = false
-    /// The client has broken a rule, so nothing more that it sends is handled.
+    /// The client has made a protocol error, so none of its further packets are handled.
     private var hasFailed: Bool = false
     /// The client has closed its side, so there is nothing left to slow down.
     private(set) var isEnding: Bool = false
@@ -62,7 +62,7 @@ struct ConnectionCore {
         case (.authenticating, .auth), (.authenticating, .disconnect): return .handle
         case (.authenticating, _): return .refuse(.protocolError, requirement: "MQTT-3.1.2-30")
         case (.connected, .connect): return .refuse(.protocolError, requirement: "MQTT-3.1.0-2")
-        // No method was agreed on in CONNECT, so there is nothing to authenticate again.
+        // CONNECT had no Authentication Method, so re-authentication is not allowed.
         case (.connected, .auth) where !self.mayAuthenticateAgain:
             return .refuse(.protocolError, requirement: "MQTT-4.12.0-7")
         case (.connected, _): return .handle
@@ -86,7 +86,7 @@ struct ConnectionCore {
         self.phase = .connecting
     }
 
-    /// The client has its session. It may be silent for one and a half times its keep-alive, or for ever if that is 0.
+    /// The client has its session. It may be silent for one and a half times its keep alive, or forever if that is 0.
     mutating func onConnected(keepAliveSeconds seconds: UInt16, mayAuthenticateAgain: Bool = false) {
         precondition(self.phase == .connecting)
         self.phase = .connected
@@ -96,8 +96,8 @@ struct ConnectionCore {
 
     /// Checks how long the client has been silent.
     ///
-    /// If this process was held up, by a busy machine or a pause, packets may still be unread when the client's time is
-    /// over. So it is taken for gone only if a second check finds it silent too.
+    /// If this process was delayed, by a busy machine or a pause, packets may still be unread when the keep alive
+    /// expires. The connection therefore times out only if a second check finds no packet either.
     mutating func checkSilence(since lastRead: NIODeadline, now: NIODeadline) -> SilenceVerdict {
         guard let limit = self.silenceLimit, now - lastRead >= limit else { return .isAllowed }
         guard self.doubtfulSince != lastRead else { return .isTooLong }

@@ -7,17 +7,17 @@ import Support
 @nonexhaustive
 #endif
 public enum ConnectionEnding: Hashable, Sendable, CustomStringConvertible {
-    /// Without a DISCONNECT: by the client or by the network.
+    /// The client or the network closed the connection without a DISCONNECT.
     case lost
-    /// The client sent DISCONNECT. Its will was published unless the reason is `normalDisconnection`, which is also
-    /// that of every client of MQTT 3.
+    /// The client sent DISCONNECT. Its will was published unless the reason is `normalDisconnection`, as it always is
+    /// for an MQTT 3 client.
     case goodbye(ReasonCode)
-    /// The broker ended it, and told an MQTT 5 client this reason: `keepAliveTimeout` after too long a silence,
-    /// `sessionTakenOver` if the client has connected again, `notAuthorized` if it has lost the right to be connected,
-    /// `administrativeAction` or what else the application says to `Broker.disconnect`; or the rule of MQTT that the
-    /// client broke.
+    /// The broker closed the connection, and sent this reason to an MQTT 5 client. It is `keepAliveTimeout` if the keep
+    /// alive expired, `sessionTakenOver` if the client has connected again, `notAuthorized` if it has lost the
+    /// permission to be connected, `administrativeAction` or another reason that the application passed to
+    /// `Broker.disconnect`, or the code of the client's protocol error.
     case ended(ReasonCode)
-    /// The client broke the rules of TLS or WebSocket.
+    /// The client violated the TLS or WebSocket protocol.
     case broken
 
     /// The reason in words, for a log.
@@ -31,15 +31,15 @@ public enum ConnectionEnding: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Who asks for a session: in most cases its client, which has connected again.
+/// Who requests a session. In most cases it is the session's client, which has reconnected.
 enum Newcomer: Sendable, CustomStringConvertible {
-    /// To this node, from this address.
+    /// The client has connected to this node, from this address.
     case client(SocketAddress?)
-    /// To the node of this name.
+    /// The node with this name claims the session.
     case node(String)
-    /// To another node, which has the session already: the one here is a stand-in's copy of it.
+    /// The session had already migrated to another node, and the local one is a promoted replica's obsolete copy.
     case earlier
-    /// Nobody has connected: the application wants something done with the session.
+    /// No client has connected. The application requests an action on the session.
     case application(ClientOrder)
 
     var description: String {

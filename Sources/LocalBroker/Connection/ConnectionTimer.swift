@@ -1,6 +1,6 @@
 import NIOCore
 
-/// When a client was last heard, and when its time limits are checked next.
+/// When a client last sent data, and when its timeouts are next checked.
 ///
 /// Timers are never cancelled (`TimerWheel`), so this keeps at most one pending and ignores those that it has replaced.
 struct ConnectionTimer {

@@ -6,14 +6,14 @@ import Glibc
 import Darwin
 #endif
 
-/// Writes to a connection's socket past NIO's pipeline and its queue of pending writes.
+/// Writes directly to a connection's socket, bypassing NIO's pipeline and its queue of pending writes.
 ///
-/// Nearly every flush is one buffer that the socket takes whole. Then the pipeline would cost more than the system
-/// call. What the socket does not take goes to NIO, which waits for room.
+/// Nearly every flush is one buffer that the socket accepts in full, and the pipeline would then cost more than the
+/// system call. After a partial write, the next piece goes to NIO, which waits until the socket is writable.
 enum DirectSocket {
-    /// How many unsent bytes the system buffers for a client. More wait here, where they are counted and bounded: the
-    /// system's own buffer would grow to some MiB, which count against a control group's memory too. A fast client is
-    /// not slowed by this.
+    /// How many unsent bytes the kernel buffers for a client. Further bytes wait in the broker, where they are counted
+    /// and bounded. The kernel's buffer would otherwise grow to several MiB, which also count against a control group's
+    /// memory. The limit does not slow down a fast client.
     static let unsentBytesMax: SocketOptionValue = 256 * 1024
 
     /// `TCP_NOTSENT_LOWAT`.
@@ -27,7 +27,7 @@ enum DirectSocket {
     }
 
     enum Outcome: Equatable {
-        /// How many bytes were taken, possibly none.
+        /// How many bytes the socket accepted, possibly none.
         case sent(Int)
         case failed
     }

@@ -1,11 +1,11 @@
 import Protocol
 
-/// What a client is told where the broker disconnects it. Clients of MQTT 3 cannot be told anything.
+/// The contents of the DISCONNECT with which the broker closes a connection. MQTT 3 clients are sent none.
 struct Farewell: Sendable {
     let reason: ReasonCode
-    /// For people.
+    /// The Reason String.
     let text: String?
-    /// Where else the client may connect.
+    /// The Server Reference: another server that the client may connect to.
     let server: String?
 
     init(_ reason: ReasonCode, _ text: String? = nil, server: String? = nil) {
@@ -14,8 +14,8 @@ struct Farewell: Sendable {
         self.server = server
     }
 
-    /// The packets that say it, the fullest first: a client may not take large ones. Where another server is helps a
-    /// client more than the text. [MQTT-3.14.2-3]
+    /// The possible packets, most complete first, because a client's Maximum Packet Size may rule out the larger ones.
+    /// The Reason String is omitted before the Server Reference, which is more useful. [MQTT-3.14.2-3]
     var forms: [Disconnect] {
         var full = Disconnect(reason: self.reason)
         full.properties.serverReference = self.server
@@ -28,8 +28,8 @@ struct Farewell: Sendable {
 }
 
 extension Farewell {
-    /// One with the application's words. What no DISCONNECT can carry is left out, and a reason that only other packets
-    /// have becomes 0x98.
+    /// Validates values from the application. Strings that a DISCONNECT cannot carry are omitted, and a reason code
+    /// that is not allowed in DISCONNECT becomes 0x98.
     init(checking reason: ReasonCode, text: String?, server: String?) {
         self.init(
             reason.isAllowed(in: .disconnect, from: .server) ? reason : .administrativeAction,

@@ -4,11 +4,11 @@ import Glibc
 import Darwin
 #endif
 
-/// The aliases that the broker uses for topics, with a client that takes some. [MQTT-3.1.2-26], [MQTT-3.1.2-27]
+/// The topic aliases that the broker uses with a client that accepts them. [MQTT-3.1.2-26], [MQTT-3.1.2-27]
 ///
-/// Each alias is one place, and a topic's hash decides which one it can have. A free place is taken at once. An
-/// occupied one goes to another topic that comes twice in a row: so topics that come once do not push out frequent
-/// ones. A look-up is one hash and one comparison, however many topics there are.
+/// This is a direct-mapped cache: a topic's hash selects the only alias that it can have. A free alias is assigned at
+/// once. One that is in use is reassigned only to a topic that maps to it twice in a row, so that rare topics do not
+/// evict frequent ones. A lookup is one hash and one comparison, however many topics there are.
 struct OutboundAliases {
     enum Choice: Equatable {
         /// Send the topic alone.
@@ -63,7 +63,7 @@ struct OutboundAliases {
     private static func hash(_ topic: UnsafeRawBufferPointer) -> UInt64 {
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
         for byte in topic { hash = (hash ^ UInt64(byte)) &* 0x0000_0100_0000_01b3 }
-        // Else the low bits would depend only on the low bits of the topic.
+        // Without this, the low bits would depend only on the low bits of the topic's bytes.
         return hash ^ hash >> 32
     }
 }

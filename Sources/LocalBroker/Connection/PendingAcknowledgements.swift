@@ -58,8 +58,8 @@ struct PendingAcknowledgements {
         return promises
     }
 
-    /// Adds a PUBACK to the last entry, if both wait for this promise alone. Most clients count their identifiers up, so
-    /// all messages of a read take one entry.
+    /// Adds a PUBACK to the last entry, if both wait for this promise alone. Most clients use consecutive identifiers,
+    /// so all messages of a read need only one entry.
     @inline(__always)
     mutating func extend(by packetID: UInt16, after promise: StoragePromise) -> Bool {
         guard self.count < Self.countMax, let end = self.entries?.endIndex, let index = self.entries?.index(before: end)

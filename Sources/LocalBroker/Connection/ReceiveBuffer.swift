@@ -6,7 +6,7 @@ import Protocol
 struct ReceiveBuffer {
     /// The largest packet accepted at present, in bytes.
     var packetSizeMax: Int
-    /// Packets wait here, because the client's messages cannot be taken now.
+    /// Packets wait here, because the client's messages cannot be accepted now.
     var isStalled: Bool = false
     var backoff = StallBackoff()
     var floor = PublisherFloor()
@@ -52,7 +52,7 @@ struct ReceiveBuffer {
 
     mutating func take() -> ByteBuffer { exchange(&self.unparsed, with: ByteBuffer()) }
 
-    /// Takes back what `take` returned. Nothing may have been appended since.
+    /// Puts back the bytes that `take` returned. Nothing may have been appended since.
     mutating func restore(_ buffer: ByteBuffer) { self.unparsed = buffer }
 
     /// Completes the packet that begins here, with no more bytes than it needs.

@@ -1,11 +1,11 @@
 import NIOCore
 import Support
 
-/// What the transport says about a client.
+/// The client's address and certificate name, as the transport reports them.
 struct RemoteEndpoint {
     /// The socket's remote address, or the one that a proxy names.
     private(set) var address: SocketAddress?
-    /// A proxy with a public address has named it.
+    /// The address was reported by a proxy that itself has a public address.
     private(set) var isBehindPublicProxy: Bool = false
     /// The common name in the client's verified certificate, or its whole subject if the listener asks for that.
     private(set) var certificateName: String?

@@ -4,9 +4,10 @@ import Protocol
 import Support
 import Synchronization
 
-/// Changes of a session's subscriptions, whoever asks for them: its client or the application.
+/// Changes a session's subscriptions, for its client or for the application.
 extension Shard {
-    /// How many subscriptions to make room for at once. A packet may name more, but these may all be the same.
+    /// The most subscriptions for which capacity is reserved at once. A packet may have more filters, but they may all
+    /// be the same.
     private static let reservedMax = 1024
 
     /// Subscribes a session. `apply` must follow, and then `expectRetained`.
@@ -24,7 +25,7 @@ extension Shard {
         return change
     }
 
-    /// The same for requests that come one after the other: to be followed by `subscribe` for each.
+    /// Begins a change whose requests are parsed one at a time. `subscribe` must follow for each.
     func beginSubscribing(_ session: Session, count: Int, identifier: UInt32) -> SubscriptionChange {
         let change = self.takeChange()
         change.isOwed = session.state.storedNumber != 0 && !self.shared.retained.isEmpty
@@ -49,7 +50,7 @@ extension Shard {
         change.reasons.append(answer ?? self.add(request, to: session, change))
     }
 
-    /// What a session's subscriptions have in common, whatever each asks for.
+    /// The route options that all of a session's subscriptions share.
     static func options(ofEachRouteOf session: Session) -> SubscriptionOptions {
         let isBridge = session.connection?.connect.isBridge ?? false
         var options = SubscriptionOptions(qos: 0, noLocal: isBridge, retainAsPublished: isBridge)
@@ -84,8 +85,8 @@ extension Shard {
         // A shared subscription gets no retained messages. (MQTT 5, section 4.8.2)
         let wantsRetained = !isShared && request.retainHandling.sends(isNew: isNew)
         let isOwed = wantsRetained && change.isOwed && Self.isOwed(to: filter)
-        // Many devices repeat their subscriptions on each connection. The existing route delivers whatever is
-        // retained after this check.
+        // Many devices repeat their subscriptions on each connection, which then need not be stored again. The existing
+        // route delivers any message that is retained after this check.
         if previous != held || isOwed && self.mayHaveRetained(matching: filter) {
             self.storeSubscription(filter, held, of: session, retainedFrom: isOwed ? .start : nil)
         } else if isOwed {
@@ -113,12 +114,12 @@ extension Shard {
         return !chunk.entries.isEmpty || chunk.next != nil
     }
 
-    /// Whether a filter matches more than this node's figures, which need not be stored.
+    /// Whether a filter matches more than this node's `$SYS` statistics, whose pending delivery need not be stored.
     private static func isOwed(to filter: [UInt8]) -> Bool {
         !SystemTopics.isPrefix(of: filter) || ConnectionState.isFound(by: filter)
     }
 
-    /// The limit that keeps a session from one more subscription; nil if there is none.
+    /// The reason code for a limit that prevents this subscription; nil if there is none.
     private func refusal(of filter: [UInt8], for session: Session) -> ReasonCode? {
         guard !session.isBridge else { return nil }
         let limit = self.configuration.maximumSubscriptions
@@ -164,7 +165,7 @@ extension Shard {
         session.connection?.judgeMessages()
     }
 
-    /// The same for filters that come one after the other: to be followed by `endUnsubscribing`.
+    /// Ends one subscription, for filters that are parsed one at a time. `endUnsubscribing` must follow the last.
     func unsubscribe(_ session: Session, from filter: [UInt8], _ change: SubscriptionChange) {
         let isKnown = session.state.subscriptions.removeValue(forKey: FilterKey(filter)) != nil
         if isKnown {
@@ -180,11 +181,12 @@ extension Shard {
         change.reasons.append(isKnown ? .success : .noSubscriptionExisted)
     }
 
-    /// An empty one. Most packets name one filter, and finding memory for the lists would be much of their time.
+    /// Returns an empty change, reusing one if possible. Most packets have one filter, so allocating the arrays would
+    /// take much of their time.
     @inline(__always)
     func takeChange() -> SubscriptionChange { self.spareChange.take() ?? SubscriptionChange() }
 
-    /// Takes back a change that is done with.
+    /// Keeps a finished change for reuse.
     func recycle(_ change: SubscriptionChange) {
         guard change.reasons.count <= Self.reservedMax else { return }
         change.clear()
@@ -214,7 +216,7 @@ extension Shard {
         }
     }
 
-    /// Retained messages for ended subscriptions are not wanted any more either. [MQTT-3.10.4-2]
+    /// Stops sending retained messages for the subscriptions that have ended. [MQTT-3.10.4-2]
     func forgetRetained(_ change: SubscriptionChange, of session: Session) {
         guard !session.state.retained.isEmpty else { return }
         var unwanted: Set<[UInt8]> = []
@@ -230,15 +232,17 @@ extension Shard {
 
     private func changeRoutesAtOnce(_ operations: [RouteOperation]) -> Bool {
         guard !operations.isEmpty else { return true }
-        // Not while earlier changes wait, so that answers keep their order.
+        // The change must not overtake earlier ones, so that acknowledgements keep their order.
         return self.awaitedRouteChanges == 0 && self.shared.peerCount.load(ordering: .relaxed) == 0
             && self.shared.routes.applyAtOnce(operations)
     }
 
-    /// Applies route changes of a session. Continues on this loop when they are stored and all shards see them, and if asked
-    /// for all peers too: after SUBACK, messages published at any node are delivered.
+    /// Applies a session's route changes, and calls `body` on this loop when they are stored and all shards see them.
+    /// With `waitsForPeers` it also waits for the peers, so that after SUBACK, messages published at any node are
+    /// delivered.
     ///
-    /// - Parameter connection: who waits for it, as long as it is open; nil if somebody else does.
+    /// - Parameter connection: the connection that waits. `body` is not called if it has closed. Nil if the caller is
+    ///   not a client.
     func apply(
         _ operations: [RouteOperation],
         of session: Session,
@@ -247,7 +251,7 @@ extension Shard {
         visibility: RouteVisibility? = nil,
         then body: @escaping () -> Void
     ) {
-        // Also if nothing changes, since the packet before may have made that change.
+        // This waits even if nothing changes, because the previous packet may have made the same change.
         let promise = session.state.storedNumber == 0 ? nil : self.awaitStorage(for: connection)
         if self.changeRoutesAtOnce(operations) {
             visibility?.onPublished()
@@ -291,7 +295,8 @@ extension Shard {
         return self.awaitStorage(for: connection)
     }
 
-    /// Continues when everything is stored. Tries again after failures, as these answers cannot report one.
+    /// Calls `body` when everything is stored. It retries after a failure, because SUBACK and UNSUBACK cannot report
+    /// one.
     private func goOn(after promise: StoragePromise?, for connection: Connection?, _ body: @escaping () -> Void) {
         if let connection, !connection.isOpen { return }
         switch promise?.outcome {

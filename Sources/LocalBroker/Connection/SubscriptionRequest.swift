@@ -1,13 +1,13 @@
 import Protocol
 
-/// One filter of a SUBSCRIBE: what is asked for, and what is already decided about it.
+/// One filter of a SUBSCRIBE, with its options and any decision that has already been made about it.
 struct SubscriptionRequest: Sendable {
     var filter: [UInt8]
     var maximumQoS: QoS
     var noLocal: Bool
     var retainAsPublished: Bool
     var retainHandling: Subscription.RetainHandling
-    /// What SUBACK says if the session does not change for this filter; nil if it is to be subscribed to.
+    /// The reason code for SUBACK if no subscription is made for this filter; nil if one is to be made.
     var answer: ReasonCode?
 
     init(_ request: SubscriptionView, filter: [UInt8]) {
@@ -18,7 +18,7 @@ struct SubscriptionRequest: Sendable {
         self.retainHandling = request.retainHandling
     }
 
-    /// What the application asks for. It is checked here, as no decoder has seen it.
+    /// Creates a request from the application's subscription, which is validated here because no decoder has seen it.
     init(_ subscription: Subscription) {
         self.filter = Array(subscription.filter.utf8)
         self.maximumQoS = subscription.maximumQoS
@@ -32,7 +32,7 @@ struct SubscriptionRequest: Sendable {
 
     var isShared: Bool { RouteTrie.isShared(self.filter) }
 
-    /// What the route is to have.
+    /// The options for the route.
     var options: SubscriptionOptions {
         SubscriptionOptions(
             qos: self.maximumQoS.rawValue,
@@ -55,15 +55,15 @@ struct SubscriptionRequest: Sendable {
 /// One filter of an UNSUBSCRIBE.
 struct UnsubscriptionRequest: Sendable {
     var filter: [UInt8]
-    /// What UNSUBACK says if the subscription stays; nil if it is to end.
+    /// The reason code for UNSUBACK if the subscription stays; nil if it is to be removed.
     var answer: ReasonCode?
 }
 
-/// How a session's subscriptions have changed, and what is left to do for that.
+/// A change to a session's subscriptions, and the work that remains for it.
 ///
 /// Owned by its shard's event loop. Exempt from the exclusivity check as the fields of `Shard` are: each access is one append or read.
 final class SubscriptionChange {
-    /// What all new routes have in common.
+    /// The template for all new routes.
     @exclusivity(unchecked) var route = Route(
         subscriber: SubscriberID(rawValue: 0),
         options: SubscriptionOptions(rawValue: 0)
@@ -71,11 +71,11 @@ final class SubscriptionChange {
     /// For SUBACK or UNSUBACK.
     @exclusivity(unchecked) var reasons: [ReasonCode] = []
     @exclusivity(unchecked) var operations: [RouteOperation] = []
-    /// Those of the operations that ask for retained messages, which are sent when all publishers see the routes.
+    /// The indices of the operations that need retained messages, which are sent when all publishers see the routes.
     @exclusivity(unchecked) var retained: [Int] = []
-    /// Whether any of these is for a topic of this node's own, which are kept elsewhere.
+    /// Whether any of those is for this node's `$SYS` topics, which are in a separate store.
     var wantsStatus = false
-    /// What is retained must be sent even after a restart.
+    /// The retained messages must be sent even after a restart.
     var isOwed = false
     /// Exceptions to `isOwed`: operations that repeat a subscription which matches no retained message.
     var unstoredReplays: Set<Int> = []

@@ -70,7 +70,8 @@ extension Connection {
         if progress.subscriber != before { progress.replay.onEvent(.changed(progress.subscriber)) }
     }
 
-    /// Fetches and queues the round's messages. All nodes must know its routes, so that no message is in neither.
+    /// Fetches and queues the round's messages. All nodes must already know its routes, so that every message is either
+    /// replayed or delivered live.
     ///
     /// - Parameter acknowledge: runs before any of them is sent. It gets the topics whose retained values are among them.
     func request(_ round: ReplayRound, acknowledge: @escaping (Set<[UInt8]>) -> Void) {

@@ -112,7 +112,7 @@ package final class FailoverReplay: Sendable {
             && filter.withUnsafeBytes { own in self.filters.contains { FilterRelation.overlaps($0, own) } }
     }
 
-    /// Whether all of them are.
+    /// Whether all topics of a subscription are replayed.
     func covers(_ filter: [UInt8]) -> Bool {
         !RouteTrie.isShared(filter)
             && filter.withUnsafeBytes { own in self.filters.contains { FilterRelation.covers($0, own) } }

@@ -1,12 +1,13 @@
 import NIOCore
 import Protocol
 
-/// What a connection has received of the replayed topics: it joins a replay to the live messages, and gives the position
-/// for the next one.
+/// Tracks which messages on the replayed topics a connection has received. This joins a replay to the live messages,
+/// and gives the position for the next replay.
 ///
 /// Owned by the shard's event loop.
 final class ReplayProgress {
-    /// How long a live copy of a replayed message may be in transit, and a message when its connection ends.
+    /// How long the live copy of a replayed message may be in transit, and how long any message may be when its
+    /// connection ends.
     private static let copyMilliseconds: Int64 = 30_000
     private static let transitMilliseconds: Int64 = 2_000
     /// Each restart of a node begins new streams.
@@ -75,7 +76,7 @@ final class ReplayProgress {
 
     /// - Parameters:
     ///   - unsent: the messages that end with the connection.
-    ///   - isOrderly: what was written to the socket reaches the client.
+    ///   - isOrderly: the bytes that were written to the socket will reach the client.
     func ticket(unsent: [OutboundLog], isOrderly: Bool, now: UInt64) -> ReplayTicket {
         let since = now.shifted(by: -Self.transitMilliseconds)
         var ticket = ReplayTicket(time: now, since: max(since, self.subscribedAt ?? 0))

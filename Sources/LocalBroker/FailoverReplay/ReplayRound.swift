@@ -20,7 +20,7 @@ final class ReplayRound {
     let subscriptions: [Subscription]
     /// The session's queue has its QoS 1 and 2 messages, so only QoS 0 is replayed.
     let isResumed: Bool
-    /// The live messages that wait for the replay; nil once they pass.
+    /// The live messages that wait for the replay; nil once they no longer have to wait.
     var held: OutboundLog?
     /// By stream, the last replayed message. Live copies up to it may still be in transit.
     private var replayed: [UInt64: UInt64] = [:]

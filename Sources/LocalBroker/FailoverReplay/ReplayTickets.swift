@@ -1,7 +1,8 @@
-/// The subscribers of all nodes, and which new connection continues which. A value without I/O or clock.
+/// Tracks the subscribers of all nodes, and matches new connections with interrupted ones. A value without I/O or
+/// clock.
 package struct ReplayTickets: Sendable {
     package typealias Key = ReplaySubscriber.Key
-    /// When each unresponsive or ended process was last heard.
+    /// The time of the last contact with each unresponsive or ended process.
     package typealias Failures = [ReplaySubscriber.Process: UInt64]
 
     /// A client that only resembles the ticket's owner does not take the ticket from it.
@@ -30,7 +31,7 @@ package struct ReplayTickets: Sendable {
     /// - Parameter shift: converts the sender's times to this node's.
     package mutating func add(_ subscriber: ReplaySubscriber, shift: Int64 = 0) {
         let key = subscriber.key
-        // Each node judges for itself whether a process that it knows has failed.
+        // Each node decides for itself whether a process that it knows has failed.
         if let known = self.subscribers[key], known.ticket != nil || subscriber.ticket?.failed != nil { return }
         self.remove(key)
         self.subscribers[key] = subscriber

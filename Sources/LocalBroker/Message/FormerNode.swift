@@ -1,27 +1,28 @@
-/// The node that a session was at when that died, and what tells its client's messages from others if they come again.
+/// The failed primary of a session, and the data that identifies its client's retransmitted QoS 2 messages.
 struct FormerNode: Hashable, Sendable {
     struct Message: Hashable, Sendable {
         var packetID: UInt16
-        /// As `MessageOrigin.Earlier.batch`.
+        /// See `MessageOrigin.Earlier.batch`.
         var batch: UInt64
-        /// The copy has the message.
+        /// The replica has the message.
         var isCopied = false
-        /// It has come again. So the client may use the identifier for another one.
+        /// The client has retransmitted the message, so any later use of the identifier is a new one.
         var isAnswered = false
     }
 
-    /// Its boot epoch.
+    /// The boot epoch of the failed node.
     var node: UInt64
-    /// For messages that are not listed; `.max` if no other ones can come again.
+    /// The batch for packet identifiers that are not in `messages`; `.max` if none of those can be retransmitted.
     var batch: UInt64
     var messages: [Message]
 
-    /// Whether a session from the dead node's copy has a message that was sent again.
+    /// Whether a session from the failed node's replica already has this retransmitted message.
     func hasCopied(_ message: MessageView) -> Bool {
         MessageOrigin(message.origin)?.earlier.map { $0.node == self.node && $0.isCopied } ?? false
     }
 
-    /// The client sends a message again that the node may have had; nil if that cannot be.
+    /// Records a retransmission, and describes the original that the failed node may have had; nil if it cannot have
+    /// had one.
     mutating func messageSentAgain(_ packetID: UInt16) -> MessageOrigin.Earlier? {
         if let index = self.messages.firstIndex(where: { $0.packetID == packetID }) {
             let message = self.messages[index]
@@ -34,7 +35,7 @@ struct FormerNode: Hashable, Sendable {
         return MessageOrigin.Earlier(node: self.node, batch: self.batch, isCopied: false)
     }
 
-    /// The client has sent all again that was not answered.
+    /// The client has retransmitted all of its unacknowledged messages.
     mutating func endRepetition() {
         self.batch = .max
         self.messages = []

@@ -17,8 +17,8 @@ extension MessageID {
     /// The identity that a presumed will had before `markPresumed`.
     var proven: MessageID { MessageID(stream: self.stream & ~0x1000_0000_0000_0000, sequence: self.sequence &- 1) }
 
-    /// For checking a queued will against later connections, of which its own presumption at another node is none. A
-    /// merge keeps only one of the two wills, so that one must be delivered.
+    /// The identity with which a queued will is checked against later connections. The same will's presumed identity at
+    /// another node must not count as one, because a merge keeps only one of the two wills, which must be delivered.
     var asQueued: MessageID { MessageID(stream: self.stream, sequence: self.sequence &+ (self.isPresumed ? 0 : 1)) }
 
     /// The identity that a presumed will gets when its connection turns out to be open.

@@ -1,21 +1,21 @@
 import NIOCore
 
-/// Tells a QoS 2 message from all others in the cluster.
+/// Identifies a QoS 2 message throughout the cluster, so that its retransmission can be recognized.
 ///
-/// A publisher's node adds it for the nodes that get the message. If that node dies before it has answered, the publisher
-/// sends the message again to another one, and by the origin each node knows whether it has had it.
+/// The publisher's node adds it to the message. If that node fails before it has sent PUBREC, the publisher retransmits
+/// the message to another node. Each node can then tell from the origin whether it has already received the message.
 package struct MessageOrigin: Hashable, Sendable {
-    /// The message was sent before, to a node that died.
+    /// Describes the original of a retransmitted message, which was sent to a node that has failed.
     package struct Earlier: Hashable, Sendable {
-        /// The boot epoch of the dead node.
+        /// The boot epoch of the failed node.
         package var node: UInt64
-        /// That node had stored so much when the message came, or more. Otherwise it was another message with this packet
-        /// identifier.
+        /// The original's `MessageOrigin.batch` is at least this. A message with a lower one was a different message
+        /// with the same packet identifier.
         package var batch: UInt64
-        /// The copy of the dead node's storage has the message, and so have the sessions in it.
+        /// The failed node's replica has the message, and so do the sessions in that replica.
         package var isCopied: Bool
-        /// Since when the node that reads this has the message, by `TakenMessages`; 0 if it has not. Each node finds out
-        /// for itself.
+        /// The original's number in `TakenMessages` at the node that reads this; 0 if it never arrived there. Each node
+        /// fills this in for itself.
         package var takenAs: UInt64 = 0
 
         package init(node: UInt64, batch: UInt64, isCopied: Bool) {
@@ -30,8 +30,8 @@ package struct MessageOrigin: Hashable, Sendable {
     /// A hash of the publisher's client identifier.
     package var publisher: UInt64
     package var packetID: UInt16
-    /// The last batch of the node's storage before the message came; 0 if the node has no copies, so that nobody will know
-    /// the message again.
+    /// The node's last replication batch before the message arrived; 0 if the node has no replicas, in which case a
+    /// retransmission cannot be recognized.
     package var batch: UInt64
     package var earlier: Earlier?
 
@@ -46,7 +46,7 @@ package struct MessageOrigin: Hashable, Sendable {
     static let size = 26
     static let sizeWithEarlier = 51
 
-    /// Whether a message with this origin was sent before.
+    /// Whether a message with this origin is a retransmission.
     static func hasEarlier(_ bytes: UnsafeRawBufferPointer) -> Bool {
         bytes.count >= Self.sizeWithEarlier && RetainedPublisher.split(bytes).rest.count >= Self.sizeWithEarlier
     }

@@ -1,7 +1,8 @@
 package import NIOCore
 package import Protocol
 
-/// The one form a message has between shards, in queues and on links; independent of any client's protocol version.
+/// The encoding of a message between shards, in queues and on links. It is independent of any client's protocol
+/// version.
 ///
 /// ```
 /// flags u8        bits 0-1 QoS, bit 2 retain, bit 3 properties, bit 4 expiry, bit 5 stamp, bit 6 origin, bit 7 groups
@@ -23,7 +24,7 @@ package enum MessageRecord {
     private static let expiryFlag: UInt8 = 0x10
     private static let stampFlag: UInt8 = 0x20
     private static let originFlag: UInt8 = 0x40
-    /// The record names share groups, and is for nobody else.
+    /// The record is only for the share groups that it names.
     private static var groupsFlag: UInt8 { RecordFlags.groups }
 
     /// The number of bytes that `append` will write.
@@ -224,7 +225,7 @@ package enum MessageRecord {
         record.first.map { $0 & Self.originFlag != 0 } ?? false
     }
 
-    /// Hands out a record as a node has it that does not know its origin.
+    /// Calls `body` with the record without its origin and identity.
     @inline(__always)
     static func withoutOrigin<Result>(
         _ record: UnsafeRawBufferPointer,
@@ -238,9 +239,9 @@ package enum MessageRecord {
         return plain.withUnsafeReadableBytes(body)
     }
 
-    /// Corrects the expiry of records for a clock that shows another time.
+    /// Converts the expiry times of records to another node's clock.
     ///
-    /// - Parameter milliseconds: added to each expiry, but the result is never before the clock's beginning.
+    /// - Parameter milliseconds: added to each expiry. The result is never before the start of the clock.
     package static func shiftExpiry(in records: inout ByteBuffer, by milliseconds: Int64) {
         guard milliseconds != 0 else { return }
         records.withUnsafeMutableReadableBytes { bytes in
@@ -254,7 +255,7 @@ package enum MessageRecord {
         }
     }
 
-    /// The same for a single record.
+    /// Converts the expiry time of a single record.
     static func shiftExpiry(_ record: UnsafeMutableRawBufferPointer, _ milliseconds: Int64) {
         guard let flags = record.first, flags & Self.expiryFlag != 0 else { return }
         let at = flags & Self.stampFlag == 0 ? 1 : 9

@@ -3,7 +3,7 @@ package import Protocol
 
 /// A message that is being routed: pointers to its parts, without a copy.
 ///
-/// They point into a read buffer, a mailbox or a queue, and are valid only during the call that hands the view out. To
+/// They point into a read buffer, a mailbox or a queue, and are valid only during the call that provides the view. To
 /// keep the message, copy it as a record (`MessageRecord`).
 package struct MessageView {
     package var topic: UnsafeRawBufferPointer
@@ -42,7 +42,7 @@ package struct MessageView {
         self.stamp = stamp
     }
 
-    /// Its publisher has sent it before, to a node that died.
+    /// The message is a retransmission of one that was sent to a failed node, or has been redirected.
     @inline(__always)
     var isSentAgain: Bool { MessageOrigin.hasEarlier(self.origin) }
 

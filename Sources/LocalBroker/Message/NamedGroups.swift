@@ -1,15 +1,16 @@
 import NIOCore
 
-/// The share groups that a record between nodes is for: one member of each gets the message, and nobody else does.
+/// The share groups that a record between nodes is for. One member of each gets the message, and no other subscriber
+/// does.
 ///
 /// ```
-/// key u32         what the member is chosen by where that is a hash, big-endian
+/// key u32         the hash by which a hashing strategy chooses the member, big-endian
 /// hops u8         how often the message has been sent to a node for these groups
 /// filters         each: length u16, big-endian, the group's whole filter
 /// ```
 struct NamedGroups {
     static let headerSize = 5
-    /// A message is passed on if the intended member is gone, but only so often.
+    /// A message is forwarded again if the intended member has gone, but at most this many times.
     static let hopsMax: UInt8 = 8
 
     var key: UInt32

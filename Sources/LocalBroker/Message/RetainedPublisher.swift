@@ -1,17 +1,17 @@
 import NIOCore
 
-/// The client that has published a retained message, so that every node can judge the message by that client's rules.
+/// The client that published a retained message, so that every node can check the message against that client's ACL.
 ///
-/// It stands at the beginning of a record's origin, in front of a `MessageOrigin` if there is one:
+/// It is at the start of a record's origin field, before any `MessageOrigin`:
 ///
 /// ```
-/// 0xFF                no boot epoch begins so
+/// 0xFF                no boot epoch begins with this byte
 /// length u8, client identifier
 /// length u8, user name; empty for none
 /// ```
 ///
-/// Longer names are cut, so rules for them do not apply. If the client's listener has its own ACL file, the client
-/// identifier is preceded by the listener's name and NUL, which no identifier contains.
+/// Longer names are truncated, so their ACL rules do not apply. If the client's listener has its own ACL file, the
+/// client identifier is preceded by the listener's name and NUL, which no identifier contains.
 enum RetainedPublisher {
     static let mark: UInt8 = 0xFF
 
@@ -36,7 +36,7 @@ enum RetainedPublisher {
         return (UnsafeRawBufferPointer(rebasing: origin[..<end]), UnsafeRawBufferPointer(rebasing: origin[end...]))
     }
 
-    /// - Parameter publisher: as `split` gives it, and not empty.
+    /// - Parameter publisher: the first result of `split`. It must not be empty.
     static func names(_ publisher: UnsafeRawBufferPointer) -> (clientID: String, userName: String?) {
         let user = 2 + Int(publisher[1])
         let userName = String(decoding: publisher[(user + 1)...], as: UTF8.self)

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// What the link loop tells all shards about retained messages that arrive late.
+/// The state that the link loop shares with all shards about retained messages that arrive late.
 final class RetainedConflicts: Sendable {
     /// Until this time of the broker's clock, shards record which retained values their subscribers receive.
     fileprivate let watchedUntil: Atomic<UInt64> = Atomic(0)
@@ -10,7 +10,7 @@ final class RetainedConflicts: Sendable {
     fileprivate let expectsBacklog: Atomic<Bool> = Atomic(false)
 }
 
-/// Sends a topic's retained value to the subscribers of one shard that have not received it last.
+/// Sends a topic's retained value again to those subscribers of one shard whose last message had another value.
 ///
 /// After a network partition, values arrive in any order: in backlogs, in merged queues, and as repairs of the retained
 /// store. All of those messages are delivered as usual, and the value that won follows once the topic is quiet.
@@ -19,7 +19,7 @@ final class RetainedConflicts: Sendable {
 ///
 /// Owned by the shard's event loop.
 final class RetainedCatchUp {
-    /// What a subscriber has of a topic.
+    /// A subscriber's state for one topic.
     private enum Progress {
         case winner
         /// The winner came as a repair of the store while the subscriber was connected, and it has had no message since.
@@ -80,7 +80,7 @@ final class RetainedCatchUp {
         self.shard.shared.retainedConflicts.watchedUntil.store(until, ordering: .relaxed)
     }
 
-    /// A topic has got its value by a repair, or by a message that not all of its subscribers receive.
+    /// A topic's value was set by a repair, or by a message that not all of its subscribers receive.
     ///
     /// - Parameter kept: if the value is a will that may be false, a hash of the payload that subscribers still have.
     func onRepaired(_ value: MessageView, kept: UInt64? = nil) {
@@ -265,7 +265,7 @@ final class RetainedCatchUp {
 
     // MARK: Sending
 
-    /// The session is about to leave this shard without its connection. It takes the winning values along in its queue.
+    /// Queues the winning values for a session that is about to leave this shard without its connection.
     func onDeparting(_ session: Session) {
         guard let names: Set<[UInt8]> = self.outdated.removeValue(forKey: session.clientID) else { return }
         for name in names.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
@@ -360,7 +360,7 @@ final class RetainedCatchUp {
     /// - Returns: whether the value is a will.
     private func send(_ name: UnsafeRawBufferPointer, _ topic: Topic, to clients: Set<ClientID>) -> Bool {
         let store: RetainedStore = self.shard.shared.retained
-        // A later value is delivered, or recorded, in its own right.
+        // A later value is delivered or recorded separately.
         guard store.stamp(topic: name)?.rawValue == topic.winner else { return false }
         guard let entry: RetainedEntry = store.message(topic: name, nowMilliseconds: self.shard.nowMilliseconds) else {
             guard HybridTimestamp(rawValue: topic.winner).isDeletion else { return false }
@@ -437,14 +437,15 @@ extension MessageID {
 }
 
 extension SessionState {
-    /// Whether the session has got this message from `RetainedCatchUp`, ahead of the backlog or queue that contains it.
+    /// Whether `RetainedCatchUp` has already given the session this message, ahead of the backlog or queue that
+    /// contains it.
     func hasRestated(_ message: MessageView) -> Bool {
         message.stamp != 0 && self.ledger?.unidentified.contains(MessageID(restating: message)) == true
     }
 }
 
 extension OutboxRouter {
-    /// Says whether a peer is sending stored messages that it will soon be done with.
+    /// Sets whether a peer is sending stored messages, and will soon have finished.
     package func setExpectsBacklog(_ expectsBacklog: Bool) {
         self.shard.shared.retainedConflicts.expectsBacklog.store(expectsBacklog, ordering: .relaxed)
     }

@@ -1,6 +1,6 @@
 import Protocol
 
-/// Retained messages for a new subscription. They are sent in parts, as the client takes them.
+/// The pending retained messages of a new subscription. They are sent in chunks, as fast as the client reads them.
 struct RetainedDelivery: Sendable {
     /// Messages looked up at a time.
     static let chunkCount = 64
@@ -11,7 +11,7 @@ struct RetainedDelivery: Sendable {
     var options: SubscriptionOptions
     var subscriptionIdentifier: UInt32
     var cursor = RetainedCursor.start
-    /// The storage knows that messages are still to be sent.
+    /// Storage records that messages are still to be sent.
     var isStored = false
     /// Selects the messages that a bridge has missed. It is not stored, so a replay that is interrupted sends all.
     var stamps: ClosedRange<UInt64>?
@@ -24,7 +24,7 @@ struct RetainedDelivery: Sendable {
 extension Connection {
     /// Sends retained messages for new subscriptions while the client keeps up. [MQTT-3.3.1-9]
     ///
-    /// If the client goes away the rest stays with its session.
+    /// If the client disconnects, the remainder stays with its session.
     func pumpRetained() {
         guard let session = self.session, !self.isReplaying, self.retainedGate?.pausesQueue != true else { return }
         self.whileReplaying {

@@ -6,7 +6,7 @@ import Protocol
 struct RetainedCredit: Sendable {
     var bytes: Int = 0
     var count: Int32 = 0
-    /// No more fit. The rest are sent as the client drains its queue.
+    /// The credit is used up. The remaining retained messages are sent as the client drains its queue.
     var isExhausted: Bool = false
 }
 

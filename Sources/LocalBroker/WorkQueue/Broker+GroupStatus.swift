@@ -7,7 +7,7 @@ package struct GroupStatus: Equatable, Sendable {
     /// Jobs that have not been sent, or whose members are offline.
     package var queuedMessages: Int = 0
     package var inFlightMessages: Int = 0
-    /// Of the queued jobs; 0 if there are none.
+    /// The age of the oldest queued job; 0 if there are none.
     package var oldestAgeSeconds: Int = 0
 
     fileprivate mutating func add(_ other: GroupStatus) {

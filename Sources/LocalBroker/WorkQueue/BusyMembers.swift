@@ -7,7 +7,7 @@ import Synchronization
 final class BusyMembers: Sendable {
     fileprivate struct Entry {
         let groups: [[UInt8]]
-        /// It takes the jobs of offline members anyway, which new jobs would otherwise keep waiting forever.
+        /// The member still accepts the jobs of offline members, which new jobs would otherwise keep waiting forever.
         let takesOlderJobs: Bool
     }
 
@@ -69,7 +69,7 @@ final class BusyMemberWatch {
         self.shard = shard
     }
 
-    /// A connected member has got jobs.
+    /// Records that a connected member has been given jobs.
     ///
     /// - Parameter areMoved: they had been queued for another member, and more follow unless this one is busy.
     func onJobs(for session: Session, areMoved: Bool) {
@@ -110,7 +110,7 @@ final class BusyMemberWatch {
     }
 
     private func review() {
-        // The oldest members come first, so one that has reused a slot has the last word.
+        // The oldest members come first, so the change for one that has reused a slot is applied last.
         var changes: [(member: SubscriberID, entry: BusyMembers.Entry?)] = []
         for var member in exchange(&self.members, with: []) {
             let session: Session = member.session

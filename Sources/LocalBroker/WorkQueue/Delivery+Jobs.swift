@@ -2,9 +2,9 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Routes jobs that have been queued for another member. They carry the time of that as their `PublicationTime`.
+/// Routes jobs that were first queued for another member. Their `PublicationTime` is the time of that first queuing.
 extension Delivery {
-    /// Who can take a group's jobs.
+    /// Whether a group has members that can accept jobs.
     enum GroupDemand {
         case ready
         /// Members are connected, but have enough jobs for now.
@@ -143,7 +143,7 @@ extension Delivery {
         }
     }
 
-    /// Passes on a message that was already routed to a member when that lost its permission.
+    /// Reassigns a message that had already been routed to a member when the member lost its permission.
     func reassign(_ message: MessageView, share: UInt16, of session: Session) {
         guard let filter: [UInt8] = session.state.shares.filter(share),
             session.state.suspendedShares.contains(FilterKey(filter))

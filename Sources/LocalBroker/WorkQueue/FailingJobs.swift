@@ -4,8 +4,8 @@ import Protocol
 import Support
 import Synchronization
 
-/// The jobs that members of this node were working on when they disconnected. One that does this repeatedly probably
-/// crashes them, so it is retried with a growing delay.
+/// The jobs that members of this node were working on when they disconnected. A job for which that happens repeatedly
+/// is probably crashing them, so it is retried with a growing delay.
 ///
 /// Safe on any thread.
 final class FailingJobs: Sendable {
@@ -36,7 +36,8 @@ final class FailingJobs: Sendable {
         return isRetrying ? nil : Self.due(after: attempts)
     }
 
-    /// A member that crashes for another reason blames sound jobs. When it works again, each of them gets one more attempt.
+    /// A member that crashes for another reason gets harmless jobs delayed. Once it completes messages again, each of
+    /// those jobs gets one early attempt.
     fileprivate func allowsEarlyRetry(of key: UInt64, now: NIODeadline) -> Bool {
         self.earlyRetries.withLock { $0[key] == nil && $0.add(key, now: now).count == 1 }
     }
@@ -46,7 +47,7 @@ final class FailingJobs: Sendable {
         return step < 0 ? .distantPast : attempts.last + min(Self.firstDelay * (1 << (2 * min(step, 8))), Self.delayMax)
     }
 
-    /// The same at every member of the group. Only messages in a cluster have identities.
+    /// Identifies a job at every member of its group. Only messages in a cluster have identities.
     fileprivate static func key(of job: MessageView, group: [UInt8]) -> UInt64 {
         let instance: UInt64 =
             job.id.isPresent ? StableHash.combine(job.id.stream, job.id.sequence) : PublicationTime.of(job) ?? 0

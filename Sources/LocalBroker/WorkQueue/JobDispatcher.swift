@@ -135,7 +135,7 @@ final class JobDispatcher {
         guard exists else { return }
         session.pausesForJobs = false
         session.connection?.pump()
-        // One that is being merged is reviewed again afterwards.
+        // A session that is being merged is reviewed again afterwards.
         if session.clientID.holdsJobs, self.isAvailable(session) { self.shard.end(session, nil) }
     }
 

@@ -13,7 +13,7 @@ struct LeftoverJobs {
 
     let shard: Shard
 
-    /// The same for a primary and its replica, so that the two sessions are merged.
+    /// The reserved client ID. It is the same on a primary and its replica, so that their two sessions are merged.
     static func clientID(for client: ClientID, storedAs number: UInt64) -> ClientID {
         let hash: UInt64 = StableHash.combine(client.withBytes { StableHash.hash($0) }, number)
         return ClientID(text: Self.clientPrefix + String(hash, radix: 16))
