@@ -33,7 +33,9 @@ struct EncoderTests {
 
     @Test(
         "a PUBLISH written from its parts decodes to the expected packet",
-        arguments: ProtocolVersion.allCases, QoS.allCases)
+        arguments: ProtocolVersion.allCases,
+        QoS.allCases
+    )
     func publishParts(_ version: ProtocolVersion, _ qos: QoS) throws {
         var generator = PacketGenerator(seed: 3)
         for length in [0, 1, 100, 121, 122, 123, 200, 16_370, 16_380, 70_000] {

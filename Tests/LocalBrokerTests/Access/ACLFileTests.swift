@@ -109,7 +109,8 @@ struct ACLFileTests {
 
     @Test(
         "a pattern grants nothing if the substituted name is empty or contains a wildcard or slash",
-        arguments: ["+", "#", "a/b", "a+", "/", ""])
+        arguments: ["+", "#", "a/b", "a+", "/", ""]
+    )
     func reaching(name: String) throws {
         let rules = try self.rules("pattern d/%c/#\npattern u/%u\n", client: name, user: name)
         for topic in ["d/a/b", "d/a", "d//x", "d/+/b", "u/a", "u/a/b", "d/\(name)", "u/\(name)"] {

@@ -207,7 +207,8 @@ struct DirectoryAccessTests {
 
     @Test(
         "deleting a user ends its sessions and discards its wills, even if it is added again at once",
-        arguments: [false, true])
+        arguments: [false, true]
+    )
     func deletion(isAddedAgain: Bool) async throws {
         try await self.run { broker in
             let bob = try await broker.user("bob")

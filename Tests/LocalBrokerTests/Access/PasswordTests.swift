@@ -193,7 +193,7 @@ struct PasswordTests {
         #expect(first.salt.count == 16 && first.iterations == 4096)
     }
 
-    @Test("a user who does not exist gets the same salt after a restart, and when users are added")
+    @Test("an unknown user gets the same salt after a restart, and when users are added")
     func nobodyStill() throws {
         let first = try self.book(4096, 4096).scramVerifier(for: "eve")
         #expect(try self.book(4096, 4096).scramVerifier(for: "eve") == first)

@@ -54,7 +54,9 @@ struct HostileClientTests {
 
     @Test(
         "an invalid packet closes the connection, with a reason code in MQTT 5",
-        arguments: mistakes, [ProtocolVersion.v311, .v5])
+        arguments: mistakes,
+        [ProtocolVersion.v311, .v5]
+    )
     func mistake(mistake: Mistake, version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a", version)

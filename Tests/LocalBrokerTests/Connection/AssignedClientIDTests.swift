@@ -4,7 +4,10 @@ import Testing
 
 @Suite("Assigned client IDs")
 struct AssignedClientIDTests {
-    @Test("an assigned client ID is recognized with any listener prefix", arguments: ["dunlin-", "", "auto", "site-7-"])
+    @Test(
+        "an assigned client ID is recognized with any listener prefix",
+        arguments: ["dunlin-", "", "auto", "site-7-"]
+    )
     func assigned(prefix: String) {
         for number in [SpecialClientID.assignedPrefixes.lowerBound, SpecialClientID.assignedPrefixes.upperBound] {
             #expect(SpecialClientID.mayBeAssigned("\(prefix)\(String(number, radix: 36))-42"))
@@ -13,7 +16,8 @@ struct AssignedClientIDTests {
 
     @Test(
         "an ordinary client ID is not mistaken for an assigned one",
-        arguments: ["", "-", "sensor", "dunlin-42", "temperaturesensor-1"])
+        arguments: ["", "-", "sensor", "dunlin-42", "temperaturesensor-1"]
+    )
     func chosen(clientID: String) {
         #expect(!SpecialClientID.mayBeAssigned(clientID))
     }

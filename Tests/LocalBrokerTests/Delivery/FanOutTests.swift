@@ -142,7 +142,8 @@ struct FanOutTests {
 
     @Test(
         "messages are batched only if none must be stored, since each is stored once for all receivers",
-        arguments: [false, true])
+        arguments: [false, true]
+    )
     func stored(keeps: Bool) async throws {
         let configuration = BrokerConfiguration.test {
             $0.shards = 1

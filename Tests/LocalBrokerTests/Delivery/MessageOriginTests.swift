@@ -197,7 +197,8 @@ struct MessageOriginTests {
 
     @Test(
         "a subscription made between the original and the resent message receives the resent one",
-        arguments: [false, true])
+        arguments: [false, true]
+    )
     func newcomer(isApplication: Bool) async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("a")

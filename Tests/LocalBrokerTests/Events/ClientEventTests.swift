@@ -189,7 +189,10 @@ struct ClientEventTests {
         }
     }
 
-    @Test("a client that disconnects before CONNACK produces no connection or session events", arguments: [false, true])
+    @Test(
+        "a client that disconnects before CONNACK produces no connection or session events",
+        arguments: [false, true]
+    )
     func unheard(keeps: Bool) async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")

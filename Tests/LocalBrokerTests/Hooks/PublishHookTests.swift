@@ -85,7 +85,9 @@ struct PublishHookTests {
     }
 
     @Test(
-        "the hook can change a whole message, and the publisher is acknowledged at its original QoS", arguments: [0, 1])
+        "the hook can change a whole message, and the publisher is acknowledged at its original QoS",
+        arguments: [0, 1]
+    )
     func changes(form: Int) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
@@ -119,7 +121,9 @@ struct PublishHookTests {
     }
 
     @Test(
-        "if the hook throws, an MQTT 5 publisher gets an error code and a QoS 0 message is dropped", arguments: [0, 1])
+        "if the hook throws, an MQTT 5 publisher gets an error code and a QoS 0 message is dropped",
+        arguments: [0, 1]
+    )
     func error(form: Int) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
@@ -167,7 +171,9 @@ struct PublishHookTests {
 
     @Test(
         "the hook can disconnect a client, and the client's later messages are not published",
-        arguments: [0, 1], Self.both)
+        arguments: [0, 1],
+        Self.both
+    )
     func disconnects(form: Int, version: ProtocolVersion) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")

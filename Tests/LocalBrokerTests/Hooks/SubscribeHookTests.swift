@@ -43,7 +43,8 @@ struct SubscribeHookTests {
 
     @Test(
         "the hook decides each filter in order, and SUBACK reports each decision",
-        arguments: [ProtocolVersion.v311, .v5])
+        arguments: [ProtocolVersion.v311, .v5]
+    )
     func verdicts(version: ProtocolVersion) async throws {
         let record = HookRecord()
         try await self.run(record) { broker in

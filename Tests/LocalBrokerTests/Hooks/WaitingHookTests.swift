@@ -10,7 +10,8 @@ import Testing
 struct WaitingHookTests {
     @Test(
         "a client's messages stay in order however long the hook takes for each",
-        arguments: [ProtocolVersion.v311, .v5])
+        arguments: [ProtocolVersion.v311, .v5]
+    )
     func order(version: ProtocolVersion) async throws {
         let hook = PublishHook(topics: ["slow/#"]) { message, _ in
             if let number = Int(message.text), number % 7 == 0 {
@@ -91,7 +92,8 @@ struct WaitingHookTests {
 
     @Test(
         "messages sent before a client closes pass the hook and are delivered before its will",
-        arguments: [false, true])
+        arguments: [false, true]
+    )
     func clientGone(saysGoodbye: Bool) async throws {
         let gate = HookGate()
         let hook = PublishHook(topics: ["a"]) { _, _ in

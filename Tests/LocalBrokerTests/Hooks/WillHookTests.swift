@@ -31,7 +31,10 @@ struct WillHookTests {
         .immediate(topics: ["w/#"]) { message, _ in try WillHookTests.decide(&message) },
     ]
 
-    @Test("a will passes the hook when its client connects, and is published as the hook changed it", arguments: [0, 1])
+    @Test(
+        "a will passes the hook when its client connects, and is published as the hook changed it",
+        arguments: [0, 1]
+    )
     func wills(form: Int) async throws {
         try await TestBroker.run(.hooked { $0.hooks.publish = Self.forms[form] }) { broker in
             let subscriber = try await broker.connect("s")

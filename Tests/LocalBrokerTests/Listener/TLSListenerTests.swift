@@ -305,7 +305,9 @@ struct TLSListenerTests {
     }
 
     @Test(
-        "a connection that never starts or finishes the handshake is closed by the timeout", arguments: [0, 1, 3, 100])
+        "a connection that never starts or finishes the handshake is closed by the timeout",
+        arguments: [0, 1, 3, 100]
+    )
     func slowHandshake(length: Int) async throws {
         try await TestCertificates.runBroker(.test { $0.connectTimeoutSeconds = 1 }) { _, broker in
             let wire = try await TestWire(to: broker.address)

@@ -191,7 +191,8 @@ struct WebSocketListenerTests {
 
     @Test(
         "an invalid frame closes with its status code, and only the frames before it are processed",
-        arguments: mistakes)
+        arguments: mistakes
+    )
     func mistake(mistake: Mistake) async throws {
         try await Self.run { broker in
             let will = Will(topic: "will", payload: Array("gone".utf8))

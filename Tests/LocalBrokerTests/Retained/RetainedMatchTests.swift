@@ -72,7 +72,8 @@ struct RetainedMatchTests {
 
     @Test(
         "matching random topics and filters agrees with a naive reference implementation",
-        arguments: [1, 2, 3] as [UInt64])
+        arguments: [1, 2, 3] as [UInt64]
+    )
     func random(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         let store = RetainedStore()
@@ -100,7 +101,8 @@ struct RetainedMatchTests {
 
     @Test(
         "a selective filter skips subtrees that cannot match",
-        arguments: ["x/+/temperature", "+/500/temperature", "x/#"])
+        arguments: ["x/+/temperature", "+/500/temperature", "x/#"]
+    )
     func skips(filter: String) {
         let store = RetainedStore()
         // Many topics that do not match, before, between and after those that do.

@@ -54,7 +54,8 @@ struct RoutingChangeTests {
 
     @Test(
         "the first and last persistent session at QoS 1 or 2 cause a route change, even among many sessions",
-        arguments: [1, 100])
+        arguments: [1, 100]
+    )
     func kept(others: UInt32) {
         func kept(_ number: UInt32, qos: UInt8) -> RouteOperation {
             var route = Route(subscriber: sessionID(number), options: SubscriptionOptions(qos: qos))

@@ -39,7 +39,8 @@ struct SentAtOnceTests {
 
     @Test(
         "messages sent at once, with or without records, mix correctly with queued ones",
-        arguments: 1...20 as ClosedRange<UInt64>)
+        arguments: 1...20 as ClosedRange<UInt64>
+    )
     func mixed(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         var log = OutboundLog()

@@ -261,7 +261,8 @@ struct StoredSessionTests {
 
     @Test(
         "a CONNACK without Session Present waits until the old session is deleted from storage",
-        arguments: [End.cleanStart, .expiryZero])
+        arguments: [End.cleanStart, .expiryZero]
+    )
     func cleanStart(end: End) async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

@@ -221,7 +221,8 @@ struct StoredTailTests {
     /// published and the broker restarts.
     @Test(
         "random reconnects and restarts lose and duplicate no message",
-        arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...6))
+        arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...6)
+    )
     func anything(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
         let storage = MemoryStorage()

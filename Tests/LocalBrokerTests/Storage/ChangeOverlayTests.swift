@@ -34,7 +34,7 @@ struct ChangeOverlayTests {
         }
     }
 
-    @Test("every short sequence of retained changes respects the stamps")
+    @Test("every short sequence of retained changes respects the timestamps")
     func stamps() {
         let key = StorageKey.retained(topic: [116])
         for sequence in 0..<(7 * 7 * 7) {

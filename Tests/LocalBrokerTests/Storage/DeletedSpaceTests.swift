@@ -31,7 +31,9 @@ struct DeletedSpaceTests {
 
     @Test(
         "deleted data counts as free space once it exceeds the log's capacity",
-        arguments: Deletion.allCases, [false, true])
+        arguments: Deletion.allCases,
+        [false, true]
+    )
     func freed(deletion: Deletion, isReplica: Bool) async throws {
         try await TemporaryDirectory.with { root in
             let storage = try await SQLiteStorage.open(directory: root + "/data")

@@ -153,7 +153,8 @@ struct PendingChangesTests {
 
     @Test(
         "after random enqueues, deliveries and failed writes, storage holds exactly the queued messages",
-        arguments: 1...20)
+        arguments: 1...20
+    )
     func anyOrder(seed: Int) async throws {
         var generator = SplitMix64(seed: UInt64(seed))
         var pending = PendingChanges()

@@ -48,7 +48,9 @@ struct StoredMessageTests {
     // MARK: Restarts
 
     @Test(
-        "QoS 0 messages are queued and stored for an offline client only if that is enabled", arguments: [false, true])
+        "QoS 0 messages are queued and stored for an offline client only if that is enabled",
+        arguments: [false, true]
+    )
     func atMostOnce(isWanted: Bool) async throws {
         let storage = MemoryStorage()
         var configuration = self.configuration(storage)
@@ -268,7 +270,7 @@ struct StoredMessageTests {
             let client = try await broker.connect("c")
             try await client.subscribe("t", .exactlyOnce)
             let publisher = try await broker.connect("p")
-            // At startup, the broker writes its identity and then records that this process holds the sessions.
+            // At startup, the broker writes its identity and then records that it has loaded the sessions.
             #expect(try await eventually { storage.writes.count == 2 })
             storage.hold()
             for qos in [QoS.atLeastOnce, .exactlyOnce] {

@@ -75,7 +75,8 @@ struct StoredReceiptTests {
 
     @Test(
         "a resent message is not forwarded again if peers confirmed it while its client was offline",
-        arguments: [false, true])
+        arguments: [false, true]
+    )
     func clientAway(isLate: Bool) async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
