@@ -11,7 +11,7 @@ import NIOCore
 ///
 /// ```text
 /// subscriber's backlog        effect
-/// below a quarter of limit    none
+/// up to 1/4 of its limit      none
 /// above that, still reading   its publishers are stalled (`slowConsumer`)
 /// above that, hardly reading  publishers continue, and the backlog grows
 /// at the limit                `QueueFullPolicy` drops a message or disconnects the subscriber,
@@ -38,7 +38,7 @@ import NIOCore
 /// - A full or failing disk stalls nobody, because clients must still be able to acknowledge messages and so free
 ///   space. The affected messages wait in `DelayedMessages`, or are refused (`Delivery.Refusal`).
 ///
-/// A peer's link and a will have no client connection that could be stalled.
+/// Only clients, bridges and the application are stalled. A peer's publishers are stalled by their own node.
 enum StallReason {
     /// A subscriber has a large backlog, but is still reading. `Congestion` and `QueuePacing` limit the wait.
     case slowConsumer

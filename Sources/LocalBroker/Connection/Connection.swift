@@ -27,7 +27,7 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) var outbound = SendBuffer()
     /// The connection will be flushed at the end of the tick.
     var isDirty = false
-    /// Whether the listener has a mount point, or restricts the QoS or the retain flag.
+    /// Whether the listener has a mount point, restricts the QoS or the retain flag, or belongs to a bridge.
     let checksMessages: Bool
     /// It is the broker's end of a `BridgeLink`.
     let isBridgeLink: Bool

@@ -17,7 +17,7 @@ import Synchronization
 ///   peer                       PeerOutlet on the link shard --> link --> the peer matches for its own clients
 ///
 /// deliver: check permissions and duplicates
-///   QoS 0                      into the connection's send buffer
+///   QoS 0                      normally straight into the connection's send buffer
 ///   QoS 1 or 2                 into the session's queue, and the journal if the session is stored;
 ///                              sent at once if the client's window has room
 /// ```
@@ -26,7 +26,8 @@ import Synchronization
 ///
 /// - A session gets one copy of a message, however many of its ordinary subscriptions match. So does a peer. Each share
 ///   group is served separately.
-/// - A publisher's messages stay in order, because mailboxes, links and the fan-out queue are all first in, first out.
+/// - A publisher's messages reach each session in order, because mailboxes, links and the fan-out queue are all first
+///   in, first out. A QoS 0 message can then overtake those that wait in the session's queue.
 /// - A message from a peer goes only to this node's clients. The exception is a message for a share group that has no
 ///   member left here.
 /// - A `MessageView` points into a buffer that is valid only during the call, so anything that keeps it must copy it.

@@ -1,8 +1,7 @@
 /// Remembers the latest QoS 2 messages from peers. If a publisher's node fails, the publisher may retransmit a message
 /// that has already arrived here.
 struct TakenMessages: Sendable {
-    /// A publisher normally gets its acknowledgement within seconds, and a node rarely has this many messages in
-    /// flight.
+    /// A publisher is acknowledged within seconds. This covers that time, unless its node has more messages in flight.
     static let countMax = 65_536
 
     private struct Key: Hashable {

@@ -21,10 +21,10 @@ import Synchronization
 /// Each reply is applied in the same steps:
 ///
 /// 1. `prepare` combines the reply with any pages of the queue that preceded it. For a merge, it also finds out which
-/// deliveries the local session has in its tail.
+///    deliveries the local session has in its tail.
 /// 2. If the local session is new, it adopts the first state. Every other state is merged into it (`QueueMerge`).
 /// 3. The result is stored, and only then is `ClaimReply.onTaken` called. The source keeps its session until that call,
-/// so a failure in between leaves two copies, which are merged later.
+///    so a failure in between leaves two copies, which are merged later.
 /// 4. Requests for the session that arrived in the meantime (`Session.heldHandOvers`) are resumed in order.
 ///
 /// If no state arrives, a connecting client keeps its local session or gets a new one, and the empty session of an

@@ -24,16 +24,16 @@ import Protocol
 /// `filter` visits the unfinished QoS 1 and 2 messages of the older copy in order:
 ///
 /// 1. Skip a message that a provisional copy inherited from its replica, if the newer copy descends from the same or a
-/// later state of the original (`isObsolete`).
+///    later state of the original (`isObsolete`).
 /// 2. Decide whether the client may hold the message's packet identifier (`mayBeHeld`). If so, the identifier is
-/// released, unless step 4 or 6 carries it.
+///    released, unless step 4 or 6 carries it.
 /// 3. If the client has already sent PUBREC, add the message to the history and skip it.
-/// 4. If the newer copy has the same message and cannot have sent it, give it the identifier that it had in the older
-/// copy, unless that could collide (`renumberUnsent`).
+/// 4. If the client may hold the identifier, and the newer copy has the same message but cannot have sent it, give that
+///    message the identifier, unless it could collide (`renumberUnsent`).
 /// 5. Skip the message if it is known, if it is in the older copy's own history, or if the client has unsubscribed and
-/// none of the remaining filters matches it.
+///    none of the remaining filters matches it.
 /// 6. Otherwise select it as a waiting message. It carries its identifier if the client may hold that and no collision
-/// is possible (`carry`). Otherwise it gets a new one.
+///    is possible (`carry`). Otherwise it gets a new one.
 ///
 /// The caller appends the selected messages to the newer queue, so they can arrive late or out of order.
 ///

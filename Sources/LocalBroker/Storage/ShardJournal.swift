@@ -12,8 +12,8 @@ import Protocol
 /// - A *ticket* identifies a submission with promises. The writer returns it with the result.
 /// - A *group* (`StorageGroup`) ties submissions of several shards into one transaction.
 ///
-/// The invariant is that a promise is fulfilled as `stored` only when each delivery of its tick has been stored, and
-/// replicated if there are replicas, or has been acknowledged by its subscriber.
+/// The invariant is that a promise is fulfilled as `stored` only when each delivery of its tick has been stored, or
+/// acknowledged by its subscriber. While replicas are awaited, stored includes replicated.
 ///
 /// ```text
 /// shard                                      storage writer                        replicas

@@ -13,10 +13,10 @@ import Synchronization
 /// 2. `WriteSchedule` holds it until the most urgent waiting submission is due, and then releases them all.
 /// 3. `SpaceGuard` postpones new messages that do not fit on the disk.
 /// 4. `PendingChanges` combines the changes by key, so that a deletion cancels an insertion that is not written yet.
-/// The `WriteDelay`, if one is configured, keeps them there for longer.
+///    The `WriteDelay`, if one is configured, keeps them there for longer.
 /// 5. The task writes them as one *batch*, in one transaction. `StorageSync` decides whether the write is durable.
 /// 6. `CopyFeed` passes the batch to the replicas, if there are any. The task can begin the next write before they have
-/// confirmed it.
+///    confirmed it.
 /// 7. The batch's tickets are reported to their shards.
 ///
 /// Between two writes, the `StorageReader` serves reads. A read therefore sees the changes submitted before it.

@@ -20,8 +20,9 @@ import Synchronization
 /// If a client leaves node A and reconnects to node B, a subscriber's node sees one of two orders:
 ///
 /// ```text
-/// will (epoch 5) from A      connection (epoch 8) from B   "online" from B         delivers the will, then "online"
-/// connection (8) from B      "online" from B               will (epoch 5) from A   delivers only "online"
+/// first                    second                   third              the subscriber receives
+/// A: will, epoch 5         B: connection, epoch 8   B: "online"        the will, then "online"
+/// B: connection, epoch 8   B: "online"              A: will, epoch 5   only "online"
 /// ```
 ///
 /// Further rules cover the places where a message could overtake a will:
