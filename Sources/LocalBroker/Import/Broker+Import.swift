@@ -2,19 +2,19 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// What became of one retained message or session of an import.
+/// The result of importing one retained message or session.
 package enum ImportOutcome: Equatable, Sendable {
     case imported
     /// The topic already has a retained message, or the client a session. It was left unchanged.
     case exists
-    /// This many messages have joined a bridge's queue. An earlier import has added the others.
+    /// This many messages were appended to a bridge's queue. An earlier import added the others.
     case appended(Int)
     case refused(String)
 }
 
 package struct ImportMode: Sendable {
     package let isDryRun: Bool
-    /// The other broker has served the clients last, so its state also replaces what clients have done here.
+    /// Whether the other broker served the clients most recently, so that its state also replaces their changes here.
     let isAuthoritative: Bool
 
     package init(isDryRun: Bool, isAuthoritative: Bool) {
@@ -24,7 +24,7 @@ package struct ImportMode: Sendable {
 }
 
 extension Broker {
-    /// An import counts as a minute old, so that it loses against whatever clients do on other nodes meanwhile.
+    /// Imports are backdated by a minute, so that concurrent changes by clients on other nodes take precedence.
     private var importTime: UInt64 { max(self.shared.wallClock(), 120_000) - 60_000 }
 
     /// The size of the largest queue that `importSessions` accepts.

@@ -22,7 +22,7 @@ enum ImportMark {
         return StableHash.combine(StableHash.hash(head), payload) | 1
     }
 
-    /// It shares its name with the other marks of a session, from which it differs by its number of fields.
+    /// The setting shares its name with a session's other marks, and is distinguished by its number of fields.
     static func setting(_ mark: UInt64, session number: UInt64, client: ClientID) -> Stored.Setting {
         Stored.Setting(
             name: ProvisionalSession.settingName(ofSession: number),
@@ -51,7 +51,7 @@ extension MessageID {
 extension MessageView {
     /// The application that publishes imported retained messages.
     static let importer: String = "$import"
-    /// Their recorded publisher. No client can have this ID, and no release applies an ACL to it.
+    /// The publisher recorded for imported messages. No client can have this ID, and no release applies an ACL to it.
     static let importSource: String = BridgeSession.prefix + Self.importer
 
     /// Whether a retained message comes from an import. It may be older than values that other brokers have.

@@ -167,7 +167,7 @@ extension OutboundLog {
 extension BrokerRefusal {
     static func exceeds(_ setting: String) -> BrokerRefusal { BrokerRefusal(.quotaExceeded, "it exceeds \(setting)") }
 
-    /// The same for an operator, who knows the settings and not the properties of `BrokerConfiguration`.
+    /// This refusal with the name of the setting that an operator knows, instead of a `BrokerConfiguration` property.
     var withSettingName: BrokerRefusal {
         switch self.reason {
         case .packetTooLarge: .exceeds("max-packet-size")

@@ -58,7 +58,7 @@ struct SessionImport {
         return session
     }
 
-    /// The messages that this broker has acknowledged stay, after the imported ones.
+    /// Replaces a session's state. Messages that this broker has acknowledged are kept, after the imported ones.
     private func replace(_ session: Session, with state: SessionState) {
         var kept = OutboundLog()
         session.state.log.forEachUnfinished { entry, record in
@@ -77,7 +77,7 @@ struct SessionImport {
         self.install(state, in: session)
     }
 
-    /// Stores the whole session in one transaction, as if another node had handed it over.
+    /// Stores the whole session in one transaction, as if another node had migrated it here.
     private func install(_ state: SessionState, in session: Session) {
         let removals: [RouteOperation] = session.state.subscriptions.keys.filter { state.subscriptions[$0] == nil }
             .map { .unsubscribe(filter: $0.bytes, session.subscriberID) }

@@ -105,7 +105,7 @@ extension Broker {
         let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
         for entry in entries {
             entry.withTopic { topic in
-                // At QoS 1, so that it reaches all nodes.
+                // The deletion uses QoS 1, so that it reaches all nodes.
                 let deletion = MessageView(
                     topic: topic,
                     properties: nothing,

@@ -52,9 +52,9 @@ extension Broker {
         if let refusal { throw refusal }
     }
 
-    /// Hands records to the shard that publishes for this name.
+    /// Submits records to the shard that is responsible for this publisher name.
     ///
-    /// - Returns: false if the broker has been stopped. The receipt says so too.
+    /// - Returns: false if the broker has stopped. The receipt then fails too.
     @discardableResult
     func submit(_ records: ByteBuffer, of publisher: ClientID, _ receipt: LocalReceipt?) async -> Bool {
         self.shared.noteServing()
@@ -80,7 +80,7 @@ extension Broker {
         if let refusal = self.shared.localEncoder.append(message, to: &records) { throw refusal }
         let record = records
         let id = ClientID(text: clientID)
-        // The client may just move to another shard. Then its session there takes the message.
+        // The session may be moving to another shard, in which case the next iteration tries that shard.
         while let owner = self.shared.directory.owner(of: id) {
             let receipt = LocalReceipt()
             receipt.begin()

@@ -1,6 +1,6 @@
 package import Protocol
 
-/// A retained message, and when it was published: milliseconds since the Unix epoch.
+/// A retained message and its publication time, in milliseconds since the Unix epoch.
 package struct RetainedItem: Equatable, Sendable {
     package var message: Message
     package var time: UInt64
@@ -12,12 +12,12 @@ package struct RetainedItem: Equatable, Sendable {
 }
 
 extension Broker {
-    /// Retained messages in the order of their topics, a part at a time.
+    /// Returns one page of retained messages, in topic order.
     ///
     /// - Parameters:
     ///   - filter: a valid topic filter.
-    ///   - cursor: `next` of the part before.
-    ///   - bytesMax: the part ends with the message that reaches this size.
+    ///   - cursor: `next` of the previous page.
+    ///   - bytesMax: the page ends with the message that reaches this size.
     package func retainedPage(
         matching filter: String,
         from cursor: RetainedCursor = .start,
@@ -47,9 +47,9 @@ extension Broker {
         return (items, next)
     }
 
-    /// The levels of topics with retained messages that are right below a topic.
+    /// Returns the topic levels directly below `parent` that lead to retained messages.
     ///
-    /// - Parameter parent: nil for the first levels, without those of this node's figures.
+    /// - Parameter parent: nil for the top levels, which exclude this node's statistics.
     package func retainedLevels(
         below parent: String?,
         from cursor: RetainedCursor = .start,

@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// What the application publishes through a shard: how far that is, and who waits for it.
+/// A shard's progress with the application's messages, and the calls that are waiting for them.
 struct LocalPublishing {
     struct Held {
         var receipt: LocalReceipt
@@ -9,37 +9,37 @@ struct LocalPublishing {
         var peers: PeerPromise?
     }
 
-    /// What is left of the batch at hand.
+    /// The unpublished rest of the current batch.
     var batch: LocalBatch?
-    /// Calls whose messages this turn has published.
+    /// The calls whose messages were published in this turn.
     var finished: [LocalReceipt] = []
-    /// Stands for the last publisher's name.
+    /// A cached placeholder session for the most recent publisher name.
     var publisher: Session?
-    /// Receivers do not keep up, so the application must wait, as a client would.
+    /// Whether slow subscribers are applying backpressure to the application, as they would to a client.
     var isStalled = false
     var backoff = StallBackoff()
-    /// Calls whose messages are still to be stored or confirmed by peers, in order.
+    /// The calls whose messages have yet to be stored or confirmed by peers, in order.
     var held = CircularBuffer<Held>(initialCapacity: 1)
-    /// The broker stops.
+    /// Whether the broker is stopping.
     var isClosed = false
     var watchesLoop = false
 }
 
-/// The application as a publisher. It is treated as a client is, but has no connection.
+/// Publishes the application's messages. The application is treated like a client, but has no connection.
 extension Delivery {
-    /// What a record costs beside its bytes, in bytes of the same cost.
+    /// The fixed overhead of a record, expressed as an equivalent number of payload bytes.
     private static let recordCost = 64
 
     var entrance: LocalEntrance { self.shared.entrances[self.shard.index] }
 
-    /// Publishes what waits in the entrance, a part at a time.
+    /// Publishes the messages that are queued in the entrance, in slices.
     func publishLocal() {
         self.shard.beginTick()
         var budget = self.local.isClosed ? Int.max : LocalEntrance.batchBytes
         while !self.local.isStalled, let batch = self.local.batch.take() ?? self.entrance.next() {
             guard budget > 0 else {
                 self.local.batch = batch
-                // Pause, as a loop reads its sockets only when no task is ready.
+                // Pause, because an event loop reads its sockets only when no task is ready.
                 self.schedule(in: Shard.pauseTime) { $0.publishLocal() }
                 break
             }
@@ -48,7 +48,7 @@ extension Delivery {
         self.endFinished()
     }
 
-    /// Answers calls, as clients are answered: when the other shards have been sent the messages.
+    /// Completes calls once their messages have been sent to the other shards, as for a client's acknowledgements.
     private func endFinished() {
         guard !self.local.finished.isEmpty else { return }
         self.postOutboxes()
@@ -56,7 +56,7 @@ extension Delivery {
         self.local.finished = []
     }
 
-    /// Publishes a batch, as far as the budget goes and receivers keep up.
+    /// Publishes a batch until the budget is spent or subscribers apply backpressure.
     private func publish(_ batch: LocalBatch, budget: inout Int) {
         var outcome = LocalOutcome()
         if batch.receipt?.isRefused == true {
@@ -68,7 +68,7 @@ extension Delivery {
         if let receipt = batch.receipt { self.hold(receipt, outcome.awaits) }
         guard outcome.refusal == nil, outcome.bytes < batch.records.readableBytes else {
             if let receipt = batch.receipt {
-                // Later batches of the same call are passed over from now on.
+                // Later batches of the same call are skipped from now on.
                 if let refusal = outcome.refusal { receipt.refuse(refusal) }
                 self.local.finished.append(receipt)
             }
@@ -80,7 +80,7 @@ extension Delivery {
     }
 
     private struct LocalOutcome {
-        /// How many bytes of the batch are published.
+        /// The number of bytes of the batch that were published.
         var bytes = 0
         var cost = 0
         var awaits = AnswerWait()
@@ -116,7 +116,7 @@ extension Delivery {
         }
     }
 
-    /// Share groups may choose their members by the publisher's name.
+    /// Returns a placeholder session, because share groups may choose a member by the publisher's name.
     private func session(standingFor name: ClientID) -> Session {
         if let last = self.local.publisher, last.clientID == name { return last }
         let owner = SessionDirectory.Owner(shard: self.shard.index, token: 0)
@@ -128,9 +128,9 @@ extension Delivery {
 
     // MARK: To one client
 
-    /// Gives a session of this shard a message that is for it alone.
+    /// Delivers a message directly to one session of this shard.
     ///
-    /// - Returns: false if it is not here any more.
+    /// - Returns: false if the session is no longer on this shard.
     func send(
         _ records: ByteBuffer,
         to clientID: ClientID,
@@ -140,7 +140,7 @@ extension Delivery {
         guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase != .departing,
             session.crossing?.isCaptured != true
         else { return false }
-        // A session that moves between nodes takes it here: it comes by no other way.
+        // A migrating session must accept the message here, because the destination does not receive it separately.
         let crossing = session.crossing.take()
         defer { session.crossing = crossing }
         var context = PublishContext()
@@ -168,7 +168,7 @@ extension Delivery {
 
     // MARK: Receipts
 
-    /// Has a call wait until what it has published in this tick is safe.
+    /// Delays a call's completion until this tick's messages are stored or confirmed by peers, as `awaits` requires.
     func hold(_ receipt: LocalReceipt, _ awaits: AnswerWait) {
         guard awaits.storage || awaits.peers else { return }
         self.watchLoop()
@@ -191,7 +191,7 @@ extension Delivery {
 
     // MARK: Slow receivers
 
-    /// Takes nothing more from the application for a while.
+    /// Stops taking messages from the application for a while.
     func stallLocal(_ reason: StallReason) {
         guard !self.local.isStalled, !self.local.isClosed else { return }
         self.local.isStalled = true
@@ -211,10 +211,10 @@ extension Delivery {
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: time) { body(self) }
     }
 
-    // MARK: The end
+    // MARK: Shutdown
 
-    /// The broker stops. What the application has handed in before is published, however slow the receivers are; what comes
-    /// now is refused.
+    /// Refuses further messages, because the broker is stopping. Messages that were already submitted are published,
+    /// regardless of backpressure.
     func closeEntrance() {
         guard !self.local.isClosed else { return }
         self.local.isClosed = true
@@ -223,7 +223,7 @@ extension Delivery {
         self.publishLocal()
     }
 
-    /// Nobody must wait for a loop that has ended. A loop fails at its end what is scheduled for later.
+    /// Ensures that waiting calls fail when the event loop shuts down, which it signals by failing its scheduled tasks.
     func watchLoop() {
         guard !self.local.watchesLoop else { return }
         self.local.watchesLoop = true

@@ -1,17 +1,17 @@
 import NIOCore
 import Protocol
 
-/// Collects messages for a reader in this process, and hands over once what came in one turn of the loop. Owned by the
-/// shard's event loop.
+/// Collects messages for an in-process subscriber, and passes them to its feed once per turn of the event loop. Owned
+/// by the shard's event loop.
 final class FeedOutlet {
-    /// With so many bytes it does not wait for the end of the turn.
+    /// A batch of this size is passed on without waiting for the end of the turn.
     private static let batchBytes = 64 * 1024
 
     let feed: LocalFeed
     private let eventLoop: any EventLoop
     private var records = ByteBuffer()
     private var count = 0
-    /// Whether publishers are slowed down for the reader, for the number or the size of what waits.
+    /// Whether the subscriber applies backpressure, because of the number or the size of its unread messages.
     var messageCongestion = Congestion()
     var byteCongestion = Congestion()
 
@@ -20,7 +20,7 @@ final class FeedOutlet {
         self.eventLoop = eventLoop
     }
 
-    /// What waits for the reader, here and there.
+    /// The subscriber's backlog, in this outlet and in the feed.
     var load: LocalFeed.Load {
         var load = self.feed.load
         load.count += self.count
@@ -28,7 +28,7 @@ final class FeedOutlet {
         return load
     }
 
-    /// Whether a share group should give it messages: less waits than publishers would be slowed down for.
+    /// Whether a share group should choose this subscriber: its backlog is below the threshold for backpressure.
     var keepsUp: Bool {
         let load = self.load
         return load.count <= self.feed.buffer.count / 4 && load.bytes <= self.feed.buffer.bytes / 4
@@ -65,7 +65,7 @@ final class FeedOutlet {
 extension FeedOutlet: Sendable {}
 
 extension Delivery {
-    /// Gives a message to the reader of a session that is one in this process.
+    /// Delivers a message to an in-process subscriber.
     func feed(_ message: MessageView, to outlet: FeedOutlet, _ context: inout PublishContext) {
         outlet.append(message)
         let limits = outlet.feed.buffer
@@ -78,7 +78,7 @@ extension Delivery {
             lastTaken: load.lastTaken,
             now: self.shard.now
         )
-        // Scaled, so that a reader that takes nothing is also found out if only a few messages may wait.
+        // The counts are scaled, so that a subscriber that reads nothing is detected even if its limit is small.
         let scale = Congestion.takenMin
         let hasManyMessages: Bool = outlet.messageCongestion.update(
             backlog: load.count * scale,

@@ -1,28 +1,28 @@
 import NIOCore
 
-/// What waits for a reader in this process, within the limits of its `FeedBuffer`. A value without locks or clocks.
+/// An in-process subscriber's unread messages, within the limits of its `FeedBuffer`. It uses no locks or clocks.
 ///
-/// The records stay in the batches that they came in, each preceded by its length (u32). So a batch is one entry, and
-/// dropping a record moves an index.
+/// Records stay in the batches in which they arrived, each preceded by its length (u32). A batch is therefore a single
+/// entry, and dropping a record only moves an index.
 struct FeedQueue {
     static let lengthSize = 4
 
     let limits: FeedBuffer
     private var batches = CircularBuffer<ByteBuffer>(initialCapacity: 1)
-    /// The first batch, without the records that are gone.
+    /// The unread rest of the first batch.
     private var first = ByteBuffer()
-    /// How many records wait.
+    /// The number of queued records.
     private(set) var count = 0
-    /// How many bytes they have.
+    /// The total size of the queued records.
     private(set) var bytes = 0
-    /// How many were lost, as too many waited.
+    /// The number of records dropped because the queue was full.
     private(set) var missed = 0
 
     init(_ limits: FeedBuffer) {
         self.limits = limits
     }
 
-    /// Adds records, and drops what is too much.
+    /// Adds records, and drops those that exceed the limits.
     mutating func append(_ batch: ByteBuffer, count: Int) {
         var batch = batch
         var count = count
@@ -39,7 +39,7 @@ struct FeedQueue {
         while self.isOver(count: self.count, bytes: self.bytes), self.popFirst() != nil { self.missed += 1 }
     }
 
-    /// Takes the oldest record.
+    /// Removes and returns the oldest record.
     mutating func popFirst() -> ByteBuffer? {
         if self.first.readableBytes == 0 {
             guard let next = self.batches.popFirst() else { return nil }
@@ -50,17 +50,18 @@ struct FeedQueue {
         else { preconditionFailure("a feed holds only whole records") }
         self.count -= 1
         self.bytes -= record.readableBytes
-        // Or the memory of the batch would stay as long as the queue is empty.
+        // Otherwise an empty queue would retain the batch's memory.
         if self.first.readableBytes == 0 { self.first = ByteBuffer() }
         return record
     }
 
-    /// Whether so many are too much. A single message is never: one that is larger than the buffer would always be lost.
+    /// Whether the limits are exceeded. A single message never exceeds them, so that a large one can still be
+    /// delivered.
     private func isOver(count: Int, bytes: Int) -> Bool {
         count > 1 && (count > self.limits.count || bytes > self.limits.bytes)
     }
 
-    /// How many records of a batch there is room for, counted from the first, and their bytes with the lengths.
+    /// The number of leading records of a batch that fit, and their size including the length prefixes.
     private func fitting(_ batch: ByteBuffer) -> (count: Int, bytes: Int) {
         var fitting = (count: 0, bytes: 0)
         var bytes = self.bytes

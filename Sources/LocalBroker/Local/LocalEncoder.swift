@@ -3,7 +3,7 @@ import Protocol
 import Support
 import Synchronization
 
-/// Checks messages of the application by the rules for those of clients, and writes them as records.
+/// Validates the application's messages by the same rules as clients' messages, and encodes them as records.
 struct LocalEncoder {
     let maximumPacketSize: Int
     let topics: TopicLimits
@@ -80,7 +80,7 @@ struct LocalEncoder {
     }
 }
 
-/// How long topics and filters may be.
+/// The limits on the length of topics and filters.
 struct TopicLimits {
     let maximumLength: Int
     let maximumLevels: Int
@@ -90,7 +90,7 @@ struct TopicLimits {
         if topic.count > self.maximumLength {
             return "is \(topic.count) bytes long; shorten it, or raise maximumTopicLength (\(self.maximumLength))"
         }
-        // So short a topic cannot have too many levels.
+        // A topic this short cannot have too many levels.
         guard topic.count >= self.maximumLevels else { return nil }
         let levels = topic.reduce(1) { $1 == UInt8(ascii: "/") ? $0 + 1 : $0 }
         guard levels > self.maximumLevels else { return nil }
@@ -107,7 +107,7 @@ extension BrokerShared {
 
     var localEncoder: LocalEncoder {
         LocalEncoder(
-            // Records have some bytes more, and the same limit.
+            // Records are a few bytes larger than packets, but have the same size limit.
             maximumPacketSize: min(self.configuration.maximumPacketSize, FrameScanner.packetSizeMax - 64),
             topics: self.topicLimits,
             clock: self.clock

@@ -4,20 +4,20 @@ import Synchronization
 /// Messages that the application publishes under one name.
 struct LocalBatch: Sendable {
     var publisher: ClientID
-    /// Each preceded by its length.
+    /// The records, each preceded by its length.
     var records: ByteBuffer
-    /// Is told when they are published, and safe if their QoS asks for it; nil if nobody waits for that.
+    /// Completed when the messages are published, and safe if their QoS requires it. Nil if the caller does not wait.
     var receipt: LocalReceipt?
 }
 
-/// The application's way into one shard, from any thread. Messages wait here in order until the shard takes them.
+/// The thread-safe queue through which the application's messages enter one shard, in order.
 ///
-/// The shard is woken once for all that comes until it looks, as by its mailbox. If much waits, who publishes must wait
-/// too: so an application cannot fill the memory, however fast it is.
+/// As with its mailbox, the shard is woken only once for everything that arrives before it drains the queue. When the
+/// queue is full, publishers wait, so that even a fast application cannot exhaust memory.
 final class LocalEntrance: Sendable {
-    /// How many bytes may wait.
+    /// The capacity of the queue, in bytes.
     static let bytesMax = 1024 * 1024
-    /// The size of a batch, and what a shard publishes at a time.
+    /// The size of a batch, which is also the amount that a shard publishes per slice.
     static let batchBytes = 64 * 1024
 
     private struct Waiting: Sendable {
@@ -27,13 +27,13 @@ final class LocalEntrance: Sendable {
 
     private struct State {
         var batches = CircularBuffer<LocalBatch>(initialCapacity: 1)
-        /// The last batch. Further messages of the same publisher may join it.
+        /// The last batch. Further messages of the same publisher may be appended to it.
         var last: LocalBatch?
         var bytes = 0
-        /// The shard knows that there is something.
+        /// Whether the shard has already been woken.
         var isArmed = false
         var isClosed = false
-        /// Who waits for room, in order.
+        /// The publishers that are waiting for space, in order.
         var waiting = CircularBuffer<Waiting>(initialCapacity: 1)
 
         mutating func append(_ batch: LocalBatch) {
@@ -46,7 +46,7 @@ final class LocalEntrance: Sendable {
             }
         }
 
-        /// A function of its own: a copy of `last` that was still there would have all its records copied by the next write.
+        /// This is a separate function because a live copy of `last` would make the next write copy all its records.
         private func canJoin(_ batch: LocalBatch) -> Bool {
             guard let last = self.last, last.receipt == nil, batch.receipt == nil else { return false }
             return last.publisher == batch.publisher && last.records.readableBytes < LocalEntrance.batchBytes
@@ -64,12 +64,12 @@ final class LocalEntrance: Sendable {
     /// Whether the broker has been stopped, or is being stopped.
     var isClosed: Bool { self.state.withLock { $0.isClosed } }
 
-    /// How many calls wait for room.
+    /// The number of calls that are waiting for space.
     var waitingCount: Int { self.state.withLock { $0.waiting.count } }
 
     // MARK: From any thread
 
-    /// Hands in a batch. Waits while there is no room for it.
+    /// Enqueues a batch, waiting for space if necessary.
     ///
     /// - Returns: false if the broker has been stopped.
     func submit(_ batch: LocalBatch, _ mailbox: ShardMailbox) async -> Bool {
@@ -84,7 +84,7 @@ final class LocalEntrance: Sendable {
         }
     }
 
-    /// - Returns: nil if there is no room.
+    /// - Returns: nil if the queue is full.
     private static func take(_ batch: LocalBatch, _ state: inout State, _ mailbox: ShardMailbox) -> Bool? {
         guard !state.isClosed else { return false }
         guard state.waiting.isEmpty, state.bytes < Self.bytesMax else { return nil }
@@ -92,7 +92,7 @@ final class LocalEntrance: Sendable {
         return true
     }
 
-    /// Hands in a batch of the broker's own without waiting, even after `close`. Must be called on a shard's loop.
+    /// Enqueues the broker's own batch without waiting, even after `close`. Must be called on a shard's loop.
     ///
     /// - Returns: false if at least `bytesMax` bytes are waiting.
     func offer(_ batch: LocalBatch, bytesMax: Int, _ mailbox: ShardMailbox) -> Bool {
@@ -111,9 +111,10 @@ final class LocalEntrance: Sendable {
         }
     }
 
-    /// Has the shard do something, unless the broker has been stopped.
+    /// Runs a command on the shard, unless the broker has stopped.
     ///
-    /// It will be done: the entrance is closed on the shard's loop, which goes on after that for all that was posted before.
+    /// An accepted command always runs: the entrance is closed on the shard's loop, which then still processes
+    /// everything that was posted earlier.
     ///
     /// - Returns: false if the broker has been stopped.
     func post(to mailbox: ShardMailbox, _ command: @escaping @Sendable (Shard) -> Void) -> Bool {
@@ -125,7 +126,7 @@ final class LocalEntrance: Sendable {
 
     // MARK: On the shard's loop
 
-    /// Takes the next batch, which makes room for others. If there is none, the shard will be woken for the next one.
+    /// Removes the next batch, and admits waiting publishers. After it returns nil, a new batch wakes the shard again.
     func next() -> LocalBatch? {
         var admitted: [CheckedContinuation<Bool, Never>] = []
         let batch = self.state.withLock { state in
@@ -141,7 +142,7 @@ final class LocalEntrance: Sendable {
         return batch
     }
 
-    /// Takes nothing from now on. What was taken before is still there.
+    /// Refuses further batches. Those already accepted remain queued.
     func close() {
         let waiting = self.state.withLock { state in
             state.isClosed = true

@@ -1,21 +1,21 @@
 import NIOCore
 import Synchronization
 
-/// Messages on their way from a shard to a reader in this process, which runs on a thread of its own.
+/// Carries messages from a shard to an in-process subscriber, which runs on another thread.
 final class LocalFeed: Sendable {
     enum Next {
         /// A message record.
         case record(ByteBuffer)
         case none
-        /// There will be no more.
+        /// The feed has ended.
         case end
     }
 
-    /// How the reader gets on.
+    /// The subscriber's backlog and progress.
     struct Load {
         var count = 0
         var bytes = 0
-        /// What the reader has taken since the beginning.
+        /// The totals that the subscriber has read so far.
         var countTaken: UInt64 = 0
         var bytesTaken: UInt64 = 0
         var lastTaken = NIODeadline.now()
@@ -34,13 +34,13 @@ final class LocalFeed: Sendable {
     }
 
     let buffer: FeedBuffer
-    /// Done when messages come.
+    /// Completed once the subscription is in effect.
     let opened = LocalReceipt()
     private let state: Mutex<State>
 
     init(_ buffer: FeedBuffer) {
         var buffer = buffer
-        // So that sums and products of them do not overflow.
+        // Clamp the limits, so that arithmetic on them cannot overflow.
         buffer.count = min(max(1, buffer.count), BrokerConfiguration.bytesMax)
         buffer.bytes = min(max(1, buffer.bytes), BrokerConfiguration.bytesMax)
         self.buffer = buffer
@@ -48,7 +48,7 @@ final class LocalFeed: Sendable {
         self.opened.begin()
     }
 
-    /// How many messages were lost, as too many waited.
+    /// The number of messages dropped because the buffer was full.
     var missed: Int { self.state.withLock { $0.queue.missed } }
 
     var load: Load {
@@ -62,7 +62,7 @@ final class LocalFeed: Sendable {
 
     // MARK: The shard
 
-    /// - Parameter records: each preceded by its length, as `FeedQueue` has them.
+    /// - Parameter records: each preceded by its length, as in `FeedQueue`.
     func append(_ records: ByteBuffer, count: Int) {
         let readers = self.state.withLock { state in
             state.queue.append(records, count: count)
@@ -72,7 +72,7 @@ final class LocalFeed: Sendable {
         for reader in readers { reader.resume() }
     }
 
-    /// There will be no more messages.
+    /// Ends the feed. The subscriber still receives the queued messages.
     func end() {
         self.opened.end(.stopped)
         let readers = self.state.withLock { state in
@@ -101,7 +101,7 @@ final class LocalFeed: Sendable {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let waits = self.state.withLock { state in
-                    // Who is cancelled from now on finds the reader there.
+                    // A later cancellation finds the continuation in `readers`.
                     let waits = !state.isEnded && state.queue.count == 0 && !Task.isCancelled
                     if waits { state.readers.append(continuation) }
                     return waits
@@ -109,7 +109,7 @@ final class LocalFeed: Sendable {
                 if !waits { continuation.resume() }
             }
         } onCancel: {
-            // The others look again, and wait again.
+            // Readers that were not cancelled check the queue and wait again.
             for reader in self.state.withLock({ $0.takeReaders() }) { reader.resume() }
         }
     }

@@ -1,10 +1,10 @@
 import Synchronization
 
-/// What a call of the application waits for: all that it has handed to a shard must be done, and safe where that is asked for.
-/// One call waits, and any thread may tell.
+/// Tracks the outstanding work of one call by the application, until its messages are published and, if required, safe.
+/// One task waits for it, and any thread may update it.
 final class LocalReceipt: Sendable {
     private struct State {
-        /// What is still to be told of.
+        /// The number of outstanding operations.
         var open = 0
         var refusal: BrokerRefusal?
         var waiter: CheckedContinuation<Void, Never>?
@@ -12,20 +12,20 @@ final class LocalReceipt: Sendable {
 
     private let state = Mutex(State())
 
-    /// Whether something has been refused. Then the rest is not wanted any more.
+    /// Whether an operation was refused, in which case the call's remaining messages are skipped.
     var isRefused: Bool { self.state.withLock { $0.refusal != nil } }
 
-    /// There is one thing more to wait for. `end` must follow.
+    /// Adds an outstanding operation. A call to `end` must follow.
     func begin() {
         self.state.withLock { $0.open += 1 }
     }
 
-    /// Something is refused, and is still to `end`.
+    /// Records a refusal. The operation must still call `end`.
     func refuse(_ refusal: BrokerRefusal) {
         self.state.withLock { $0.refusal = $0.refusal ?? refusal }
     }
 
-    /// Something is done. What is told later than that changes nothing.
+    /// Completes one operation. Does nothing if none is outstanding.
     func end(_ refusal: BrokerRefusal? = nil) {
         let waiter = self.state.withLock { state -> CheckedContinuation<Void, Never>? in
             guard state.open > 0 else { return nil }
@@ -36,7 +36,7 @@ final class LocalReceipt: Sendable {
         waiter?.resume()
     }
 
-    /// Waits for everything that has begun.
+    /// Waits for all outstanding operations.
     ///
     /// - Throws: the first refusal.
     func result() async throws(BrokerRefusal) {

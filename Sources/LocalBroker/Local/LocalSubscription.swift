@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// A subscription of the application. Ends when nobody holds it any more.
+/// An in-process subscription, which ends when it is deallocated.
 ///
 /// To the broker it is a session without a client, whose messages go to a feed.
 final class LocalSubscription: Sendable {
@@ -11,7 +11,7 @@ final class LocalSubscription: Sendable {
     private let session: NIOLoopBound<Session>
     private let shard: Int
     private let filters: [[UInt8]]
-    /// Retained messages still to be read. The flag spares everybody the lock when there are none.
+    /// The retained messages that have yet to be read. The flag avoids the lock once there are none.
     private let retained: Mutex<RetainedWalk>
     private let hasRetained = Atomic(true)
 
@@ -27,20 +27,20 @@ final class LocalSubscription: Sendable {
 
     deinit {
         let (session, filters) = (self.session, self.filters)
-        // Of a broker that has stopped nothing is left.
+        // If the broker has stopped, there is nothing to clean up.
         _ = self.shared.entrances[self.shard].post(to: self.shared.mailboxes[self.shard]) { shard in
             shard.close(session.value, filters)
         }
     }
 
-    /// Waits until all publishers see the routes, also those at other nodes.
+    /// Waits until the routes are visible to all publishers, including those on other nodes.
     fileprivate func open() async throws(BrokerRefusal) {
         try await self.feed.opened.result()
-        // Messages that are retained from now on come anyway.
+        // Messages that are retained from now on arrive through the feed.
         self.retained.withLock { $0.begin(in: self.shared) }
     }
 
-    /// The next retained message. They come before all others.
+    /// The next retained message. Retained messages precede all others.
     func nextRetained() -> RetainedWalk.Step {
         guard self.hasRetained.load(ordering: .relaxed) else { return .end }
         return self.retained.withLock { walk in
@@ -54,7 +54,7 @@ final class LocalSubscription: Sendable {
 extension Broker {
     /// Subscribes the application.
     ///
-    /// - Parameter filters: valid ones, each once.
+    /// - Parameter filters: valid filters without duplicates.
     func subscribe(_ filters: [[UInt8]], _ buffer: FeedBuffer) async throws(BrokerRefusal) -> LocalSubscription {
         let feed = LocalFeed(buffer)
         // Any shard will do.
@@ -74,7 +74,7 @@ extension Broker {
 extension Shard {
     fileprivate func open(_ feed: LocalFeed, _ filters: [[UInt8]]) -> LocalSubscription {
         self.delivery.watchLoop()
-        // No client has an empty identifier, and a session that departs to nowhere is neither counted nor listed.
+        // No client has an empty identifier, and a session in the `departing` phase is neither counted nor listed.
         let session = self.makeTransient(ClientID(text: ""))
         session.phase = .departing
         session.feed = FeedOutlet(feed, eventLoop: self.eventLoop)

@@ -6,7 +6,8 @@ extension Message {
     init?(record: ByteBuffer, nowMilliseconds: UInt64) {
         let message = record.withUnsafeReadableBytes { bytes in
             MessageRecord.read(bytes).flatMap { view in
-                // Records of a tick share their memory. A small message that is kept must not keep all of it.
+                // The records of a tick share one buffer. A small message is copied, so that it does not retain all of
+                // it.
                 let isShared = view.payload.count < record.storageCapacity / 2
                 let payload =
                     isShared
@@ -32,7 +33,7 @@ extension Message {
         self.retain = true
     }
 
-    /// - Parameter payload: shares the memory of the payload; nil to copy it.
+    /// - Parameter payload: a slice that shares the payload's memory; nil to copy the payload.
     private init?(_ view: MessageView, payload: ByteBuffer?, nowMilliseconds: UInt64) {
         let expiry = view.remainingExpiry(nowMilliseconds: nowMilliseconds)
         guard expiry != 0 else { return nil }
@@ -43,7 +44,7 @@ extension Message {
             retain: view.retain
         )
         guard expiry != nil || view.properties.count > 0 else { return }
-        // Another node has checked the bytes of its clients' messages. Should they be wrong all the same, the message has none.
+        // The publisher's node has validated the properties. If they are invalid nevertheless, they are omitted.
         var properties =
             (try? Properties(validated: 0..<view.properties.count, in: view.properties.bytes)) ?? Properties()
         properties.messageExpiryInterval = expiry

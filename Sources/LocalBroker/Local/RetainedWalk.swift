@@ -1,27 +1,27 @@
 import NIOCore
 import Protocol
 
-/// Goes through the retained messages that match some filters, a part at a time. Each topic comes once.
+/// Iterates over the retained messages that match any of several filters, in chunks. Each topic appears once.
 struct RetainedWalk: Sendable {
     enum Step {
         case message(Message)
-        /// Nothing is found yet. Others should have their turn before the search goes on.
+        /// No message is available yet. The caller should yield before it continues.
         case pause
         case end
     }
 
     private let filters: [[UInt8]]
-    /// The filter at hand, and where its next part begins.
+    /// The current filter, and the start of its next chunk.
     private var index = 0
     private var cursor = RetainedCursor.start
     private var found: ArraySlice<RetainedEntry> = []
 
-    /// - Parameter filters: valid ones.
+    /// - Parameter filters: valid topic filters.
     init(_ filters: [[UInt8]]) {
         self.filters = filters
     }
 
-    /// Looks for the first messages now. If there are only few, what is retained from now on is not among them.
+    /// Reads the first chunks immediately, so that a small result excludes messages that are retained later.
     mutating func begin(in shared: BrokerShared) {
         for _ in 0..<RetainedDelivery.chunksPerTick where self.found.count < RetainedDelivery.chunkCount {
             self.readPart(of: shared)

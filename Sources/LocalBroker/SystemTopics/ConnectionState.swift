@@ -3,7 +3,7 @@ import Protocol
 /// The topics `$SYS/broker/connection/<client identifier>/state`, where a bridge reports its state, as with mosquitto:
 /// "1" when it has connected and "0" by its will, both retained.
 ///
-/// Only the client named in the topic may write to it; reading follows the usual rules. Unlike figures, these are
+/// Only the client named in the topic may write to it; reading follows the usual rules. Unlike statistics, these are
 /// ordinary messages: all nodes have them, and they are stored.
 enum ConnectionState {
     private static let prefix = Array("$SYS/broker/connection/".utf8)

@@ -4,7 +4,7 @@ import Glibc
 import Darwin
 #endif
 
-/// How often something happens in a minute, averaged exponentially over a window, as `uptime` does it for processes.
+/// A rate per minute, as an exponential moving average over a window, like the load averages of `uptime`.
 struct LoadAverage: Sendable, Equatable {
     let windowSeconds: Double
     private(set) var perMinute = 0.0

@@ -1,16 +1,16 @@
 import NIOCore
 
 extension Shard {
-    /// How many sessions and filters are counted at a time, if the time suffices.
+    /// The maximum number of sessions and filters that are counted in one step.
     static let statusStep = 4096
 
-    /// Counts this shard's sessions. They are walked through on request, a part at a time, so that messages and
-    /// sessions need no counters and a million sessions do not block the loop.
+    /// Counts this shard's sessions on request, in slices. This avoids maintaining counters for every message and
+    /// session, and even a million sessions do not block the loop.
     func gatherStatus() -> EventLoopFuture<ShardStatus> {
         var status = ShardStatus()
         var slot = 0
         return self.inSlices {
-            // A copy, as each access to a captured variable is checked.
+            // Use a copy, because each access to a captured variable has an exclusivity check.
             var sum = status
             guard let next = self.walkSessions(from: slot, stepsMax: Self.statusStep, { sum.add($0) }) else {
                 sum.statistics = self.statistics
@@ -36,7 +36,7 @@ extension ShardStatus {
             self.clientsDisconnected += 1
         }
         let count = session.state.subscriptions.count
-        // Most sessions have none, and the filters themselves are all over the memory.
+        // Most sessions have no shared subscriptions, and reading their filters would cause cache misses.
         let shared = session.state.shares.isEmpty ? 0 : session.state.subscriptions.keys.count { $0.isShared }
         self.sharedSubscriptions += shared
         self.subscriptions += count - shared

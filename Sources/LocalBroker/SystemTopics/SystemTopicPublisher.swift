@@ -1,10 +1,10 @@
 import NIOCore
 import Protocol
 
-/// Publishes the broker's figures under `$SYS` at every interval. Owned by shard 0's event loop.
+/// Publishes the broker's statistics under `$SYS` at every interval. Owned by shard 0's event loop.
 ///
-/// The figures are this node's own: they are kept in a separate retained store, which peers do not see, and sent only
-/// to this node's clients. At QoS 0, so that absent clients' queues do not fill with them.
+/// The statistics are local to this node: they are kept in a separate retained store, which peers do not see, and sent
+/// only to this node's clients. They use QoS 0, so that they do not fill the queues of offline clients.
 final class SystemTopicPublisher {
     private let shard: Shard
     private var topics = SystemTopics()
@@ -13,7 +13,7 @@ final class SystemTopicPublisher {
         self.shard = shard
     }
 
-    /// - Parameter others: what else there is to say, by its names below `$SYS/broker`.
+    /// - Parameter others: additional values, with their names below `$SYS/broker`.
     func publish(_ status: BrokerStatus, _ others: [(name: String, value: String)]) {
         self.shard.beginTick()
         for message in self.topics.onStatus(status, others: others, now: self.shard.now) {
@@ -58,8 +58,8 @@ extension Broker {
 }
 
 extension BrokerShared {
-    /// The retained messages that match a filter, a bounded number at a time. This node's own figures are in a separate
-    /// store, which only filters that begin with `$SYS/` can match. [MQTT-4.7.2-1]
+    /// The retained messages that match a filter, a bounded number at a time. This node's own statistics are in a
+    /// separate store, which only filters that begin with `$SYS/` can match. [MQTT-4.7.2-1]
     func retainedMessages(
         filter: [UInt8],
         from cursor: RetainedCursor,

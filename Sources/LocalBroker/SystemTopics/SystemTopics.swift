@@ -1,20 +1,19 @@
 import NIOCore
 
-/// The topics under `$SYS`, with mosquitto's names. Turns the broker's figures into messages, for those that have
-/// changed.
+/// Converts the broker's changed statistics to messages under `$SYS`, with mosquitto's topic names.
 ///
-/// A value without IO or clock. `docs/reference/statistics.md` describes each topic to users; a test compares the two.
+/// It does no I/O and reads no clock. `docs/reference/statistics.md` describes each topic; a test compares the two.
 struct SystemTopics {
     struct Message: Equatable {
         var topic: String
         var payload: String
     }
 
-    /// Filters and topics with this prefix belong to the store of this node's own figures.
+    /// Filters and topics with this prefix belong to the store of this node's own statistics.
     private static let prefix = Array("$SYS/".utf8)
 
-    /// Whether a filter or topic begins with it. Nearly all others end at the first byte, as this is asked for each
-    /// subscription.
+    /// Whether a filter or topic begins with `$SYS/`. This runs for every subscription, so it tests the first byte
+    /// first.
     static func isPrefix(of filter: [UInt8]) -> Bool {
         filter.first == UInt8(ascii: "$") && filter.starts(with: Self.prefix)
     }
@@ -41,8 +40,8 @@ struct SystemTopics {
         ]
     }
 
-    /// Takes the current figures, with what else there is to say. Returns those that differ from what was
-    /// last published; the first time all.
+    /// Takes the current statistics and additional values. Returns those that have changed since they were last
+    /// published, or all of them on the first call.
     mutating func onStatus(
         _ status: BrokerStatus,
         others: [(name: String, value: String)] = [],
@@ -69,7 +68,7 @@ struct SystemTopics {
         if let last {
             let seconds = Double((now - last.at).nanoseconds) / 1_000_000_000
             for load in self.loads.indices {
-                // A counter never falls. If one seems to, do not crash.
+                // Counters never decrease, but do not trap if one appears to.
                 let count = counts[load] &- min(counts[load], last.counts[load])
                 for window in self.loads[load].indices { self.loads[load][window].add(count, in: seconds) }
             }

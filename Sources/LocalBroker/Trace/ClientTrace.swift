@@ -1,30 +1,30 @@
 import NIOCore
 import Synchronization
 
-/// The packets of a client that somebody has asked for since he asked last.
+/// The packets of a traced client since the previous request.
 package struct TracePart: Sendable {
     package var packets: [TracedPacket] = []
-    /// From where to go on.
+    /// The cursor for the next request.
     package var next: UInt64 = 0
-    /// How many packets are not told, as there were too many.
+    /// The number of packets omitted because there were too many.
     package var missed: UInt64 = 0
 }
 
-/// What goes to and fro between a client and this node, as long as somebody asks. Safe on any thread.
+/// Records the packets between a client and this node, for as long as the trace is polled. It is thread-safe.
 final class ClientTrace: Sendable {
     private struct State {
         var packets: [(number: UInt64, packet: TracedPacket)] = []
-        /// The number of the latest packet, whether it was noted or not.
+        /// The number of the latest packet, whether or not it was recorded.
         var last: UInt64 = 0
         var askedAt: NIODeadline
-        /// How many packets may still be noted in this second.
+        /// The current second, and the number of packets that may still be recorded in it.
         var second: UInt64 = 0
         var left = 0
     }
 
-    /// Nobody has asked for so long: the trace ends.
+    /// The trace ends if it is not polled for this long.
     static let patience = TimeAmount.seconds(15)
-    /// How many packets are noted in a second, kept, and told at a time.
+    /// The maximum numbers of packets recorded per second, kept, and returned per request.
     static let rateMax = 200
     static let keptMax = 1000
     static let partMax = 200
@@ -49,11 +49,11 @@ final class ClientTrace: Sendable {
         }
     }
 
-    /// - Parameter number: `next` of the part before; 0 for the first.
+    /// - Parameter number: `next` of the previous part; 0 for the first.
     func read(after number: UInt64, now: NIODeadline) -> TracePart {
         self.state.withLock { state in
             state.askedAt = now
-            // It may be a number of an earlier trace.
+            // The cursor may belong to an earlier trace.
             let number = number > state.last ? 0 : number
             let found = state.packets.drop { $0.number <= number }.prefix(Self.partMax)
             let next = found.count == Self.partMax ? found.last?.number ?? number : state.last
@@ -62,11 +62,11 @@ final class ClientTrace: Sendable {
     }
 }
 
-/// The traces of this node, by client. Safe on any thread.
+/// This node's traces, by client. It is thread-safe.
 final class ClientTraces: Sendable {
     static let countMax = 4
 
-    /// Looked at when a client connects.
+    /// Checked without the lock whenever a client connects.
     private let count = Atomic(0)
     private let traces = Mutex<[ClientID: ClientTrace]>([:])
 

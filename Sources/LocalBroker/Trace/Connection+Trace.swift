@@ -17,19 +17,19 @@ final class ConnectionTrace {
 extension ConnectionTrace: Sendable {}
 
 extension Connection {
-    /// Begins to note the client's packets if somebody asks for that.
+    /// Starts recording the connection's packets if its client is being traced.
     func beginTrace() {
         guard let session, let trace = self.shard.shared.traces[session.clientID], self.trace?.trace !== trace else {
             return
         }
         var fromClient = PacketReader(.fromClient, self.version)
-        // The beginning of a packet is here already. What waits because the client is stalled is told later.
+        // The start of a packet may already be buffered. Input that waits because of a stall is recorded later.
         self.inbound.unparsed.withUnsafeReadableBytes { fromClient.take($0, at: self.shard.wallTime(ago: 0)) { _ in } }
         let toClient = PacketReader(.toClient, self.version, skipping: self.outbound.head)
         self.trace = ConnectionTrace(trace, fromClient: fromClient, toClient: toClient)
     }
 
-    /// What comes is noted before it is handled, so that answers come behind it.
+    /// Records input before it is handled, so that responses appear after their requests.
     func goOn(_ trace: ConnectionTrace, received buffer: ByteBuffer) {
         buffer.withUnsafeReadableBytes { self.goOn(trace, \.fromClient, $0) }
     }
@@ -53,16 +53,16 @@ extension Connection {
 }
 
 extension Broker {
-    /// The packets between a client and this node since the last call. The first call begins the trace, which ends some seconds
-    /// after the last one.
+    /// Returns the packets between a client and this node since the previous call. The first call starts the trace,
+    /// which ends some seconds after the last call.
     ///
-    /// - Parameter number: `next` of the part before; 0 for the first.
+    /// - Parameter number: `next` of the previous part; 0 for the first.
     /// - Returns: nil if too many clients are being traced.
     package func trace(_ id: String, after number: UInt64) async -> TracePart? {
         let clientID = ClientID(text: id)
         guard let (trace, isNew) = self.shared.traces.open(clientID, now: .now()) else { return nil }
         if isNew {
-            // One that connects from now on begins its trace itself.
+            // A client that connects from now on starts its own trace.
             for shard in self.shards.indices {
                 _ = await self.ask(shard) { $0.sessions[clientID]?.connection?.beginTrace() }
             }

@@ -1,19 +1,19 @@
-/// Finds the packets in what one side of a connection sends, whatever the parts are that it comes in. A value without IO.
+/// Splits one direction of a connection into packets, however the bytes are fragmented. It does no I/O.
 struct PacketFinder {
-    /// So much of each packet is kept: more than its topic and properties mostly have.
+    /// The number of bytes kept of each packet, which usually covers its topic and properties.
     static let keptBytes = 4096
 
     struct Packet {
-        /// The beginning, at most `keptBytes`.
+        /// The start of the packet, at most `keptBytes` long.
         var bytes: [UInt8]
         var size: Int
     }
 
-    /// Bytes that belong to a packet of which the beginning was not seen, or which is longer than what is kept.
+    /// The number of bytes to skip: the rest of a packet whose start was missed, or that is longer than `keptBytes`.
     private var skipped: Int
     private var head: [UInt8] = []
 
-    /// - Parameter skipped: how many bytes of a packet come first whose beginning has gone already.
+    /// - Parameter skipped: the number of leading bytes that belong to a packet whose start was missed.
     init(skipping skipped: Int = 0) {
         self.skipped = skipped
     }
@@ -30,7 +30,7 @@ struct PacketFinder {
             guard let size = Self.size(of: self.head) else {
                 self.head.append(rest[rest.startIndex])
                 rest = rest.dropFirst()
-                // Such a length cannot be: the connection is about to end.
+                // The length is invalid, so the connection is about to be closed.
                 if self.head.count > 5 { return self.giveUp() }
                 self.finish(found)
                 continue
@@ -54,7 +54,7 @@ struct PacketFinder {
         self.skipped = .max
     }
 
-    /// The size of a packet that begins with these bytes; nil if they are too few to tell.
+    /// The size of the packet that starts with these bytes; nil if its header is incomplete.
     private static func size(of head: [UInt8]) -> Int? {
         var length = 0
         for (index, byte) in head.dropFirst().prefix(4).enumerated() {

@@ -7,18 +7,18 @@ package struct TracedPacket: Sendable, Equatable {
         case toClient = "out"
     }
 
-    /// So much of a payload is told.
+    /// The maximum number of payload bytes that are recorded.
     package static let payloadBytesMax = 256
 
-    /// By the wall clock: milliseconds since the Unix epoch.
+    /// The wall-clock time, in milliseconds since the Unix epoch.
     package var time: UInt64
     package var direction: Direction
-    /// As MQTT names it, for instance `PUBLISH`.
+    /// The packet type's name in MQTT, such as `PUBLISH`.
     package var type: String
     package var size: Int
     /// 0 for none.
     package var packetID: UInt16 = 0
-    /// Of a PUBLISH.
+    /// The topic, QoS and flags of a PUBLISH.
     package var topic: String?
     package var qos: UInt8?
     package var isRetained = false
@@ -26,16 +26,16 @@ package struct TracedPacket: Sendable, Equatable {
     /// The beginning of a PUBLISH's payload.
     package var payload: [UInt8] = []
     package var payloadSize = 0
-    /// What SUBSCRIBE, an acknowledgement or DISCONNECT says.
+    /// The filters or reason codes of a packet other than PUBLISH.
     package var text: String?
 }
 
-/// Reads packets of one side.
+/// Decodes the packets of one direction of a connection.
 struct PacketReader {
     private let direction: TracedPacket.Direction
     private let version: ProtocolVersion
     private var finder: PacketFinder
-    /// Topics by alias, as far as they were seen.
+    /// The topic aliases seen since the trace started.
     private var aliases: [UInt16: String] = [:]
 
     init(_ direction: TracedPacket.Direction, _ version: ProtocolVersion, skipping skipped: Int = 0) {
@@ -74,7 +74,7 @@ struct PacketReader {
         into traced: inout TracedPacket
     ) {
         let sender: Sender = self.direction == .fromClient ? .client : .server
-        // Only of a packet that is refused, or has a very long topic, nothing can be told.
+        // This fails only for an invalid packet, or one with a very long topic.
         guard let view = try? PublishView(frame: frame, in: bytes.bytes, version: self.version, from: sender) else {
             return
         }
@@ -91,7 +91,7 @@ struct PacketReader {
 }
 
 extension TracedPacket {
-    /// Adds what a packet other than PUBLISH says.
+    /// Adds the details of a packet other than PUBLISH.
     fileprivate mutating func describe(_ packet: Packet?) {
         switch packet {
         case .connAck(let answer)?: self.text = "\(answer.reason)"

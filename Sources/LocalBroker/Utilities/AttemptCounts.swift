@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Counts the failed attempts at each of a bounded number of things, which are identified by hashes.
+/// Counts failed attempts by hashed key, for a bounded number of keys.
 struct AttemptCounts: Sendable {
     typealias Attempts = (count: Int, last: NIODeadline)
 

@@ -1,6 +1,6 @@
-/// The Linux control groups of the process, of both versions. A group's limit holds for everything within it.
+/// The process's Linux control groups, in version 1 or 2. A group's limit also applies to its descendants.
 enum ControlGroups {
-    /// The files with a limit, of the groups in `/proc/self/cgroup` and of those around them, the outermost first.
+    /// Returns the limit files of the groups in `/proc/self/cgroup` and of their ancestors, outermost first.
     ///
     /// - Parameters:
     ///   - controller: the controller of the limit, by which version 1 names its groups.

@@ -4,17 +4,16 @@ import Glibc
 import Darwin
 #endif
 
-/// How many files, and so sockets, the process may open.
+/// The process's limit on open files, which include sockets.
 package enum FileDescriptors {
-    /// The present limit; nil for none.
+    /// The current limit; nil for none.
     package static var limit: Int? {
         var limit = rlimit()
         guard getrlimit(Self.resource, &limit) == 0, limit.rlim_cur < Int32.max else { return nil }
         return Int(limit.rlim_cur)
     }
 
-    /// Raises the limit to the highest that this process may have. Many systems start with 1024 for the sake of very
-    /// old programs.
+    /// Raises the soft limit to the hard limit. Many systems default to 1024 for the sake of very old programs.
     package static func raiseLimit() {
         var limit = rlimit()
         guard getrlimit(Self.resource, &limit) == 0 else { return }

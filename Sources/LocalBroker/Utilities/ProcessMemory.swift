@@ -6,7 +6,7 @@ import Darwin
 
 /// The process's memory and its limits. Linux only; elsewhere nothing is known and nothing limited.
 package enum ProcessMemory {
-    /// Resident memory in bytes; nil if the system does not tell.
+    /// Resident memory in bytes; nil if the system does not report it.
     static func residentBytes() -> Int? {
         guard let text = Self.read("/proc/self/statm") else { return nil }
         let fields = text.split(separator: " ")
@@ -23,12 +23,12 @@ package enum ProcessMemory {
         return (limits + [Self.machineBytes()].compactMap { $0 }).min()
     }
 
-    /// The files with the memory limits of the groups in `/proc/self/cgroup`, and of those around them.
+    /// The memory limit files of the groups in `/proc/self/cgroup` and of their ancestors.
     static func limitFiles(cgroups text: String) -> [String] {
         ControlGroups.files(cgroups: text, controller: "memory", first: "memory.limit_in_bytes", second: "memory.max")
     }
 
-    /// The number in such a file; nil for no limit, which older kernels write as a very large number.
+    /// Parses a limit file. Returns nil for no limit, which older kernels write as a very large number.
     static func limit(in text: String) -> Int? {
         guard let line = text.split(whereSeparator: \.isWhitespace).first, let value = Int(line), value > 0,
             value < Int.max / 2
@@ -39,7 +39,7 @@ package enum ProcessMemory {
     /// Asks the allocator to return free memory to the system. May take long, so not on an event loop.
     static func trim() {
         #if canImport(Glibc)
-        // Swift's import of the C library lacks it. The parameter is how much to keep.
+        // The Glibc module does not export this function. Its parameter is the number of bytes to keep.
         typealias Trim = @convention(c) (Int) -> CInt
         guard let symbol = dlsym(nil, "malloc_trim") else { return }
         _ = unsafeBitCast(symbol, to: Trim.self)(0)
@@ -53,7 +53,7 @@ package enum ProcessMemory {
         let start = (UInt(bitPattern: base) + UInt(Self.pageSize) - 1) / UInt(Self.pageSize) * UInt(Self.pageSize)
         let end = (UInt(bitPattern: base) + UInt(bytes.count)) / UInt(Self.pageSize) * UInt(Self.pageSize)
         guard start < end else { return }
-        // If this fails, the memory just stays.
+        // If this fails, the memory just stays resident.
         _ = madvise(UnsafeMutableRawPointer(bitPattern: start), Int(end - start), MADV_DONTNEED)
         #endif
     }
@@ -62,18 +62,18 @@ package enum ProcessMemory {
     /// place.
     static let largeBlockBytes = 1024 * 1024
 
-    /// Makes the allocator take large blocks from the system one by one, return them likewise, and grow in large steps
-    /// for small blocks. For the whole process, at its start.
+    /// Makes the allocator map and unmap large blocks individually, and grow its heap in large steps for small blocks.
+    /// It affects the whole process, so call it at startup.
     ///
-    /// By default, once it has seen a large block freed, it puts ever larger ones into its heap. There, a growing
-    /// buffer is copied each time, and free memory left by a burst stays resident between blocks in use. Moreover, the
-    /// heaps of all threads but the first grow by one page at a time, with a system call each, which was a twelfth of a
-    /// subscription's cost. So a process with one loop for its clients gets a single heap.
+    /// By default, once a large block has been freed, the allocator puts ever larger ones into its heap. There, a
+    /// growing buffer is copied each time, and free memory left by a burst stays resident between blocks in use.
+    /// Moreover, the heaps of all threads but the first grow by one page at a time, with a system call each, which was
+    /// a twelfth of a subscription's cost. A process with a single shard therefore gets a single heap.
     ///
     /// - Parameter shards: the broker's event loops; nil for its default.
     package static func tuneAllocator(shards: Int?) {
         #if canImport(Glibc)
-        // Swift's import of the C library lacks it.
+        // The Glibc module does not export this function.
         typealias Option = @convention(c) (CInt, CInt) -> CInt
         guard let symbol = dlsym(nil, "mallopt") else { return }
         let set = unsafeBitCast(symbol, to: Option.self)

@@ -17,7 +17,7 @@ enum ProcessorCores {
 
     static func count(allowed: Int, quotas: [Int]) -> Int { max(1, quotas.reduce(allowed, min)) }
 
-    /// The whole cores of a quota: microseconds that may be used in each period, and the length of the period.
+    /// Converts a quota to whole cores. The text has the microseconds allowed per period, and the period's length.
     ///
     /// - Returns: nil for no quota: `max`, or -1 in version 1.
     static func cores(quota text: String) -> Int? {
@@ -54,7 +54,7 @@ enum ProcessorCores {
         #endif
     }
 
-    /// The quotas of the groups around the process, in the form of version 2.
+    /// The quotas of the process's groups and their ancestors, in the format of version 2.
     private static func quotaTexts() -> [String] {
         guard let groups = ProcessMemory.read("/proc/self/cgroup") else { return [] }
         let quota = "cpu.cfs_quota_us"

@@ -1,9 +1,9 @@
-/// Elements in an order that the caller keeps: a list of leaves with up to 128 elements each, found by binary search.
+/// A list that the caller keeps sorted, stored as leaves of up to 128 elements and searched by bisection.
 ///
-/// A change costs one search and moves the elements of at most one leaf; once in 64 times the list of leaves moves too,
-/// which has about 100 kB with a million elements. Two levels suffice, as a broker has millions of them, not billions.
+/// A change costs one search and moves the elements of at most one leaf. One change in 64 also moves the array of
+/// leaves, about 100 kB for a million elements. Two levels suffice for millions of elements.
 struct SortedList<Element> {
-    /// A place in the order; valid until the next change.
+    /// A position in the list, valid until the next change.
     struct Position: Equatable {
         fileprivate var leaf: Int
         fileprivate var offset: Int
@@ -26,7 +26,7 @@ struct SortedList<Element> {
         return Position(leaf: position.leaf + 1, offset: 0)
     }
 
-    /// The first place whose element does not come before the sought one.
+    /// The first position whose element does not precede the sought one.
     func lowerBound(_ precedes: (Element) -> Bool) -> Position {
         // New elements mostly belong at the end.
         if self.leaves.last?.last.map(precedes) != false { return Position(leaf: self.leaves.count, offset: 0) }
@@ -52,7 +52,7 @@ struct SortedList<Element> {
         return low
     }
 
-    /// Puts an element in the place of the one at the position, which must not be the end.
+    /// Replaces the element at a position, which must not be the end.
     mutating func replace(at position: Position, with element: Element) {
         self.leaves[position.leaf][position.offset] = element
     }
@@ -74,7 +74,7 @@ struct SortedList<Element> {
         guard self.leaves[leaf].count > Self.leafCountMax else {
             return
         }
-        // If elements come in order, leave full leaves behind, not half-full ones.
+        // Split the last leaf unevenly, so that elements that are inserted in order produce full leaves.
         let isLast = leaf == self.leaves.count - 1
         let half = isLast ? Self.leafCountMax : Self.leafCountMax / 2
         let upper = [Element](self.leaves[leaf][half...])
@@ -93,7 +93,7 @@ struct SortedList<Element> {
         }
     }
 
-    /// Few elements that are left of many must not keep the room of all.
+    /// Merges sparse leaves, so that a few remaining elements do not retain the memory of many.
     private mutating func joinWithNextIfSmall(_ leaf: Int) {
         guard leaf >= 0, leaf + 1 < self.leaves.count,
             self.leaves[leaf].count + self.leaves[leaf + 1].count <= Self.leafCountMax / 2

@@ -56,7 +56,7 @@ extension Broker {
 }
 
 extension Shard {
-    /// Includes those that wait for their client to close its side.
+    /// Includes connections that are waiting for the client to close its side.
     var virtualConnections: [Connection] { self.connections.values.filter(\.isAtVirtualAddress) }
 }
 

@@ -1,4 +1,4 @@
-/// A PUBACK, PUBREC, PUBREL or PUBCOMP read in place, its properties checked and passed over.
+/// A PUBACK, PUBREC, PUBREL or PUBCOMP that is parsed in place. Its properties are validated but not decoded.
 package struct AckView: Hashable, Sendable {
     package let kind: AckKind
     package let packetID: UInt16
@@ -65,7 +65,7 @@ extension AckKind {
 }
 
 extension Cursor {
-    /// A reason code that may stand in such a packet from that side.
+    /// Reads a reason code, which must be allowed in this packet type from this sender.
     mutating func readReason(
         _ bytes: RawSpan,
         _ type: PacketType,

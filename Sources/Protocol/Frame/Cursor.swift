@@ -1,7 +1,7 @@
-/// Walks a packet's bytes: all offset arithmetic of the decoder, every length checked against the end before its use.
+/// Reads a packet's fields. It does all the decoder's offset arithmetic, and checks every length before using it.
 ///
-/// The bytes are handed to each call instead of being held, as a span cannot outlive the call it came with.
-/// The small reads are always inlined: left to itself the compiler calls them, at a third of the time of a PUBLISH.
+/// The bytes are passed to each call instead of stored, because a span cannot outlive the call that provided it. The
+/// small reads are always inlined; otherwise the calls take a third of the time needed to parse a PUBLISH.
 struct Cursor {
     var offset: Int
     let end: Int
@@ -76,7 +76,7 @@ struct Cursor {
         }
     }
 
-    /// Where the content of a two-byte length and so many bytes lies (MQTT 5, section 1.5.6).
+    /// Reads binary data with a two-byte length, and returns the range of its content (MQTT 5, section 1.5.6).
     @inline(__always)
     mutating func readBinary(_ bytes: RawSpan) throws(ProtocolError) -> Range<Int> {
         let count = Int(try self.readUInt16(bytes))
@@ -86,7 +86,7 @@ struct Cursor {
         return Range(uncheckedBounds: (start, start + count))
     }
 
-    /// Where the content of a UTF-8 string lies, checked [MQTT-1.5.4-1], [MQTT-1.5.4-2].
+    /// Validates a UTF-8 string, and returns the range of its content [MQTT-1.5.4-1], [MQTT-1.5.4-2].
     mutating func readString(_ bytes: RawSpan) throws(ProtocolError) -> Range<Int> {
         let range = try self.readBinary(bytes)
         try UTF8Validation.validate(bytes, range)
@@ -103,7 +103,7 @@ struct Cursor {
         return value
     }
 
-    /// A cursor over the next `count` bytes, which this one steps over.
+    /// Returns a cursor over the next `count` bytes, and skips them.
     mutating func split(_ count: Int) throws(ProtocolError) -> Cursor {
         try self.require(count)
         let part = Cursor(offset: self.offset, end: self.offset + count)
@@ -120,12 +120,12 @@ struct Cursor {
 }
 
 extension RawSpan {
-    /// A copy of some of the bytes as text; they have been validated before.
+    /// Copies a range of bytes, which must already be validated, to a string.
     func string(_ range: Range<Int>) -> String {
         self.extracting(range).withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// A copy of some of the bytes.
+    /// Copies a range of bytes to an array.
     func array(_ range: Range<Int>) -> [UInt8] {
         self.extracting(range).withUnsafeBytes { [UInt8]($0) }
     }

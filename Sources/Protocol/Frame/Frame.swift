@@ -8,7 +8,7 @@ package struct Frame: Hashable, Sendable {
     package var start: Int
     /// Offset of the first byte after the Remaining Length.
     package var bodyStart: Int
-    /// Offset behind the packet, where the next one starts.
+    /// Offset just past the packet, where the next one starts.
     package var end: Int
 
     package init(firstByte: UInt8, hasMinimalLength: Bool = true, start: Int, bodyStart: Int, end: Int) {
@@ -19,17 +19,18 @@ package struct Frame: Hashable, Sendable {
         self.end = end
     }
 
-    /// The kind of the packet; `nil` for the forbidden 0, which `FrameScanner` lets no frame have.
+    /// The packet type; `nil` for the reserved type 0, which `FrameScanner` rejects.
     package var type: PacketType? {
         PacketType(rawValue: self.firstByte >> 4)
     }
 }
 
 extension Frame {
-    /// The reserved flags of every packet but PUBLISH [MQTT-2.1.3-1] and, in MQTT 5, the form of the length.
+    /// Validates the reserved flags of a packet other than PUBLISH [MQTT-2.1.3-1] and, in MQTT 5, the length's
+    /// encoding.
     ///
-    /// MQTT 3.1 does not use the flags of most packets, and sets DUP where a PUBREL, SUBSCRIBE or UNSUBSCRIBE is sent
-    /// again: it gives the receiver nothing to refuse.
+    /// The flags are not checked in MQTT 3.1, which leaves most of them unused and sets DUP on a retransmitted PUBREL,
+    /// SUBSCRIBE or UNSUBSCRIBE.
     func checkFlags(_ type: PacketType, _ version: ProtocolVersion) throws(ProtocolError) {
         if version != .v31 && self.firstByte & 0x0F != type.flags {
             throw .malformed("MQTT-2.1.3-1", at: self.start, "invalid reserved flags")
@@ -42,7 +43,7 @@ extension Frame {
 
 /// Finds whole packets in inbound bytes.
 package enum FrameScanner {
-    /// The largest packet there can be: the remaining length, its four bytes and the first byte.
+    /// The largest possible packet: the maximum remaining length, plus five bytes of fixed header.
     package static let packetSizeMax = VariableByteInteger.max + 5
 
     /// The packet that starts at `offset`, or `nil` if more bytes are needed.

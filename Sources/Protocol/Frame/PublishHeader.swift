@@ -1,7 +1,6 @@
 package import NIOCore
 
-/// Writes a PUBLISH straight from the bytes of its topic, properties and payload: one reservation, then stores and
-/// copies.
+/// Writes a PUBLISH directly from the bytes of its topic, properties and payload, reserving buffer space only once.
 package struct PublishHeader: Sendable {
     package var version: ProtocolVersion
     package var qos: QoS
@@ -13,7 +12,7 @@ package struct PublishHeader: Sendable {
     package var messageExpiryInterval: UInt32?
     /// MQTT 5 only; 0 for none.
     package var topicAlias: UInt16
-    /// Of the subscriptions the message is delivered for, MQTT 5 only [MQTT-3.3.4-3]; 0 for none.
+    /// The identifier of the matching subscription, MQTT 5 only [MQTT-3.3.4-3]; 0 for none.
     package var subscriptionIdentifier: UInt32
 
     package init(
@@ -58,7 +57,7 @@ package struct PublishHeader: Sendable {
         return length
     }
 
-    /// Size of the whole packet in bytes, to be held against the receiver's Maximum Packet Size [MQTT-3.1.2-24].
+    /// Size of the whole packet in bytes, to be compared with the receiver's Maximum Packet Size [MQTT-3.1.2-24].
     package func encodedLength(topicLength: Int, propertiesLength: Int = 0, payloadLength: Int) -> Int {
         let remaining = self.remainingLength(
             topicLength,
@@ -68,8 +67,8 @@ package struct PublishHeader: Sendable {
         return 1 + VariableByteInteger.encodedLength(remaining) + remaining
     }
 
-    /// Offset of the packet identifier from the first byte of a packet that was encoded with such lengths, for those
-    /// who encode once and patch it for each receiver. Meaningful at QoS 1 and 2.
+    /// The offset of the packet identifier in a packet with these lengths, for callers that encode a packet once and
+    /// patch it for each receiver. Meaningful at QoS 1 and 2.
     package func packetIDOffset(topicLength: Int, propertiesLength: Int = 0, payloadLength: Int) -> Int {
         let remaining = self.remainingLength(
             topicLength,
@@ -82,8 +81,8 @@ package struct PublishHeader: Sendable {
     /// Appends the packet and returns its size; appends nothing and returns 0 if it is larger than a packet can be.
     /// - Parameters:
     ///   - topic: a valid topic name of at most 65,535 bytes; empty only with a topic alias.
-    ///   - properties: MQTT 5 property bytes that go on with the message, without length, topic alias, message
-    ///     expiry and subscription identifiers. Not written to an MQTT 3 receiver.
+    ///   - properties: the message's forwarded MQTT 5 properties, without length, topic alias, message expiry and
+    ///     subscription identifiers. Not written to an MQTT 3 receiver.
     @discardableResult
     package func encode(
         topic: UnsafeRawBufferPointer,

@@ -1,8 +1,8 @@
 package import NIOCore
 
-/// A PUBLISH read in place: offsets only, no allocation, every rule checked.
+/// A fully validated PUBLISH that is parsed in place. It stores only offsets and does not allocate.
 ///
-/// The offsets count from the start of the span the frame was found in and hold as long as those bytes do.
+/// The offsets are relative to the span that contains the frame, and are valid as long as its bytes are.
 package struct PublishView: Sendable {
     package let qos: QoS
     package let dup: Bool
@@ -100,8 +100,8 @@ package struct PublishView: Sendable {
             - (self.topicAlias == 0 ? 0 : 3) - (self.messageExpiryInterval == nil ? 0 : 5)
     }
 
-    /// Appends the properties that go on with the message, in their order and byte for byte [MQTT-3.3.2-17]: all but
-    /// topic alias, message expiry interval (which counts down) and subscription identifiers. No length in front.
+    /// Appends the properties to forward, unchanged and in order [MQTT-3.3.2-17], without a length prefix. It omits the
+    /// topic alias, the message expiry interval (which counts down) and subscription identifiers.
     /// - Parameter bytes: the span this view was read from.
     package func appendForwardedProperties(from bytes: RawSpan, into buffer: inout ByteBuffer) {
         var copied = self.propertiesStart

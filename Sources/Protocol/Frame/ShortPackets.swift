@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// Writers for the packets a broker sends by the million or before anything else works: none can fail.
+/// Writes packets that a broker sends very often, or before a connection is established. No writer can fail.
 ///
 /// Packets with properties are written by `Packet.encode`.
 package enum ShortPackets {
@@ -29,8 +29,7 @@ package enum ShortPackets {
         buffer.writeInteger(0xD000 as UInt16)
     }
 
-    /// A CONNACK without properties. MQTT 3.1 has no Session Present, and no version has it beside an error
-    /// [MQTT-3.2.2-6].
+    /// A CONNACK without properties. Session Present is never set in MQTT 3.1, or with an error [MQTT-3.2.2-6].
     package static func writeConnAck(
         _ reason: ReasonCode,
         sessionPresent: Bool,
@@ -46,7 +45,8 @@ package enum ShortPackets {
         if isV5 { buffer.writeInteger(0 as UInt8) }
     }
 
-    /// A SUBACK without properties: one code a filter, in order [MQTT-3.9.3-1]. MQTT 3 knows only one failure, 0x80.
+    /// A SUBACK without properties, with one code per filter, in order [MQTT-3.9.3-1]. MQTT 3 has only one failure,
+    /// 0x80.
     package static func writeSubAck(
         packetID: UInt16,
         reasons: [ReasonCode],
@@ -72,7 +72,7 @@ package enum ShortPackets {
         )
     }
 
-    /// In one step, as a write for each part takes a good share of the time of a subscription.
+    /// Writes the packet in one step, because separate writes would be a significant part of a subscription's cost.
     private static func write(
         _ type: PacketType,
         packetID: UInt16,

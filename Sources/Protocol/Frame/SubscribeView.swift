@@ -1,6 +1,6 @@
-/// A SUBSCRIBE read in place: every rule of all its filters checked, no allocation.
+/// A fully validated SUBSCRIBE that is parsed in place, without allocating.
 ///
-/// The offsets count from the start of the span the frame was found in and hold as long as those bytes do.
+/// The offsets are relative to the span that contains the frame, and are valid as long as its bytes are.
 package struct SubscribeView: Sendable {
     package let packetID: UInt16
     /// The MQTT 5 properties without their length.
@@ -40,13 +40,13 @@ package struct SubscribeView: Sendable {
         self.count = count
     }
 
-    /// Walks through the filters of a SUBSCRIBE that has been checked.
+    /// Iterates over the filters of a validated SUBSCRIBE.
     package struct Subscriptions: Sendable {
         fileprivate var offset: Int
         fileprivate let end: Int
         fileprivate let version: ProtocolVersion
 
-        /// The next filter, `nil` behind the last.
+        /// The next filter, or `nil` after the last.
         /// - Parameter bytes: the span the view was read from.
         package mutating func next(in bytes: RawSpan) -> SubscriptionView? {
             guard self.offset < self.end else { return nil }
@@ -62,13 +62,13 @@ package struct SubscribeView: Sendable {
 
 /// One topic filter of a SUBSCRIBE with its options (MQTT 5, section 3.8.3.1), read in place.
 package struct SubscriptionView: Sendable {
-    /// Where the filter lies.
+    /// The byte range of the filter.
     package let filter: Range<Int>
     private let options: UInt8
 
     fileprivate init(filter: Range<Int>, options: UInt8, version: ProtocolVersion) {
         self.filter = filter
-        // MQTT 3 has the QoS alone, and 3.1 leaves the other bits open.
+        // MQTT 3 has only the QoS, and 3.1 leaves the other bits unspecified.
         self.options = version == .v5 ? options : options & 0b11
     }
 

@@ -1,4 +1,5 @@
-/// UTF-8 as MQTT wants it: well formed, no surrogates, no overlong forms [MQTT-1.5.4-1], no U+0000 [MQTT-1.5.4-2].
+/// Validates MQTT strings: well-formed UTF-8 without surrogates or overlong forms [MQTT-1.5.4-1], and without U+0000
+/// [MQTT-1.5.4-2].
 ///
 /// U+FEFF is an ordinary character and kept [MQTT-1.5.4-3]. Control characters and non-characters are allowed, as the
 /// specification leaves them to the receiver and clients do send them.
@@ -12,8 +13,8 @@ package enum UTF8Validation {
         }
     }
 
-    /// Offset from which on the text needs a closer look, as a byte that is not ASCII, is NUL or is one of two given
-    /// characters comes within the eight bytes that follow; the end of the range if there is none.
+    /// Skips ASCII bytes other than NUL and the two given characters. Returns the end of the range, or an offset within
+    /// eight bytes before the first other byte, from which the text needs full validation.
     static func skipPlain(_ bytes: RawSpan, _ range: Range<Int>, refusing first: UInt8, _ second: UInt8) -> Int {
         let firstWord = 0x0101_0101_0101_0101 &* UInt64(first)
         let secondWord = 0x0101_0101_0101_0101 &* UInt64(second)
@@ -37,15 +38,15 @@ package enum UTF8Validation {
         return offset
     }
 
-    /// Whether one of eight bytes is not ASCII, is NUL or stands in one of the words in that place.
+    /// Whether any of eight bytes is not ASCII, is NUL, or equals the corresponding byte of `first` or `second`.
     private static func isSuspicious(_ word: UInt64, _ first: UInt64, _ second: UInt64) -> Bool {
         let ones: UInt64 = 0x0101_0101_0101_0101
-        // x - 1 borrows into the high bit where a byte is 0; a false alarm only costs the closer look.
+        // x - 1 borrows into the high bit where a byte is 0. A false positive only causes full validation.
         let marks = word | (word &- ones) | ((word ^ first) &- ones) | ((word ^ second) &- ones)
         return marks & 0x8080_8080_8080_8080 != 0
     }
 
-    /// Any text, one character at a time.
+    /// Validates any text, one character at a time.
     @inline(never)
     static func validateSlowly(_ bytes: RawSpan, _ range: Range<Int>) throws(ProtocolError) {
         var offset = range.lowerBound

@@ -1,6 +1,6 @@
-/// An UNSUBSCRIBE read in place: every rule of all its filters checked, no allocation.
+/// A fully validated UNSUBSCRIBE that is parsed in place, without allocating.
 ///
-/// The offsets count from the start of the span the frame was found in and hold as long as those bytes do.
+/// The offsets are relative to the span that contains the frame, and are valid as long as its bytes are.
 package struct UnsubscribeView: Sendable {
     package let packetID: UInt16
     /// The MQTT 5 properties without their length.
@@ -31,12 +31,12 @@ package struct UnsubscribeView: Sendable {
         }
     }
 
-    /// Walks through the filters of an UNSUBSCRIBE that has been checked.
+    /// Iterates over the filters of a validated UNSUBSCRIBE.
     package struct Filters: Sendable {
         fileprivate var offset: Int
         fileprivate let end: Int
 
-        /// Where the next filter lies, `nil` behind the last.
+        /// The byte range of the next filter, or `nil` after the last.
         /// - Parameter bytes: the span the view was read from.
         package mutating func next(in bytes: RawSpan) -> Range<Int>? {
             guard self.offset < self.end else { return nil }
