@@ -6,7 +6,7 @@ import Darwin
 
 /// Replaces files as a whole: readers find the old or the new content, even after a loss of power.
 package enum AtomicFile {
-    /// Runs `body` while nobody else who uses this changes files of the same directory.
+    /// Runs `body` under an advisory lock on the file's directory, which excludes other callers of this method.
     ///
     /// - Parameter path: the file that `body` reads and replaces.
     package static func withLock(_ path: String, _ body: () throws -> Void) throws {
@@ -68,7 +68,7 @@ private struct FileAccess {
     private let group: gid_t
     private let mode: mode_t
 
-    /// A symbolic link that leads nowhere has none that are of use.
+    /// Returns nil for a dangling symbolic link, whose attributes are of no use.
     private init?(_ path: String, mode: (mode_t) -> mode_t) {
         guard let facts = FileFacts(path), facts.kind != .symbolicLink,
             let owner = facts.owner.flatMap(uid_t.init(exactly:)),
@@ -91,7 +91,7 @@ private struct FileAccess {
     }
 
     func give(to file: Int32) throws(SystemCallError) {
-        // Only root may give files away. Others stay the owner, but may set a group that they belong to.
+        // Only root may change a file's owner. Other users remain the owner, but may set a group that they belong to.
         if fchown(file, self.owner, self.group) != 0 { _ = fchown(file, uid_t.max, self.group) }
         guard fchmod(file, self.mode) == 0 else { throw .last }
     }

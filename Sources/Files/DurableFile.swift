@@ -53,7 +53,7 @@ package enum DurableFile {
     /// Waits until an open file or directory is on the disk.
     package static func sync(_ descriptor: CInt) throws(SystemCallError) {
         #if canImport(Darwin)
-        // Here, `fsync` leaves data in the drive's cache. It remains the fallback for file systems that offer no more.
+        // On Darwin, `fsync` leaves data in the drive's cache. It is the fallback if `F_FULLFSYNC` is unsupported.
         if fcntl(descriptor, F_FULLFSYNC) != -1 { return }
         guard errno == ENOTSUP || errno == ENOTTY || errno == EINVAL else { throw SystemCallError.last }
         #endif

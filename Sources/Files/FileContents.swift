@@ -4,17 +4,17 @@ import Glibc
 import Darwin
 #endif
 
-/// Reads small files whole. This blocks, so call it on a thread that may.
+/// Reads small files completely. This blocks, so do not call it on an event loop.
 ///
-/// Errors do not name the file: the caller knows whether its name may be told.
+/// Errors do not name the file, because only the caller knows whether its name may be disclosed.
 package enum FileContents {
     package static let bytesMax = 64 * 1024 * 1024
-    /// How long to wait for somebody to open the other end of a pipe.
+    /// How long to wait for a writer to open a pipe.
     private static let pipeTimeoutMilliseconds: Int32 = 5000
-    /// How long to wait for a pipe that somebody has open: a command may first ask a person for a passphrase.
+    /// How long to wait for data from an open pipe. The writing command may first prompt for a passphrase.
     private static let silenceMaxMilliseconds: Int32 = 5 * 60_000
 
-    /// The text of a file whose lines all count, except comments that begin with `#`.
+    /// Reads a text file. Every line must be valid text, except comments that begin with `#`.
     ///
     /// - Throws: `AccessFileError` if the file cannot be read or is too large, or for the first line that is not text.
     package static func readText(_ path: String, bytesMax: Int = Self.bytesMax) throws(AccessFileError) -> String {
@@ -23,7 +23,7 @@ package enum FileContents {
         return text
     }
 
-    /// The bytes of a file, or of anything else that has an end, such as a pipe.
+    /// Reads a file, or any other finite input such as a pipe.
     ///
     /// - Throws: `AccessFileError` if it cannot be read or is larger than `bytesMax`.
     package static func read(_ path: String, bytesMax: Int = Self.bytesMax) throws(AccessFileError) -> [UInt8] {
@@ -46,11 +46,11 @@ package enum FileContents {
                 guard !hasWaited else {
                     throw AccessFileError("the pipe is empty and can be read only once; use a regular file")
                 }
-                // The writer may still come.
+                // A writer may still open the pipe.
                 hasWaited = true
                 Self.wait(for: descriptor, milliseconds: Self.pipeTimeoutMilliseconds)
             } else if code == EAGAIN {
-                // Somebody has the pipe open and has not written yet.
+                // A writer has the pipe open, but has not written yet.
                 guard Self.wait(for: descriptor, milliseconds: Self.silenceMaxMilliseconds) else {
                     throw AccessFileError("no data from the pipe for five minutes; use a regular file")
                 }
@@ -60,7 +60,7 @@ package enum FileContents {
         }
     }
 
-    /// Waits until there is something to read, or an end. The next read tells which.
+    /// Waits for data or the end of the file. The next read distinguishes them.
     ///
     /// - Returns: false after the timeout.
     @discardableResult

@@ -4,7 +4,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// What the system knows of a file.
+/// The attributes of a file.
 ///
 /// Uses FileManager, because with the static runtime sys/stat.h belongs to Foundation's module map.
 package struct FileFacts: Sendable {
@@ -20,7 +20,7 @@ package struct FileFacts: Sendable {
     package let device: Int?
     package let inode: Int?
 
-    /// nil if nothing has that name, or it cannot be seen. A symbolic link counts itself.
+    /// Returns nil if the path does not exist or is inaccessible. Symbolic links are not followed.
     package init?(_ path: String) {
         guard let attributes = try? FileManager.default.attributesOfItem(atPath: path) else { return nil }
         // Numbers are unsigned integers of several types, but NSNumber in a program that links all of Foundation.

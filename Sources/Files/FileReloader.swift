@@ -2,10 +2,10 @@ package import Logging
 import Support
 import Synchronization
 
-/// Reads files again when they change, or on request: certificates, passwords, rules.
+/// Reloads files such as certificates, passwords and rules when they change, or on request.
 ///
-/// If a file is wrong, its earlier content stays in force, and the log says so. Reading blocks, so call this on a
-/// thread that may.
+/// If a file is invalid, its previous content stays in effect and the error is logged. Reading blocks, so do not call
+/// this on an event loop.
 package final class FileReloader: Sendable {
     private struct Entry: Sendable {
         var name: String
@@ -27,7 +27,7 @@ package final class FileReloader: Sendable {
     ///
     /// - Parameters:
     ///   - name: what they contain, for the log: "password file".
-    ///   - reload: reads all of them and puts the content in force as a whole, or throws and changes nothing.
+    ///   - reload: reads all of them and applies the content atomically, or throws and changes nothing.
     package func add(_ name: String, files: [String], reload: @escaping @Sendable () throws -> Void) {
         let entry = Entry(name: name, files: files, stamps: files.map(FileStamp.init), reload: reload)
         self.entries.withLock { $0.append(entry) }
@@ -35,7 +35,7 @@ package final class FileReloader: Sendable {
 
     /// Reads the files that have changed, or all with `always`.
     ///
-    /// A file may still be being written. So it is read only when two checks in a row find it the same.
+    /// A file may be partly written, so it is read only after two consecutive checks find it unchanged.
     ///
     /// - Returns: the errors that were logged.
     @discardableResult
@@ -47,7 +47,7 @@ package final class FileReloader: Sendable {
                 let isSettled = stamps == entries[index].seen
                 entries[index].seen = stamps
                 guard always || (isSettled && stamps != entries[index].stamps) else { continue }
-                // Also after a failure, so that the same error is logged only once.
+                // Update the stamps even if reloading fails, so that the same error is logged only once.
                 entries[index].stamps = stamps
                 let what = "\(entries[index].name) (\(entries[index].files.joined(separator: ", ")))"
                 do {

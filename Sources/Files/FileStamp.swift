@@ -10,12 +10,11 @@ struct FileStamp: Sendable, Equatable {
     private var size = ""
     private var modified = Date.distantPast
 
-    /// The stamp of a file at present. All missing files have the same one.
+    /// The file's current stamp. All missing files have the same one.
     init(path: String) {
-        // Kubernetes, for instance, replaces a link to a folder with new files. So look at the file that the link leads
-        // to.
+        // Follow symbolic links, because Kubernetes, for example, updates files by replacing a link to their folder.
         let target = URL(fileURLWithPath: path).resolvingSymlinksInPath().path
-        // This throws if the file is missing or may not be looked at.
+        // This throws if the file is missing or inaccessible.
         guard let attributes = try? FileManager.default.attributesOfItem(atPath: target) else { return }
         // Their types differ between systems, so compare them as text.
         self.inode = attributes[.systemFileNumber].map { "\($0)" } ?? ""

@@ -1,19 +1,19 @@
-/// The text of a file, however it was saved.
+/// Decodes and encodes text files.
 ///
-/// Reads UTF-8 and UTF-16, with or without a byte order mark. Anything else, such as an umlaut in an old code page, is
-/// not guessed: each damaged byte becomes a private character. So a reader finds damage where it matters, and damage in
-/// a comment is written back as it was.
+/// It reads UTF-8 and UTF-16, with or without a byte order mark. It does not guess other encodings, such as legacy code
+/// pages: each invalid ("damaged") byte becomes a private-use character. A parser can then report invalid bytes where
+/// they matter, and those in a comment are written back unchanged.
 package enum FileText {
-    /// What to do about damaged text.
+    /// The error message for invalid text.
     package static let advice = "the text is not valid UTF-8; save the file as UTF-8"
 
-    /// Private-use characters that stand for damaged bytes.
+    /// The private-use characters that represent invalid bytes.
     private static let damage: ClosedRange<UInt32> = 0x10_F700...0x10_F7FF
 
-    /// Each damaged byte takes four bytes of text, so a large binary file is not decoded to its end.
+    /// Each invalid byte takes four bytes of text, so a large binary file is not decoded to its end.
     private static let damagedBytesMax: Int = 1024 * 1024
 
-    /// Decodes the bytes of a file, whatever they are.
+    /// Decodes the bytes of a file. This never fails.
     package static func decode(_ bytes: [UInt8]) -> String {
         Self.decode(bytes, damageLimit: .max) ?? ""
     }
@@ -31,7 +31,7 @@ package enum FileText {
     /// Whether there is no sign of UTF-16 or of a byte order mark, which may also be in the middle.
     package static func isUnmarked(_ bytes: [UInt8]) -> Bool { !bytes.contains(0) && !bytes.contains(0xEF) }
 
-    /// Returns nil if the number of damaged bytes reaches the limit.
+    /// Returns nil if the number of invalid bytes reaches the limit.
     private static func decode(_ bytes: [UInt8], damageLimit: Int) -> String? {
         // Nearly every file is plain UTF-8.
         if Self.isUnmarked(bytes), let text = String(validating: bytes, as: UTF8.self) { return text }
@@ -47,7 +47,7 @@ package enum FileText {
         return decoder.finish()
     }
 
-    /// Encodes a text for saving: as UTF-8, with damaged bytes as they were.
+    /// Encodes text as UTF-8 for saving, and restores its invalid bytes.
     package static func encode(_ text: String) -> [UInt8] {
         guard Self.isDamaged(text) else { return Array(text.utf8) }
         var bytes: [UInt8] = []
@@ -61,14 +61,14 @@ package enum FileText {
         return bytes
     }
 
-    /// Whether some bytes of the text were damaged.
+    /// Whether the text was decoded from input with invalid bytes.
     package static func isDamaged(_ text: some StringProtocol) -> Bool {
         // In UTF-8, all these characters start with 0xF4, which is faster to search for.
         guard text.utf8.contains(0xF4) else { return false }
         return text.unicodeScalars.contains { Self.damage.contains($0.value) }
     }
 
-    /// Finds damage outside of comments.
+    /// Checks that there are no invalid bytes outside comments.
     ///
     /// - Parameter hasComments: whether lines that begin with `#` are comments.
     /// - Throws: `AccessFileError` with the number of the first such line.
@@ -81,8 +81,8 @@ package enum FileText {
         }
     }
 
-    /// Whether UTF-16 text has the low byte first; nil if it is not UTF-16. Without a byte order mark, a NUL beside the
-    /// first character tells: files that are read here begin with an ASCII character, and contain no NUL in UTF-8.
+    /// Whether UTF-16 text is little-endian; nil if it is not UTF-16. Without a byte order mark, a NUL next to the
+    /// first character decides: these files begin with an ASCII character, and contain no NUL in UTF-8.
     private static func isLittleEndianUTF16(_ bytes: [UInt8]) -> Bool? {
         guard bytes.count >= 2 else { return nil }
         switch (bytes[0], bytes[1]) {
@@ -155,7 +155,7 @@ package enum FileText {
         }
 
         private mutating func append(_ scalar: Unicode.Scalar) {
-            // If files were joined, each may have brought its byte order mark.
+            // Concatenated files may each have a byte order mark.
             if scalar == "\u{FEFF}", self.isAtLineStart { return }
             guard scalar.value != 0 else { return self.append(damaged: 0) }
             self.isAtLineStart = scalar == "\n" || scalar == "\r"

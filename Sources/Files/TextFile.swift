@@ -25,7 +25,7 @@ package enum TextFile {
         package static var last: Failure { .system(String(cString: strerror(errno))) }
     }
 
-    /// Reads a file whose lines all count except comments, or anything else that has an end, such as a pipe.
+    /// Reads a file or another finite input, such as a pipe. Every line except comments must be valid text.
     package static func read(_ path: String, bytesMax: Int) throws(Failure) -> String {
         do throws(AccessFileError) {
             return try FileContents.readText(path, bytesMax: bytesMax)
@@ -34,8 +34,8 @@ package enum TextFile {
         }
     }
 
-    /// Reads the next line of an open file, without its end. Reads nothing beyond it, as that may be meant for another
-    /// process, or come late.
+    /// Reads the next line of an open file, without its line ending. It reads no further, because later input may be
+    /// meant for another process or arrive late.
     package static func readLine(descriptor: Int32, bytesMax: Int) throws(Failure) -> String {
         var line: [UInt8] = []
         var byte: UInt8 = 0

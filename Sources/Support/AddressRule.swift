@@ -1,9 +1,9 @@
 package import NIOCore
 
-/// Which remote addresses count as one's own network.
+/// Decides which remote addresses belong to a private network.
 ///
-/// Without any authentication set up, MQTT listeners serve these only, and without a cluster key gossip and links talk to
-/// these only: open where a newcomer tries it, closed where a stranger could come in.
+/// Without authentication, MQTT listeners serve only these addresses. Without a cluster key, gossip and links use only
+/// these. A new user can thus try the broker locally without exposing it to the Internet.
 package enum AddressRule {
     /// Whether an address is private in the sense of `AddressScope`. A Unix socket is; an unknown address is not.
     package static func isPrivate(_ address: SocketAddress?) -> Bool {
@@ -24,7 +24,7 @@ package enum AddressScope: Sendable {
     /// All others.
     case other
 
-    /// - Parameter address: 4 or 16 bytes in network order. An IPv4 address mapped into IPv6 is judged as IPv4.
+    /// - Parameter address: 4 or 16 bytes in network order. An IPv4 address mapped into IPv6 is treated as IPv4.
     package init(_ address: UnsafeRawBufferPointer) {
         let bytes = address.unmappedIP
         switch bytes.count {
@@ -51,6 +51,6 @@ package enum AddressScope: Sendable {
         }
     }
 
-    /// Whether no stranger on the Internet can have the address.
+    /// Whether the address cannot belong to a host on the public Internet.
     package var isPrivate: Bool { self != .other }
 }

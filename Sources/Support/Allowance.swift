@@ -1,14 +1,14 @@
 package import NIOCore
 
-/// Lets something happen so many times in an interval: work, or log lines, that others can cause without end.
+/// Limits how often something happens per interval, such as work or log lines that others can trigger repeatedly.
 ///
-/// The first time begins an interval. The time is an argument, so that tests need no clock.
+/// The first occurrence starts an interval. The time is an argument, so that tests need no clock.
 package struct Allowance: Sendable {
     private let most: Int
     private let interval: TimeAmount
     private var end = NIODeadline.distantPast
     private var count = 0
-    /// Refusals since it last happened.
+    /// The number of refusals since the last allowed occurrence.
     private var refused = 0
 
     package init(most: Int = 1, in interval: TimeAmount) {
@@ -16,15 +16,15 @@ package struct Allowance: Sendable {
         self.interval = interval
     }
 
-    /// Whether it may not happen now.
+    /// Whether the current interval's allowance is used up.
     package func isSpent(_ now: NIODeadline) -> Bool { self.count >= self.most && now < self.end }
 
-    /// - Returns: whether it may happen once more.
+    /// - Returns: whether one more occurrence is allowed.
     package mutating func take(_ now: NIODeadline) -> Bool { self.takeLine(now) != nil }
 
-    /// As `take`, for a log line that says how many were left out before it.
+    /// Like `take`, for a log line that reports how many earlier lines were suppressed.
     ///
-    /// - Returns: how many; nil if this one is to be left out, too.
+    /// - Returns: the number of suppressed lines; nil if this line must be suppressed too.
     package mutating func takeLine(_ now: NIODeadline) -> Int? {
         if now >= self.end {
             self.end = now + self.interval

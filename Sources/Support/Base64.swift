@@ -8,12 +8,12 @@ import Foundation
 package enum Base64 {
     package static func encode(_ bytes: [UInt8]) -> String { Data(bytes).base64EncodedString() }
 
-    /// The bytes of base64 text; nil if it is none.
+    /// Decodes base64 text; nil if it is invalid.
     package static func decode(_ text: some StringProtocol) -> [UInt8]? {
         Data(base64Encoded: String(text)).map { Array($0) }
     }
 
-    /// The form that has other digits, which may stand in URLs, and no padding. (Section 5)
+    /// Encodes with the URL-safe alphabet and without padding. (Section 5)
     package static func encodeForURLs(_ bytes: [UInt8]) -> String {
         String(self.encode(bytes).prefix { $0 != "=" }.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 })
     }

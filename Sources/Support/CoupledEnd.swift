@@ -1,7 +1,7 @@
 package import NIOCore
 
-/// One of two connections: what comes on one of them goes out on the other. Each is read only while the other one can be written,
-/// so little waits in between.
+/// One end of a relay between two connections: it writes what it reads to the other end. Each end reads only while the
+/// other is writable, so little data is buffered.
 ///
 /// Both are owned by one event loop.
 package final class CoupledEnd: ChannelDuplexHandler {

@@ -1,9 +1,9 @@
-/// Text from outside must not write log lines that look like this node's own, nor steer the terminal of who reads it.
+/// Escapes untrusted text, so that it cannot forge log lines or control the reader's terminal.
 extension StringProtocol {
-    /// The text with control characters and the like written out, as in `\u{1b}`.
+    /// The text with control and other invisible characters escaped, as in `\u{1b}`.
     package var escaped: String { Self.escape(self.unicodeScalars) }
 
-    /// The same for the log, which has 128 characters of it at most.
+    /// The escaped text, truncated to 128 characters for the log.
     package var logged: String {
         let shown = self.unicodeScalars.prefix(128)
         return Self.escape(shown) + (shown.endIndex == self.unicodeScalars.endIndex ? "" : "…")

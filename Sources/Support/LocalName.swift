@@ -1,6 +1,6 @@
 /// Names of hosts that nobody can own on the internet.
 package enum LocalName {
-    /// Whether a name, in small letters, cannot exist in the public domain name system: it has a single label, as container
+    /// Whether a name, in lowercase, cannot exist in the public domain name system: it has a single label, as container
     /// names do, or ends in a reserved one (RFC 6761, RFC 6762, RFC 8375, and ICANN's for internal use).
     package static func isOne(_ host: String) -> Bool {
         let labels = host.split(separator: ".", omittingEmptySubsequences: false)

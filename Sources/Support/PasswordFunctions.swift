@@ -1,7 +1,7 @@
 import Crypto
 import CryptoExtras
 
-/// Makes a key of a password. Takes long on purpose.
+/// Derives a key from a password. It is deliberately slow.
 package enum PBKDF2 {
     package static func sha256(_ password: [UInt8], salt: [UInt8], iterations: Int) -> [UInt8] {
         Self.derive(password, salt, .sha256, 32, iterations)
@@ -40,7 +40,7 @@ package enum HMACSHA256 {
 }
 
 package enum ConstantTime {
-    /// Compares two secrets in a time that does not tell where they differ.
+    /// Compares two secrets in a time that does not reveal where they differ.
     package static func equals(_ left: [UInt8], _ right: [UInt8]) -> Bool {
         guard left.count == right.count else { return false }
         var difference: UInt8 = 0

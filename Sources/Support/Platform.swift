@@ -4,7 +4,7 @@ import Glibc
 import Darwin
 #endif
 
-/// System calls whose names other types here have as well.
+/// Wrappers for system calls whose names are shadowed by methods of other types.
 package enum Platform {
     package static func write(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
         #if canImport(Glibc)

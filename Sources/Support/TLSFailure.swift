@@ -1,8 +1,8 @@
 import NIOSSL
 
-/// The text for the log about a failed handshake or a broken record.
+/// Describes a failed TLS handshake or an invalid record for the log.
 package enum TLSFailure {
-    /// The reason in words; nil if the peer broke no rule: it went away, or did not close cleanly.
+    /// The reason in words; nil if the peer only disconnected or did not close cleanly.
     package static func reason(_ error: any Error) -> String? {
         switch error {
         case NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])): nil

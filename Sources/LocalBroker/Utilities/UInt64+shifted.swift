@@ -1,6 +1,6 @@
 extension UInt64 {
-    /// Converts a time to a clock that is ahead by so many milliseconds. 0 means "no time": it stays, and is never a
-    /// result.
+    /// Converts a time to a clock that is ahead by `milliseconds`, without overflowing. A negative shift yields at
+    /// least 1, because 0 means "no time". An input of 0 is shifted like any other value.
     package func shifted(by milliseconds: Int64) -> UInt64 {
         let amount = milliseconds.magnitude
         guard milliseconds < 0 else {

@@ -9,7 +9,7 @@ public struct Message: Hashable, Sendable {
     /// The retain flag. Set it to store the message as its topic's retained message. On a received message, it normally
     /// indicates a stored value rather than a live one.
     public var retain: Bool
-    /// Nil if there are none, as in most messages: without the box each would be 256 bytes larger.
+    /// Nil if there are no properties, as in most messages. Without the box, every message would be 256 bytes larger.
     private var box: PropertiesBox?
 
     /// Creates a message with a binary payload.
@@ -25,7 +25,7 @@ public struct Message: Hashable, Sendable {
         self.init(topic, ByteBuffer(string: text), qos: qos, retain: retain)
     }
 
-    /// Whether there are any. Costs less than to ask `properties`.
+    /// Whether the message has properties. This is cheaper than reading `properties`.
     package var hasProperties: Bool { self.box != nil }
 
     /// The MQTT 5 properties. They are empty in MQTT 3.

@@ -47,7 +47,7 @@ public struct ConnAck: Hashable, Sendable {
 }
 
 extension PacketWriter {
-    /// A reason code, if that packet may carry it.
+    /// Writes a reason code, which must be allowed in this packet type from this sender.
     mutating func writeReason(
         _ reason: ReasonCode,
         _ type: PacketType,

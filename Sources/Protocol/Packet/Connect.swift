@@ -134,11 +134,11 @@ extension Connect {
         try cursor.requireEnd()
     }
 
-    /// The version that a CONNECT names, if that much of it can be read: a client whose CONNECT is wrong further on can be
-    /// answered in the terms of its version.
+    /// The protocol version of a CONNECT, if that part is readable. It lets the server reject an otherwise invalid
+    /// CONNECT in the client's own version.
     package static func version(_ frame: Frame, in bytes: RawSpan) -> ProtocolVersion? {
         var cursor = Cursor(frame)
-        // Why it cannot be read is told by reading the whole packet.
+        // Decoding the whole packet reports the error.
         return try? Self.readVersion(&cursor, bytes).version
     }
 
@@ -166,8 +166,8 @@ extension Connect {
         return (version, isBridge)
     }
 
-    /// MQTT 3.1 wants an identifier; MQTT 3.1.1 allows none only for a session that is not kept. That MQTT 3.1 has no more
-    /// than 23 characters is held against nobody: many of its clients have longer ones, and other brokers serve them.
+    /// MQTT 3.1 requires an identifier, and MQTT 3.1.1 requires one for a persistent session. MQTT 3.1's limit of 23
+    /// characters is not enforced, because many clients exceed it and other brokers accept them.
     private func checkClientIdentifier(at offset: Int) throws(ProtocolError) {
         guard self.clientIdentifier.isEmpty else { return }
         if self.version == .v31 {

@@ -2,7 +2,7 @@
 package enum PacketDecoder {
     /// The packet a frame holds.
     /// - Parameters:
-    ///   - version: what the CONNECT agreed on; a CONNECT says its own and ignores this one.
+    ///   - version: the connection's protocol version. It is ignored for CONNECT, which states its own.
     ///   - sender: the side that wrote the packet; packets and properties of the other side are refused.
     package static func decode(
         _ frame: Frame,

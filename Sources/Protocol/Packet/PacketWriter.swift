@@ -1,8 +1,8 @@
 import NIOCore
 
-/// Appends a packet field by field; lengths are filled in when their content is there.
+/// Appends a packet field by field, and fills in each length after its content has been written.
 ///
-/// Holds the buffer while it works: the caller gives it away and takes it back, so that nothing is copied.
+/// The writer owns the buffer while it works. The caller moves it in and back out, so that it is not copied.
 struct PacketWriter {
     /// `ByteBuffer` traps beyond 4 GiB. The margin covers the offset of a slice in its storage, which is below 16 MiB,
     /// and the fixed-size fields that are written between two calls of `requireRoom`.
@@ -22,7 +22,7 @@ struct PacketWriter {
     /// Where the next field goes.
     var offset: Int { self.buffer.writerIndex }
 
-    /// An error for a packet that cannot be put into bytes.
+    /// An error for a packet that cannot be encoded.
     func unencodable(_ requirement: String, _ message: String) -> ProtocolError {
         .malformed(requirement, at: self.buffer.writerIndex, message)
     }
@@ -83,7 +83,7 @@ struct PacketWriter {
         return self.buffer.writerIndex
     }
 
-    /// Puts the length before the content that started there, which moves if one byte is not enough.
+    /// Writes the length in front of the content at `start`, and moves the content if the length needs several bytes.
     mutating func endLength(_ start: Int) throws(ProtocolError) {
         let length = self.buffer.writerIndex - start
         if length > VariableByteInteger.max {

@@ -8,7 +8,7 @@ public struct ProtocolError: Error, Hashable, Sendable {
     /// This is an identifier from the MQTT 5 standard ("MQTT-3.3.1-4"), or a section number ("MQTT 2.2.2.2") if the
     /// rule has no identifier. Rules that exist only in MQTT 3 have the prefix "MQTT3".
     public let requirement: String
-    /// Offset in the bytes handed to the decoder (or, on encoding, in the buffer) at which the mistake was found.
+    /// The offset of the error in the decoder's input, or in the encoder's buffer.
     package let offset: Int
     /// A description of the error for logs. The wording can change between releases.
     public let message: String

@@ -1,5 +1,6 @@
 extension ReasonCode {
-    /// The name of the code, as in DISCONNECT where packets differ. (MQTT 5, section 2.4)
+    /// The code's name. Where the name depends on the packet type, this is the one for DISCONNECT. (MQTT 5, section
+    /// 2.4)
     package var meaning: String {
         switch self {
         case .normalDisconnection: "normal disconnection"

@@ -79,7 +79,7 @@ extension ReasonCode: CustomStringConvertible {
 // MARK: MQTT 3
 
 extension ReasonCode {
-    /// The CONNACK return code of MQTT 3 that comes nearest (MQTT 3.1.1, table 3.1).
+    /// The closest CONNACK return code of MQTT 3 (MQTT 3.1.1, table 3.1).
     package var connectReturnCode: UInt8 {
         switch self {
         case .success: 0
@@ -105,7 +105,7 @@ extension ReasonCode {
     }
 }
 
-// MARK: Where a code may stand
+// MARK: Allowed codes by packet type
 
 extension ReasonCode {
     /// Whether a packet of this kind from that side may carry the code (the tables of MQTT 5, section 3).

@@ -21,7 +21,7 @@ public struct SubAck: Hashable, Sendable {
         }
         while !cursor.isAtEnd {
             let reason = try cursor.readReason(bytes, .subAck, from: .server)
-            // MQTT 3.1 has no failure at all, but servers answer it with that of 3.1.1.
+            // MQTT 3.1 defines no failure code, but servers use the one from 3.1.1.
             if version != .v5 && reason.isError && reason != .unspecifiedError {
                 throw .malformed("MQTT3-3.9.3-2", at: cursor.offset - 1, "reserved SUBACK return code")
             }

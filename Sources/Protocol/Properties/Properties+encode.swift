@@ -1,15 +1,14 @@
 package import NIOCore
 
 extension Properties {
-    /// Appends length and content; throws if one of them may not stand in the packet or its value is out of range.
+    /// Appends the length and the properties. Throws if a property is not allowed in the packet or is out of range.
     func encode(into writer: inout PacketWriter, allowed: PropertySet) throws(ProtocolError) {
         let start = writer.beginLength()
         try self.encodeContent(into: &writer, allowed: allowed)
         try writer.endLength(start)
     }
 
-    /// Appends the properties as they stand in a packet, without their length, for `PublishHeader`; only those that
-    /// go on with a message.
+    /// Appends the properties that are forwarded with a message, in wire format without a length, for `PublishHeader`.
     package func encodeForwarded(into buffer: inout ByteBuffer) throws(ProtocolError) {
         var content = self
         content.topicAlias = nil

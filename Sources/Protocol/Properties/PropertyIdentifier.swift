@@ -1,4 +1,4 @@
-/// The 27 properties of MQTT 5 (section 2.2.2.2). Every identifier fits one byte, so none needs a second.
+/// The 27 properties of MQTT 5 (section 2.2.2.2). Every identifier fits in one byte.
 enum PropertyIdentifier: UInt8, CaseIterable, Sendable {
     case payloadFormatIndicator = 0x01
     case messageExpiryInterval = 0x02
@@ -29,7 +29,7 @@ enum PropertyIdentifier: UInt8, CaseIterable, Sendable {
     case sharedSubscriptionAvailable = 0x2A
 }
 
-/// Which properties a packet may carry, one bit an identifier.
+/// The properties that a packet may carry, with one bit per identifier.
 struct PropertySet: OptionSet, Sendable {
     let rawValue: UInt64
 
@@ -47,7 +47,7 @@ struct PropertySet: OptionSet, Sendable {
         identifier < 64 && self.rawValue & (1 << UInt64(identifier)) != 0
     }
 
-    // Literal bit sets, so that reading a PUBLISH never asks whether a static has been initialised.
+    // The sets are literals, so that reading a PUBLISH never needs the lazy initialization check of a stored static.
 
     static var none: PropertySet { PropertySet(rawValue: 0) }
     static var publish: PropertySet { PropertySet(rawValue: 0x48_0000_0B0E) }

@@ -1,11 +1,11 @@
-/// Checks the properties of a packet where they lie, without allocation: the one place that knows their rules.
+/// Validates a packet's properties in place, without allocating. All rules for decoding them are enforced here.
 ///
-/// A property that the packet may not carry makes it malformed, a second one of a kind is a protocol error
-/// (MQTT 5, section 2.2.2.2). The few values a router needs are kept on the way.
+/// A property that the packet may not carry makes it malformed, and a duplicate is a protocol error (MQTT 5, section
+/// 2.2.2.2). The scan also extracts the few values that routing needs.
 struct PropertyScan {
-    /// The content of the properties, behind their length.
+    /// The byte range of the properties, after their length.
     private(set) var content: Range<Int>
-    /// The identifiers met so far, one bit each.
+    /// The identifiers seen so far, one bit each.
     private(set) var seen: UInt64 = 0
     /// 0 if there is none.
     private(set) var topicAlias: UInt16 = 0
@@ -42,7 +42,7 @@ struct PropertyScan {
         _ allowed: PropertySet
     ) throws(ProtocolError) {
         let start = cursor.offset
-        // An identifier is a variable byte integer, but one of two bytes would be none of the 27.
+        // An identifier is a variable byte integer, but all 27 valid ones fit in one byte.
         let raw = try cursor.readByte(bytes)
         guard allowed.contains(raw), let identifier = PropertyIdentifier(rawValue: raw) else {
             throw .malformed("MQTT 2.2.2.2", at: start, "property not allowed in this packet")

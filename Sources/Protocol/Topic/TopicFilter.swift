@@ -1,10 +1,10 @@
-/// Rules of topic filters, what a subscription asks for (MQTT 5, section 4.7).
+/// The rules for topic filters (MQTT 5, section 4.7).
 package enum TopicFilter {
-    /// Checks a filter: not empty, UTF-8, no U+0000, `#` only alone in the last level [MQTT-4.7.1-1], `+` only alone
-    /// in its level [MQTT-4.7.1-2], no more than so many levels.
+    /// Checks a filter: not empty, UTF-8, no U+0000, `#` only alone in the last level [MQTT-4.7.1-1], `+` only alone in
+    /// its level [MQTT-4.7.1-2], at most `levelsMax` levels.
     /// - Parameters:
     ///   - levelsMax: the number of levels (one more than the number of slashes); 0 for no limit.
-    ///   - shared: whether a filter beginning with `$share/` is a shared subscription and has to be a proper one.
+    ///   - shared: whether a filter beginning with `$share/` is a shared subscription and must be valid as one.
     package static func validate(
         _ bytes: RawSpan,
         _ range: Range<Int>,
@@ -73,11 +73,11 @@ extension TopicFilter {
         }
     }
 
-    /// Whether a valid filter (without a `$share/` prefix) takes in a valid topic name.
+    /// Whether a valid filter (without a `$share/` prefix) matches a valid topic name.
     ///
     /// A wildcard in the first level does not match a topic that begins with `$` [MQTT-4.7.2-1]; `a/#` matches `a`
-    /// (MQTT 5, section 4.7.1.2). Levels are compared byte for byte, without any Unicode normalisation
-    /// [MQTT-4.7.3-4]. For single questions; the routing table has its own way.
+    /// (MQTT 5, section 4.7.1.2). Levels are compared byte for byte, without any Unicode normalisation [MQTT-4.7.3-4].
+    /// This is for individual checks; routing has its own matcher.
     package static func matches(filter: UnsafeRawBufferPointer, topic: UnsafeRawBufferPointer) -> Bool {
         let slash = UInt8(ascii: "/")
         if let first = filter.first, first == UInt8(ascii: "#") || first == UInt8(ascii: "+"),
@@ -99,7 +99,7 @@ extension TopicFilter {
                     topicOffset += 1
                 }
             }
-            // Both stand at the end of a level, or the levels differ.
+            // Either both offsets are at the end of a level, or the levels differ.
             let filterEnded = filterOffset == filter.count
             if topicOffset == topic.count {
                 return filterEnded || Self.isOnlyHash(filter, after: filterOffset)
@@ -115,7 +115,7 @@ extension TopicFilter {
         offset + 2 == filter.count && filter[offset + 1] == UInt8(ascii: "#")
     }
 
-    /// Whether a valid filter takes in a valid topic name.
+    /// Whether a valid filter matches a valid topic name.
     package static func matches(filter: String, topic: String) -> Bool {
         [UInt8](filter.utf8).withUnsafeBytes { filter in
             [UInt8](topic.utf8).withUnsafeBytes { Self.matches(filter: filter, topic: $0) }

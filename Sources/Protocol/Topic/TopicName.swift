@@ -3,7 +3,7 @@ package enum TopicName {
     /// The longest topic in bytes [MQTT-4.7.3-3].
     package static let bytesMax = 65_535
 
-    /// Checks a name: not empty, UTF-8, no U+0000, no wildcard, no more than so many levels.
+    /// Checks a name: not empty, UTF-8, no U+0000, no wildcard, at most `levelsMax` levels.
     /// - Parameter levelsMax: the number of levels (one more than the number of slashes); 0 for no limit.
     package static func validate(
         _ bytes: RawSpan,
