@@ -4,21 +4,21 @@ package import NIOCore
 
 /// How a node takes part in a cluster.
 package struct ClusterConfiguration: Sendable {
-    /// This node's name in the gossip ring, at most 255 bytes, and its boot epoch, which is higher at every start. Both
-    /// must be those that Gossip tells the ring.
+    /// This node's name, at most 255 bytes, and its boot epoch, which increases at every start. Both must match those
+    /// that gossip announces.
     package var name: String
     package var bootEpoch: UInt64
-    /// Where links are accepted; port 0 takes a free one.
+    /// Where links are accepted; port 0 selects a free one.
     package var bindHost = "0.0.0.0"
     package var linkPort = 7_947
-    /// Compression, queue limits and times of the links.
+    /// Compression, queue limits and timeouts of the links.
     package var links: LinkConfiguration
-    /// How long gossip may take to declare a silent member dead, and so the longest that a client waits for a silent
-    /// node that may have its session.
+    /// How long gossip may take to declare an unresponsive member dead. This is also the longest that a client waits
+    /// for an unresponsive node that may have its session.
     package var verdictTimeout = TimeAmount.seconds(11)
-    /// Copies of what this node stores, at other nodes.
+    /// How this node's storage is replicated to other nodes.
     package var replicas = ReplicaConfiguration()
-    /// Set if the sessions of the last process, which had this boot epoch, are not loaded yet. Then the links wait for
+    /// The boot epoch of the previous process, if its sessions are not loaded yet. The links then wait for
     /// `ClusterService.beginLinks`.
     package var lastBootEpoch: UInt64?
     package var logger: Logger
@@ -35,7 +35,7 @@ package struct ClusterConfiguration: Sendable {
 }
 
 extension ClusterConfiguration {
-    /// The same, for a node that has the sessions of an earlier process.
+    /// This configuration for a node that has the sessions of an earlier process.
     func goingOn(after lastBootEpoch: UInt64, batch: UInt64) -> ClusterConfiguration {
         var configuration = self
         configuration.replicas.lastBootEpoch = lastBootEpoch
@@ -46,7 +46,7 @@ extension ClusterConfiguration {
 
 /// Why a node could not take part in a cluster.
 package enum ClusterError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The address for links is in use, or not one of this host.
+    /// The link address is in use, or does not belong to this host.
     case cannotListen(host: String, port: Int, reason: String)
     /// A name must be 1 to 255 bytes long.
     case invalidName(String)

@@ -5,8 +5,7 @@ package import NIOCore
 import Support
 import Synchronization
 
-/// Makes a local broker part of a cluster: opens a link to each member of the ring, and connects links, broker and
-/// ring.
+/// Makes a local broker part of a cluster: opens a link to each member, and connects the links, the broker and gossip.
 ///
 /// ```swift
 /// let cluster = try await ClusterService.start(broker: broker, configuration: configuration)
@@ -15,9 +14,9 @@ import Synchronization
 /// cluster.follow(ring)
 /// ```
 package final class ClusterService: Sendable {
-    /// The tag of a member that says on which port it accepts links.
+    /// The gossip tag with a member's link port.
     package static let linkTag = "link"
-    /// The tag of a member that takes no more clients.
+    /// The gossip tag of a member that accepts no more clients.
     package static let drainingTag = "draining"
     /// The tag with a member's `DataDirectoryID`.
     package static let directoryTag: String = "data.id"
@@ -27,7 +26,7 @@ package final class ClusterService: Sendable {
     private let ring: Ring
     private let rejection: LinkRejection
     let broker: Broker
-    /// What the ring must know of this node's replicas, as tags.
+    /// The gossip tags that announce this node's replication settings.
     package let replicaTags: [String: String]
     /// Where links are accepted.
     package let linkAddress: SocketAddress
@@ -38,7 +37,7 @@ package final class ClusterService: Sendable {
         let hub: LinkHub
         let failover: FailoverCoordinator
         let requests: PeerRequests
-        /// Nil until the links are there.
+        /// Set once `makeLinks` has returned.
         var takeover: TakeoverShell?
         /// Nil without replicas.
         var backups: BackupShell?
@@ -54,7 +53,7 @@ package final class ClusterService: Sendable {
         }
     }
 
-    /// The ring to tell of members that are proven dead; nil until there is one.
+    /// The gossip node that is told of members that are proven dead; nil until `follow` is called.
     fileprivate final class Ring: Sendable {
         private let node = Mutex<GossipNode?>(nil)
 
@@ -109,8 +108,8 @@ package final class ClusterService: Sendable {
     /// Accepts links from now on. Call it before the broker has clients.
     ///
     /// - Parameters:
-    ///   - sharedRetained: for a stand-in, the retained messages of the node in whose process it is.
-    ///   - transport: makes the connections; nil for sockets.
+    ///   - sharedRetained: for a promoted replica, the retained messages of its host.
+    ///   - transport: creates the connections; nil for sockets.
     package static func start(
         broker: Broker,
         configuration: ClusterConfiguration,
@@ -163,10 +162,10 @@ package final class ClusterService: Sendable {
         }
     }
 
-    /// Connects broker, links and takeover. On the link loop.
+    /// Connects the broker, the links and session migration. Call it on the link loop.
     ///
     /// - Parameters:
-    ///   - transport: makes the connections; nil for sockets.
+    ///   - transport: creates the connections; nil for sockets.
     ///   - onDead: called on the link loop when a member's process is proven dead.
     static func makeLinks(
         of broker: Broker,
@@ -239,14 +238,14 @@ package final class ClusterService: Sendable {
         return (failover, requests)
     }
 
-    /// Tells this ring of members that are proven dead from now on.
+    /// From now on, reports the members that are proven dead to this gossip node.
     package func follow(_ ring: GossipNode) {
         self.ring.set(ring)
         self.loop.execute { [ring = self.ring] in self.state.value.failover.members.onForgotten = ring.forget }
     }
 
-    /// Sends what is queued, says goodbye to the peers and closes all links; backups get all that is stored by then. The
-    /// broker must still be there.
+    /// Sends the queued messages and closes all links gracefully. The replicas receive everything that is stored by
+    /// then. The broker must still be running.
     package func stop() async {
         self.ring.set(nil)
         if !self.replicaTags.isEmpty { await self.endStandIns() }
@@ -258,11 +257,11 @@ package final class ClusterService: Sendable {
         if !self.replicaTags.isEmpty { await self.endCopies() }
     }
 
-    /// Asks the members found so far what became of this node's sessions while it was away. If there is no member yet, it
-    /// waits for the first.
+    /// Learns from the known members whether this node's sessions were adopted while it was down. If no member is known
+    /// yet, it waits for the first.
     ///
     /// - Parameter patience: how long to wait for a first member; nil for `timeout`.
-    /// - Returns: the copy with which another node has taken the sessions over; nil if none has.
+    /// - Returns: the record of the failover in which another node adopted them; nil if there was none.
     package func firstWords(
         within timeout: TimeAmount,
         orAloneFor patience: TimeAmount? = nil
@@ -282,7 +281,7 @@ package final class ClusterService: Sendable {
     /// clients it serves from then on miss nothing. If there is no member yet, it waits for the first.
     ///
     /// - Parameter patience: how long to wait for a first member; nil for `timeout`.
-    /// - Returns: false if the time was over first.
+    /// - Returns: false after a timeout.
     package func firstSync(within timeout: TimeAmount, orAloneFor patience: TimeAmount? = nil) async -> Bool {
         // Fails only if the loop is gone.
         let isInStep = try? await self.loop.flatScheduleTask(in: .zero) {
@@ -293,7 +292,7 @@ package final class ClusterService: Sendable {
         return true
     }
 
-    /// Has `firstSync` return at once, as the node is not going to serve clients.
+    /// Makes `firstSync` return at once, because the node is not going to serve clients.
     package func endFirstSync() {
         self.loop.execute {
             self.state.value.failover.finishFirstWords()
@@ -302,14 +301,14 @@ package final class ClusterService: Sendable {
         }
     }
 
-    /// Replaces the credentials. Open links stay as they are; new ones begin with these.
+    /// Replaces the credentials for new links. Open links are not affected.
     package func setCredentials(_ credentials: LinkCredentials) {
         self.loop.execute { self.state.value.hub.credentials = credentials }
     }
 
-    // MARK: The ring
+    // MARK: Membership
 
-    /// The ring has changed. On any thread, in order.
+    /// The cluster membership has changed. Call it on any thread, in the order of the events.
     package func onMembership(_ event: MembershipEvent) {
         self.loop.execute {
             self.state.value.backups?.noteTags(event)
@@ -348,7 +347,7 @@ extension ClusterService.Links {
         case .joined(let member), .updated(let member):
             self.onAlive(member)
         case .suspected, .nameConflict:
-            // A suspect stays a member until it is declared dead. Its link notices soon enough if it does not answer.
+            // A suspect stays a member until it is declared dead. Its link detects soon enough if it is unresponsive.
             break
         case .failed(let member):
             self.hub.memberFailed(name: member.name, epoch: member.bootEpoch ?? .max)
@@ -380,11 +379,10 @@ extension ClusterService.Links {
     }
 }
 
-/// Hands the broker's changes of subscriptions to the links, in order. Those that come within a millisecond go
-/// together.
+/// Passes the broker's subscription changes to the links, in order. Changes within a millisecond are batched.
 ///
-/// An event loop looks at its sockets only when no task is ready. If each change were a task, clients on other loops
-/// that change their subscriptions without end would silence all links. The pause between two passes prevents that.
+/// An event loop polls its sockets only when no task is ready. If each change were a task, clients on other loops that
+/// keep changing their subscriptions would starve all links. The pause between two passes prevents that.
 final class RouteObserver: BrokerObserver {
     private static let distance = TimeAmount.milliseconds(1)
     /// Each pass costs a round trip to every peer, so passes are further apart while many clients subscribe at once.
@@ -393,9 +391,9 @@ final class RouteObserver: BrokerObserver {
 
     private struct State {
         var changes: [RouteChange] = []
-        /// To be called when the peers know of all changes before.
+        /// Called when the peers know of all earlier changes.
         var waiting: [(isPersistent: Bool, done: @Sendable (Bool) -> Void)] = []
-        /// To be called when this node's table has all changes before.
+        /// Called when this node's table has all earlier changes.
         var noted: [@Sendable () -> Void] = []
         var hasPressureChanged: Bool = false
         var recoveredValues: [[UInt8]] = []
@@ -428,7 +426,7 @@ final class RouteObserver: BrokerObserver {
         self.add { $0.waiting.append((isPersistent, done)) }
     }
 
-    /// Calls `done` on the link loop when this node's table has all changes told by `routesChanged`.
+    /// Calls `done` on the link loop when this node's table has all changes reported to `routesChanged`.
     func whenNoted(_ done: @escaping @Sendable () -> Void) {
         self.add { $0.noted.append(done) }
     }

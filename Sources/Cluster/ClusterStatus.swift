@@ -11,7 +11,7 @@ package struct ClusterStatus: Sendable, Equatable {
     package var links: [LinkStatistics] = []
     package var outbox: [OutboxStatus] = []
     package var adoptions: [AdoptionStatus] = []
-    /// Nil if this node has no backups and keeps no copies.
+    /// Nil if this node neither has replicas nor holds any.
     package var replicas: ReplicaStatus?
 
     package init() {}

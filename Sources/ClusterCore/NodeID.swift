@@ -1,5 +1,4 @@
-/// One process of a node. A node that starts again has a later boot epoch, and nothing of the earlier one counts any
-/// more.
+/// One process of a node. A node that restarts has a later boot epoch, which supersedes the earlier one.
 package struct NodeID: Hashable, Comparable, Sendable {
     package var name: String
     package var epoch: UInt64

@@ -5,7 +5,7 @@ package struct ClockReading: Sendable, Hashable {
     /// If a wall clock differs from the others' by more than this, it is wrong. In milliseconds.
     package static let differenceMax: UInt64 = 60_000
 
-    /// Names the machine's present boot; nil if the system does not tell.
+    /// Identifies the machine's current boot; nil if the system does not report it.
     package var boot: String?
     /// The monotonic clock, which begins again with each boot.
     package var uptime: NIODeadline

@@ -1,4 +1,4 @@
-/// What a node tells others of a session that it has.
+/// A session as its node announces it to peers.
 package struct HeldSession: Hashable, Sendable {
     package var clientID: String
     package var epoch: UInt64
@@ -9,7 +9,7 @@ package struct HeldSession: Hashable, Sendable {
     }
 }
 
-/// The session of an absent client that a node offers to another one.
+/// The session of an offline client that a node offers to another node.
 package struct OfferedSession: Hashable, Sendable {
     package var clientID: String
     package var userName: String?

@@ -1,8 +1,9 @@
 /// A 64-bit hash that is the same on every node and in every release: digests are compared between nodes.
 ///
-/// Starts with the byte count times `k0`; each eight bytes, little-endian, the last ones zero-padded, are a word `w`:
-/// `h = rotateLeft(h ^ (w * k1), 29) * k0`; the end is MurmurHash3's 64-bit finaliser. Not seeded, hence not safe for
-/// tables that a client could fill with collisions; the retained store compares topics where hashes are equal.
+/// The state starts as the byte count times `k0`. Each eight bytes are a little-endian word `w`, the last one
+/// zero-padded, and update it as `h = rotateLeft(h ^ (w * k1), 29) * k0`. MurmurHash3's 64-bit finalizer follows. The
+/// hash has no seed, so it is not safe for tables that a client could fill with collisions. The retained store compares
+/// topics whose hashes are equal.
 package enum StableHash {
     private static let k0: UInt64 = 0x9e37_79b1_85eb_ca87
     private static let k1: UInt64 = 0xc2b2_ae3d_27d4_eb4f

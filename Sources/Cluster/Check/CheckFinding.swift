@@ -6,7 +6,7 @@ package enum CheckFinding: Hashable, Sendable {
     case rejected(String)
     /// A member has failed and has not been forgotten.
     case dead(String)
-    /// A member did not answer.
+    /// A member did not respond.
     case silent(String)
     /// A member could not be asked, as the asking node has no link to it.
     case unlinked(String, reason: String?)
@@ -14,16 +14,16 @@ package enum CheckFinding: Hashable, Sendable {
     case stranger(String, knownBy: String)
     /// A node does not know of a member that answered.
     case unknown(String, at: String)
-    /// A node has a member's table, but from before or after another restart of it.
+    /// A node has a member's table, but from a different boot epoch of that member.
     case otherEpoch(of: String, at: String, epoch: UInt64)
-    /// A replica of a table of subscriptions differs from its owner's table, or is behind it.
+    /// A replica of a subscription table differs from the original, or lags behind it.
     case table(of: String, at: String, replica: TableState, own: TableState)
     /// Two nodes have different retained messages.
     case retained(at: String, count: UInt64, buckets: Int, other: String, otherCount: UInt64)
     /// Two wall clocks differ. The lead is in milliseconds, and negative for a clock that is behind.
     case clock(of: String, lead: Int64, other: String)
     case linkDown(from: String, to: String, reason: String)
-    /// A node is to have a backup, and none has a whole copy.
+    /// A node should have a replica, and none is complete.
     case withoutBackup(String)
     /// A node has `count` fewer in-sync replicas than configured.
     case missingReplicas(String, count: UInt64)

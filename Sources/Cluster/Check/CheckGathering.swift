@@ -1,7 +1,7 @@
 package import DunlinClusterCore
 import NIOCore
 
-/// One member's answer to a request for its report.
+/// One member's response to a request for its report.
 package struct CheckAnswer: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case report(CheckReport)
@@ -22,15 +22,15 @@ package struct CheckAnswer: Hashable, Sendable {
     }
 }
 
-/// One request to all peers, and the answers so far.
+/// One request to all peers, and the responses so far.
 ///
 /// Owned by the link loop.
 final class CheckGathering {
-    /// More peers than any cluster has. It bounds what a peer can make this node hold.
+    /// More peers than any cluster has. It bounds the memory that a peer's report can use.
     private static let peersMax = 16_384
 
     private var answers: [CheckAnswer]
-    /// Peers whose answer is not complete, and what they have said so far.
+    /// Peers whose responses are incomplete, and the parts received so far.
     private var waiting: [String: (epoch: UInt64, report: CheckReport?)] = [:]
     private let promise: EventLoopPromise<[CheckAnswer]>
 
@@ -65,7 +65,7 @@ final class CheckGathering {
         self.answers.append(CheckAnswer(name: name, epoch: epoch, outcome: .report(report)))
     }
 
-    /// Ends the wait. Peers that have not answered count as silent.
+    /// Ends the wait. Peers that have not responded count as unresponsive.
     func finish() {
         let silent = self.waiting.map { CheckAnswer(name: $0.key, epoch: $0.value.epoch, outcome: .silent) }
         self.waiting = [:]

@@ -1,24 +1,23 @@
 import DunlinClusterCore
 import LocalBroker
 
-/// Compares what the members of a cluster have in common.
+/// Compares the state that the members of a cluster share.
 ///
-/// Messages and subscriptions may come all the time, and the reports of one round are made at slightly different
-/// moments. So it looks at several rounds:
+/// Messages and subscriptions change all the time, and the reports of one round are made at slightly different moments.
+/// The check therefore considers several rounds.
 ///
-/// A replica is compared with its owner's table at the same number of changes. Once it was equal, at a state no older
-/// than the owner's table when the check began, it counts as equal for good.
+/// A table's replica is compared with the original at the same sequence number. It passes once it has been equal in any
+/// state that is no older than the original was when the check began. Retained messages have no sequence number, so
+/// each bucket must equal the first node's in one of the rounds.
 ///
-/// Retained messages have no such number. Each bucket must equal the first node's in one of the rounds.
-///
-/// A value without IO or clock.
+/// A value without I/O or clock.
 package struct ClusterCheck: Sendable {
     private struct Pair: Hashable {
         var owner: NodeID
         var holder: NodeID
     }
 
-    /// All states that an owner has reported of its table, by number.
+    /// All states that a node has reported of its own table, by sequence number.
     private struct Owner {
         /// The number of the latest state in its first report.
         var first: UInt64
@@ -27,7 +26,7 @@ package struct ClusterCheck: Sendable {
 
     private var answers: [CheckAnswer] = []
     private var owners: [NodeID: Owner] = [:]
-    /// The replicas' states in the round before. A later report of the owner may show what they should have been.
+    /// The replicas' states in the previous round. A later report of the original may show what they should have been.
     private var observed: [Pair: TableState] = [:]
     private var equal: Set<Pair> = []
     /// For each node, the buckets that were found equal to the first node's.
@@ -80,9 +79,9 @@ package struct ClusterCheck: Sendable {
         }
     }
 
-    // MARK: What comes of it
+    // MARK: Results
 
-    /// How many of something were checked, and how many are good.
+    /// How many items were checked, and how many of them passed.
     package struct Tally: Hashable, Sendable {
         package var good = 0
         package var all = 0
@@ -97,7 +96,7 @@ package struct ClusterCheck: Sendable {
         /// Members that answered.
         package var members = Tally()
         package var links = Tally()
-        /// Replicas of tables of subscriptions, where both owner and holder answered.
+        /// Replicas of subscription tables, where both the table's node and the replica's node responded.
         package var replicas = Tally()
         /// Nodes with the same retained messages as the asking node, which is counted too.
         package var retained = Tally()
@@ -157,7 +156,7 @@ package struct ClusterCheck: Sendable {
         }
     }
 
-    /// The opener of a link says whether it is open. If the opener did not answer, the called node does.
+    /// A link's initiator reports whether it is open. If the initiator did not respond, the acceptor's report is used.
     private func judgeLinks(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
         let heard = Set(self.reports.map(\.node.name))
         for (node, report) in self.reports {
@@ -195,8 +194,8 @@ package struct ClusterCheck: Sendable {
         }
     }
 
-    /// Of three or more clocks the median is taken for right, of two the asking node's. The time that answers take is
-    /// small compared with the difference allowed.
+    /// With three or more clocks the median is the reference, and with two the asking node's. Response times are small
+    /// compared with the allowed difference.
     private func judgeClocks(_ findings: inout [CheckFinding]) {
         let clocks = self.reports.map { node, report in
             (name: node.name, time: Int64(clamping: report.wallMilliseconds))

@@ -6,8 +6,8 @@ extension ClusterService {
     private static let answerTimeout = TimeAmount.seconds(1)
     private static let pause = Duration.milliseconds(100)
 
-    /// Compares what all members have in common, again and again until nothing differs or two seconds have passed.
-    /// Changes on their way make members differ for a moment.
+    /// Compares the state that all members share, repeatedly, until nothing differs or two seconds have passed. Changes
+    /// in flight make members differ briefly.
     package func check() async -> ClusterCheck {
         let deadline = NIODeadline.now() + Self.patience
         var check = ClusterCheck()
@@ -18,7 +18,7 @@ extension ClusterService {
             }.get()
             check.add(answers ?? [])
             guard !check.findings.isEmpty, NIODeadline.now() < deadline else { return check }
-            // Give changes on their way a moment, as every round asks all members. The sleep fails only if the task is
+            // Let changes in flight arrive, because every round asks all members. The sleep fails only if the task is
             // cancelled, which ends the check.
             guard (try? await Task.sleep(for: Self.pause)) != nil else { return check }
         }

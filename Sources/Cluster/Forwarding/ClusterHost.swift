@@ -4,14 +4,14 @@ import Logging
 import NIOCore
 import Support
 
-/// Gives the links what they need of the broker.
+/// Implements `LinkHost` with the broker.
 ///
 /// Owned by the link loop.
 final class ClusterHost: LinkHost {
     private let broker: Broker
     private let logger: Logger
     private let onDead: (String, UInt64) -> Void
-    /// The retained messages of the node in whose process a stand-in is; nil for any other broker.
+    /// For a promoted replica, the retained messages of its host; nil for any other broker.
     private let sharedRetained: RetainedStore?
     /// Called once, before the first peer is attached.
     var onFirstPeer: (() -> Void)?
@@ -167,18 +167,19 @@ final class ClusterHost: LinkHost {
     var retainedCount: Int { self.retained.count }
 
     func retainedDigests() -> [UInt64] {
-        // This removes what has expired. A stand-in has the dead node's clock, which says nothing of its host's messages.
+        // This removes expired messages. A promoted replica uses its primary's clock, which does not apply to its
+        // host's.
         let now = self.sharedRetained == nil ? self.broker.nowMilliseconds : 0
         return self.retained.digests(nowMilliseconds: now)
     }
 
     func retained(inBuckets buckets: [Int]) -> any RetainedSource {
-        // Whose messages they are sends them too.
+        // A promoted replica sends no retained messages: it shares its host's store, and the host sends them.
         BucketSource(store: self.retained, buckets: self.sharedRetained == nil ? buckets : [])
     }
 
     func applyRetained(_ batch: RecordBatch, from peer: String) {
-        // Whose messages they are gets them too.
+        // A promoted replica shares its host's store, and the host receives these messages too.
         guard self.sharedRetained == nil else { return }
         let unreadable = batch.records.withUnsafeReadableBytes { bytes in
             var unreadable = 0

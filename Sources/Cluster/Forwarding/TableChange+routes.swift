@@ -1,7 +1,7 @@
 import DunlinClusterCore
 import LocalBroker
 
-/// Subscriptions as the links send them and as the broker knows them.
+/// Converts between the links' table changes and the broker's route changes.
 extension TableChange {
     init(_ change: RouteChange) {
         self.init(

@@ -6,7 +6,7 @@ package struct LinkConfiguration: Sendable {
     /// This node's name, at most 255 bytes, and its boot epoch, which is higher at every start.
     package var name: String
     package var epoch: UInt64
-    /// The zstd level of outgoing links; `nil` for no compression. Incoming links use what their opener chose.
+    /// The zstd level of outgoing links; `nil` for no compression. Incoming links use what their initiator chose.
     package var compressionLevel: Int32? = 1
     /// The longest frame accepted from a peer, and so about the longest message that can cross a link.
     package var frameBytesMax = 16 << 20
@@ -15,36 +15,34 @@ package struct LinkConfiguration: Sendable {
     package var flushMessages = 16
     package var flushDelay = TimeAmount.milliseconds(1)
     package var heartbeatInterval = TimeAmount.seconds(1)
-    /// After so long a silence a link is closed and opened anew. Whether the member is alive is for Gossip to say.
+    /// A link that receives nothing for this long is closed and reopened. Gossip decides whether the member is alive.
     package var silenceMax = TimeAmount.milliseconds(2_500)
-    /// How long a member that is declared dead while its link is lively has to refute that.
+    /// How long a member that is declared dead while its link is responsive has to refute that.
     package var refutationMax = TimeAmount.milliseconds(500)
-    /// How long a member that is alive but out of reach may hold back publishers of QoS 1 and 2 once its queue is full.
-    /// After that the queue is dropped and counted.
+    /// How long a member that is alive but unreachable may apply backpressure to QoS 1 and 2 publishers once its queue
+    /// is full. Afterwards the outbox takes the messages or, without one, the queue is dropped and counted.
     package var stallMax = TimeAmount.seconds(30)
-    /// How long an opener may take to prove itself and say hello, and a called node to answer.
+    /// How long an initiator may take to authenticate and send its hello, and an acceptor to respond.
     package var helloTimeout = TimeAmount.seconds(5)
     /// Short, as the next attempt soon follows: the network may be back a moment later.
     package var connectTimeout = TimeAmount.milliseconds(1_500)
-    /// `relayDelay`: how long an attempt to connect may take before other members are asked to carry the link.
-    /// `doubtMax`: how long they may take to say whether a peer that seems dead is.
+    /// `relayDelay` is how long a connection attempt may take before other members are asked to relay the link.
+    /// `doubtMax` is how long they may take to reach a peer that appears to be dead.
     package var relayDelay = TimeAmount.milliseconds(500)
     package var doubtMax = TimeAmount.milliseconds(150)
-    /// When there is a direct connection again: how long to wait for messages that are still on their way through the
-    /// relay.
+    /// How long to wait for the messages in flight through a relay, once a direct connection is available again.
     package var changeOverMax = TimeAmount.seconds(1)
-    /// How many links this node carries for members that cannot reach each other.
+    /// How many links this node relays for members that cannot reach each other.
     package var tunnelsMax = 128
-    /// How long to keep a gone member's table, and the messages it has not acknowledged, in case it was only out of
-    /// reach.
+    /// How long to keep an absent member's table and unacknowledged messages, in case it was only unreachable.
     package var goneGrace = TimeAmount.minutes(10)
     /// How long a stopping node waits for its peers to acknowledge what it has sent.
     package var stopTimeout = TimeAmount.seconds(1)
-    /// What protects the links when the node starts. With `.none`, no peer at a public address is talked to.
+    /// The credentials at startup. With `.none`, links to and from public addresses are refused.
     package var credentials = LinkCredentials.none
     /// Shared by a node and its promoted replicas; nil to connect them through the transport.
     var localLinks: LocalLinks?
-    /// How many connections may be open before their openers are known to be members, in all and from one address.
+    /// How many unauthenticated connections may be open, in total and from one address.
     package var strangersMax = 64
     package var strangersOfAddressMax = 16
 

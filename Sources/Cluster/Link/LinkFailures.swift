@@ -4,9 +4,9 @@ package import DunlinClusterCore
 package struct LinkFailures: Hashable, Sendable {
     /// The names are shown to operators.
     package enum Kind: String, CaseIterable, Sendable {
-        /// One end did not prove to the other that it belongs to the cluster.
+        /// One end failed to authenticate as a member of the cluster.
         case handshake
-        /// Connections that no member has opened, or that must not be accepted.
+        /// Connections that did not come from a member, or that the address rule or the connection limit refused.
         case strangers
         /// The two ends have no protocol version in common.
         case version
@@ -14,9 +14,9 @@ package struct LinkFailures: Hashable, Sendable {
         case refused
         /// The peer's link port could not be reached.
         case unreachable
-        /// Nothing was heard for too long.
+        /// The peer was unresponsive for too long.
         case silent
-        /// What a peer sent broke the protocol.
+        /// A peer violated the protocol.
         case `protocol`
     }
 

@@ -5,7 +5,7 @@ package import NIOCore
 package enum LinkState: Hashable, Sendable {
     /// Both sides have opened their link.
     case connected
-    /// One link is missing. Its opener tries as long as the member is alive. The reason is that of the last failure.
+    /// One link is down. Its initiator retries as long as the member is alive. The reason is that of the last failure.
     case connecting(reason: String?)
     /// There is no link, and this node does not try to make one.
     case unlinked(reason: String)
@@ -16,22 +16,22 @@ package struct LinkStatistics: Hashable, Sendable {
     package var peer = ""
     package var peerEpoch: UInt64 = 0
     package var state = LinkState.connecting(reason: nil)
-    /// How long the link out has been open, or missing.
+    /// How long the outgoing link has been up or down.
     package var age = TimeAmount.zero
-    /// The smoothed round-trip time of the link out; nil if it is not open or the system does not tell.
+    /// The smoothed round-trip time of the outgoing link; nil if it is down or the system does not report it.
     package var roundTripMicroseconds: Int?
-    /// If the two nodes cannot reach each other: the members that carry the link out and the link in, and why this node
-    /// cannot reach the peer, in words.
+    /// If the two nodes cannot reach each other: the members that relay the outgoing and the incoming link, and why
+    /// this node cannot reach the peer directly.
     package var via: String?
     package var incomingVia: String?
     package var directFailure: String?
-    /// Whether the link out and the link in are open.
+    /// Whether the outgoing and the incoming link are open.
     package var isUp = false
     package var isIncomingUp = false
-    /// Bytes sent on the link out, before and after compression.
+    /// Bytes sent on the outgoing link, before and after compression.
     package var bytesRaw: UInt64 = 0
     package var bytesSent: UInt64 = 0
-    /// Bytes received on the link in, before and after decompression.
+    /// Bytes received on the incoming link, before and after decompression.
     package var bytesReceived: UInt64 = 0
     package var bytesReceivedRaw: UInt64 = 0
     package var messagesReceived: UInt64 = 0
@@ -41,7 +41,7 @@ package struct LinkStatistics: Hashable, Sendable {
     package var retainedSent: UInt64 = 0
     package var retainedReceived: UInt64 = 0
     package var sender = LinkSender.Counters()
-    /// What is queued or not acknowledged at this moment.
+    /// The messages that are currently queued or unacknowledged.
     package var queuedBytes = 0
     package var queuedMessages = 0
     package var isCongested = false
@@ -53,13 +53,13 @@ package struct LinkStatistics: Hashable, Sendable {
     package var tableDigest: UInt64 = 0
     /// Whether both links are open, and each node has caught up with what the other had when they were made.
     package var isInStep = false
-    /// How far the peer's wall clock is ahead of this node's, in milliseconds; nil if the peer does not say.
+    /// How far the peer's wall clock is ahead of this node's, in milliseconds; nil if the peer has not sent it.
     package var wallLead: Int64?
 
     package init() {}
 }
 
-/// The counters of what crossed the links, with the names that operators see.
+/// The traffic counters, with the names that operators see.
 extension LinkStatistics {
     package var counters: [(name: String, count: UInt64)] {
         [

@@ -1,11 +1,11 @@
 import DunlinClusterCore
 
-/// The totals of all links of a node, with those to members that are gone.
+/// The totals of all links of a node, including those to members that are gone.
 package struct LinkTotals: Hashable, Sendable {
     /// Members with both links open, and all others.
     package var connected = 0
     package var missing = 0
-    /// Members with so full a queue that publishers are held back.
+    /// Members whose queues are so full that publishers get backpressure.
     package var congested = 0
     package var queuedMessages = 0
     package var queuedBytes = 0

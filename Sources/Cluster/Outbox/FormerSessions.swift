@@ -2,8 +2,8 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Collects the messages for the sessions that a member had before it restarted, while an unreachable node may have taken
-/// them over. No subscription table that this node can see has their filters then.
+/// Collects the messages for the sessions that a member had before it restarted, while an unreachable node may have
+/// adopted them. No subscription table that this node can see has their filters then.
 ///
 /// Owned by the link loop.
 final class FormerSessions: OutletBacking {
@@ -12,7 +12,7 @@ final class FormerSessions: OutletBacking {
     var gaps: Set<SegmentProgress.Gap>
     private let process: NodeID
     private let queue: OutboxQueue
-    /// Nil once the new process has turned out to lack some.
+    /// The filters of those sessions; nil once the new process's table has turned out to lack some.
     private var filters: [[UInt8]]?
 
     init(of process: NodeID, filters: [[UInt8]], outlet: PeerOutlet, queue: OutboxQueue, gaps: Set<SegmentProgress.Gap>)

@@ -4,8 +4,40 @@ import Logging
 import NIOCore
 import Support
 
-/// Holds messages for other nodes' persistent sessions until their present owners have them. It gives every member that
-/// may have such sessions an `OutboxLane`. `docs/internals/outbox.md` describes the rules.
+/// Holds messages for other nodes' persistent sessions until the nodes that now have those sessions have received them.
+///
+/// A link keeps unacknowledged messages only in memory, and only up to a limit. That is not enough when the peer stays
+/// absent for long, or when this node restarts meanwhile. The *outbox* stores and replicates these messages like a
+/// session's queue. The sessions may also have migrated or failed over in the meantime, so it must find them wherever
+/// they are.
+///
+/// Each peer's outlet has a *lane* (`OutboxLane`), and so does each absent member that may have persistent sessions
+/// (`RosterKeeper`). Messages are stored in *segments* (`OutboxQueue`). A segment is sent *directly* to its member, and
+/// *redirected* to the other nodes, where only that member's former sessions accept it. A *gap* is a place that a
+/// redirection cannot reach, such as an absent member or a pending promotion.
+///
+/// The invariant: a segment is deleted only when its member has confirmed it or will never receive it, and no gap is
+/// left that its last routing has missed (`SegmentProgress`). No timeout deletes one. Sessions drop the resulting
+/// duplicates by their message identities.
+///
+/// In the ordinary case, the peer confirms messages in time, and the lane only refers to the link's buffers. Nothing is
+/// written. An outage proceeds as follows:
+///
+/// 1. The peer is declared dead, or a publisher's wait times out. The lane stores the unconfirmed messages, and the
+///    publisher's acknowledgement waits for that write.
+/// 2. The link's queue grows. New messages are *diverted*: they go only to the outbox, which keeps their order.
+/// 3. The peer returns. If the link delivers its own copy, the stored one is deleted unread. `OutboxSender` sends the
+///    diverted segments, and the diversion ends when it has caught up.
+///
+/// Failures:
+/// - This node restarts, or the links discard their state for the member. Its lane is *parked*: all messages are
+///   diverted, and are selected by the stored filters of all peers (`StoredRoutes`).
+/// - The member's sessions are adopted, or the operator forgets it. It is *released*. Its segments are only redirected,
+///   and their messages for share groups go to other group members.
+/// - This node fails. Its promoted replica moves the outbox to its host (`OutboxTransfer`).
+/// - This node has no data directory. It has no lanes, and holds only redirected messages, in memory.
+///
+/// `review` applies these rules after each event. `docs/internals/outbox.md` has the limits and the stored format.
 ///
 /// Owned by the link loop.
 final class OutboxCoordinator {
@@ -60,7 +92,7 @@ final class OutboxCoordinator {
         self.queue.restore(stored.segments)
         self.members.restore(stored.settings)
         self.routes = StoredRoutes(self.queue.storage, settings: stored.settings)
-        // The adopting node may fail before its subscription table arrives.
+        // The node that has adopted these sessions may fail before its subscription table arrives.
         self.onRoutes(
             stored.adoptedFilters.map { TableChange(filter: $0, interest: TableChange.keptBit | $1) },
             areAll: true
@@ -165,7 +197,7 @@ final class OutboxCoordinator {
 
     /// The links are done with an outlet.
     ///
-    /// - Returns: whether it must go on collecting messages.
+    /// - Returns: whether it must continue to collect messages.
     func retains(_ outlet: PeerOutlet) -> Bool {
         guard let lane: OutboxLane = outlet.lane, self.isStarted else { return false }
         if self.hub.isStopping {
@@ -228,7 +260,7 @@ final class OutboxCoordinator {
 
     /// Delivers messages to the sessions that used to be at `owner`.
     ///
-    /// - Parameter isOrphaned: the owner, or its next process, will not receive them itself.
+    /// - Parameter isOrphaned: neither that process nor its next one will receive them directly.
     func redirect(_ records: ByteBuffer, of owner: NodeID, isOrphaned: Bool) {
         self.queue.append(records, SegmentProgress(for: owner, isOrphaned ? .abandoned : .confirmed))
     }
@@ -241,7 +273,7 @@ final class OutboxCoordinator {
     /// Keeps messages for share groups whose members may be on nodes that this one cannot reach yet.
     private func keep(unassigned shares: ByteBuffer) -> Bool {
         let missed: Set<SegmentProgress.Gap>? = self.isStarted ? self.members.gaps : nil
-        // Even a node that has restarted without a disk gets the backlog for its former members.
+        // Even a node that has restarted without a disk receives the backlog for its former group members.
         guard missed?.isEmpty != true else { return false }
         guard self.isDurable || self.queue.bytes < Self.unassignedBytesMax else {
             self.unassignedLost += OutboxRecords.sequenced(shares).1

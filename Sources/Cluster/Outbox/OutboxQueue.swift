@@ -12,7 +12,7 @@ final class OutboxSegment {
     /// Nil if only the storage has them.
     fileprivate(set) var records: ByteBuffer?
     fileprivate var isOpen: Bool = false
-    /// The way to its member, if there is one.
+    /// The lane to its member, if there is one.
     weak var lane: OutboxLane?
 
     fileprivate init(number: UInt64?, _ progress: SegmentProgress) {

@@ -24,7 +24,7 @@ final class OutboxSender {
         self.router = router
     }
 
-    /// Whether all messages are as far as they can get.
+    /// Whether no segment can make further progress now.
     func isIdle(gaps: Set<SegmentProgress.Gap>) -> Bool {
         self.redirectedBytes == 0 && !self.queue.segments.contains { self.isDue($0, gaps) }
     }
@@ -68,7 +68,7 @@ final class OutboxSender {
             }
             self.queue.evict(segment)
             if let link { segment.lane?.send(segment, records, over: link) }
-            // In the same tick, so that no migration marker separates the two ways.
+            // Redirect in the same tick, so that no migration marker falls between the direct and the redirected copy.
             self.redirect(segment, records, besides: link?.name, gaps)
         }
     }

@@ -4,11 +4,11 @@ extension ClusterService {
     /// How long a node may take to answer.
     private static let answerTimeout = TimeAmount.seconds(1)
 
-    /// Asks other nodes over the links.
+    /// Sends a request to other nodes over the links.
     ///
-    /// - Parameter name: whom to ask; nil for all members.
+    /// - Parameter name: the node to ask; nil for all members.
     /// - Parameter timeout: how long to wait for responses; nil for one second.
-    /// - Returns: an answer for each that was asked, in the order of their names.
+    /// - Returns: one response for each node that was asked, sorted by name.
     package func ask(
         _ question: ByteBuffer,
         of name: String? = nil,
@@ -39,9 +39,9 @@ extension ClusterService {
         self.loop.execute { self.state.value.requests.linkObservers.append(observer) }
     }
 
-    /// Answers other nodes' questions from now on.
+    /// Responds to other nodes' requests from now on.
     ///
-    /// - Parameter answerer: its answers have at most a mebibyte.
+    /// - Parameter answerer: its responses must not exceed 1 MiB.
     package func answerQuestions(_ answerer: @escaping @Sendable (ByteBuffer) async -> ByteBuffer) {
         self.loop.execute { self.state.value.requests.answerer = answerer }
     }

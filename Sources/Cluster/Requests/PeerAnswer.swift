@@ -1,7 +1,7 @@
 import DunlinClusterCore
 package import NIOCore
 
-/// What became of a question to another node.
+/// The outcome of a request to another node.
 package struct PeerAnswer: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case answer(ByteBuffer)
@@ -20,17 +20,17 @@ package struct PeerAnswer: Hashable, Sendable {
     }
 }
 
-/// One question to peers, and the answers so far.
+/// One request to peers, and the responses so far.
 ///
 /// Owned by the link loop.
 final class PeerQuestion {
-    /// The longest answer.
+    /// The size limit of a response.
     static let answerBytesMax = 1024 * 1024
-    /// How much of an answer one frame has. Frames from a called node have at most 64 KiB.
+    /// How much of a response fits into one frame. An acceptor's frames are limited to 64 KiB.
     static let partBytesMax = 32 * 1024
 
     private var answers: [PeerAnswer] = []
-    /// Peers whose answer is not complete, and what they have said so far.
+    /// Peers whose responses are incomplete, and the parts received so far.
     private var waiting: [String: ByteBuffer] = [:]
     private let promise: EventLoopPromise<[PeerAnswer]>
 
@@ -38,7 +38,7 @@ final class PeerQuestion {
         self.promise = promise
     }
 
-    /// Who has not answered yet.
+    /// The peers that have not responded yet.
     var silent: some Collection<String> { self.waiting.keys }
 
     func onAsked(_ name: String) {

@@ -1,8 +1,8 @@
 import DunlinClusterCore
 import NIOCore
 
-/// Reports of all nodes for a check. Requests go over the links, so only members are asked, and they are protected like
-/// all else.
+/// Collects the reports of all nodes for a check. Requests use the links, so only members are asked, with the links'
+/// protection.
 extension PeerRequests {
     /// Asks every member once.
     ///
@@ -18,7 +18,7 @@ extension PeerRequests {
         let promise = self.hub.loop.makePromise(of: [CheckAnswer].self)
         let gathering = CheckGathering(own: own, promise: promise)
         self.gatherings[request] = gathering
-        // If a link fails meanwhile, its peer counts as silent.
+        // If a link fails meanwhile, its peer counts as unresponsive.
         for peer in self.hub.peers.values where !self.failover.isStandIn(peer.name) {
             if peer.outgoing.phase == .up {
                 gathering.onAsked(peer.name, epoch: peer.epoch)
@@ -32,7 +32,7 @@ extension PeerRequests {
         return promise.futureResult
     }
 
-    /// Nobody will report any more.
+    /// Ends all checks, because no further reports will arrive.
     func finishChecks() {
         for request in Array(self.gatherings.keys) { self.finishCheck(request) }
     }
@@ -41,7 +41,7 @@ extension PeerRequests {
         self.gatherings.removeValue(forKey: request)?.finish()
     }
 
-    /// A part of a peer's report has come. It is ignored if the request is over.
+    /// A part of a peer's report has arrived. It is ignored if the check has ended.
     func onReport(_ part: CheckReport, from link: OutgoingLink) throws(LinkError) {
         guard let gathering = self.gatherings[part.request] else { return }
         try gathering.onPart(self.withoutPromotedReplicas(part), from: link.name, epoch: link.epoch)

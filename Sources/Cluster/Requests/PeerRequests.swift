@@ -5,9 +5,10 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class PeerRequests: LinkRequestHandler {
-    /// How long a node is waited for that has not answered lately, so that one sick node does not make everything slow.
+    /// How long to wait for a peer that missed the last request, so that one faulty node does not slow down every
+    /// request.
     private static let patienceWithSilent = TimeAmount.milliseconds(50)
-    /// How many questions of one peer are answered at a time.
+    /// How many requests from one peer are handled at a time.
     private static let questionsMax: Int = 16
 
     unowned let hub: LinkHub
@@ -32,7 +33,7 @@ final class PeerRequests: LinkRequestHandler {
         self.failover = failover
     }
 
-    /// - Parameter names: whom to ask; nil for all members.
+    /// - Parameter names: the nodes to ask; nil for all members.
     /// - Parameter isPatient: whether the full timeout also applies to peers that missed the last request.
     func ask(
         _ question: ByteBuffer,
@@ -50,7 +51,7 @@ final class PeerRequests: LinkRequestHandler {
         }
         self.questions[number] = asked
         if isPatient { self.patientQuestions.insert(number) }
-        // If a link fails meanwhile, its peer counts as silent.
+        // If a link fails meanwhile, its peer counts as unresponsive.
         for peer in self.hub.peers.values where names?.contains(peer.name) ?? !self.failover.isStandIn(peer.name) {
             guard peer.outgoing.phase == .up else {
                 asked.onNotAsked(peer.name, .unlinked)
@@ -77,7 +78,7 @@ final class PeerRequests: LinkRequestHandler {
     }
 
     func onStopping() {
-        // What answers others refers to this node, which would never be freed.
+        // The handler refers to this node, so break the reference cycle.
         self.answerer = nil
         self.linkObservers = []
         for number in Array(self.questions.keys) { self.finish(number) }
@@ -96,14 +97,14 @@ final class PeerRequests: LinkRequestHandler {
         question.finish()
     }
 
-    /// A part of a peer's answer has come. It is ignored if nobody waits any more.
+    /// A part of a peer's response has arrived. It is ignored if the request has ended.
     func onAnswer(_ part: ByteBuffer, isLast: Bool, to number: UInt64, from name: String) throws(LinkError) {
         self.silentPeers.remove(name)
         try self.questions[number]?.onPart(part, isLast: isLast, from: name)
         self.finishIfAnswered(number)
     }
 
-    /// Answers in parts, between which other frames may come. A peer that asks too much at a time gets no answer.
+    /// Responds in parts, which other frames may separate. Requests beyond `questionsMax` get no response.
     func onQuestion(_ question: ByteBuffer, _ number: UInt64, on link: IncomingLink) {
         guard let answerer = self.answerer, link.openQuestions < Self.questionsMax else { return }
         link.openQuestions += 1

@@ -10,7 +10,7 @@ package import NIOCore
 /// 1. It waits for the subscription tables of all members, and publishes the wills (`StandIn.serve`).
 /// 2. It waits until its peers have acknowledged the wills, and then sends them `barrier`.
 /// 3. Each peer responds with `barrierPassed` when its migrating sessions have the wills too
-/// (`TakeoverCore+barriers.swift`).
+///    (`TakeoverCore+barriers.swift`).
 /// 4. If a session had to wait for a backlog, it may have migrated again, so the barrier is repeated.
 ///
 /// Steps 2 to 4 are one *round*, which ends after `roundTimeMax` in any case.

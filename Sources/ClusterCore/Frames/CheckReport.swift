@@ -1,17 +1,17 @@
 import NIOCore
 
-/// A node's report on everything that it shares with others, to be compared over the whole cluster.
+/// A node's report on all state that it shares with other nodes, for comparison across the cluster.
 ///
-/// A report on many peers comes in parts. Each part has some of the peers, and all the rest of the report.
+/// A report on many peers is sent in parts. Each part has some of the peers, and repeats all other fields.
 package struct CheckReport: Hashable, Sendable {
-    /// What the node has of one peer.
+    /// The reporting node's view of one peer.
     package struct Peer: Hashable, Sendable {
         package var name: String
         package var epoch: UInt64
-        /// Whether the node's link to the peer is open, and the peer's to the node.
+        /// Whether the link to the peer is open, and whether the link from the peer is.
         package var isOutgoingUp: Bool
         package var isIncomingUp: Bool
-        /// Why the link to the peer is not open, in words; empty if it is open or the reason is not known.
+        /// Why the link to the peer is down; empty if it is open or the reason is unknown.
         package var reason: String
         /// The replica of the peer's table.
         package var table: TableState
@@ -33,10 +33,10 @@ package struct CheckReport: Hashable, Sendable {
         }
     }
 
-    /// How many peers one part has, so that it stays within the longest frame that a called node may send.
+    /// The number of peers in one part, which keeps it within the acceptor's frame limit.
     static let peersInPart = 64
-    /// How many of the latest states of its table a node reports. The table changes while others are asked, so a
-    /// replica that is a moment behind is compared with the state it should equal.
+    /// How many recent states of its table a node reports. The table changes while other nodes are asked, so a replica
+    /// that lags slightly is compared with the state that it should equal.
     static let statesMax = 256
     static let reasonBytesMax = 256
     /// The size of an unused field that link version 3 requires.
@@ -48,7 +48,7 @@ package struct CheckReport: Hashable, Sendable {
     /// The number of retained messages, and the digests of their buckets.
     package var retainedCount: UInt64
     package var retainedDigests: [UInt64]
-    /// The latest states of the node's own table, the present one last.
+    /// The latest states of the node's own table, ending with the current one.
     package var states: [TableState]
     package var peers: [Peer]
     /// The node's wall clock.
@@ -76,7 +76,7 @@ package struct CheckReport: Hashable, Sendable {
         self.peers = peers
     }
 
-    /// The report cut into parts of one frame each.
+    /// The report, split into parts of one frame each.
     package var parts: [CheckReport] {
         let starts = stride(from: 0, to: max(1, self.peers.count), by: Self.peersInPart)
         return starts.map { start in
@@ -158,7 +158,7 @@ extension CheckReport {
         self.lacksZones = replication & 2 == 2
         self.missingReplicas = try reader.linkInteger()
         self.unsafeBacklog = try reader.linkInteger()
-        // A later release may say more.
+        // Ignore fields that a later release may add.
         _ = reader.rest()
     }
 

@@ -1,4 +1,4 @@
-/// Why a bridge link was refused or given up.
+/// Why a cluster link was refused or closed.
 ///
 /// One type for everything a peer can do wrong, so that every link that ends is logged and counted alike.
 package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
@@ -8,27 +8,27 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
         case malformed
         /// A length above the limit, refused before anything was allocated for it.
         case tooLarge
-        /// A frame that is legal, but not at this point of the conversation.
+        /// A valid frame that is not allowed at this point of the protocol.
         case unexpectedFrame
-        /// The first bytes are not a hello: no node is calling.
+        /// The first bytes are not a hello, so the initiator is not a Dunlin node.
         case notALink
         /// The peer answered the hello with a refusal.
         case refused
         /// The two ends have no version of the protocol in common.
         case version
-        /// One end did not prove to the other that it belongs to the cluster.
+        /// One end failed to authenticate as a member of the cluster.
         case handshake
-        /// Sequence numbers that the other end cannot have.
+        /// The two ends disagree about sequence numbers.
         case sequence
-        /// The compressed stream cannot be decoded, or goes beyond its limits.
+        /// The compressed stream cannot be decoded, or exceeds its limits.
         case compression
-        /// Nothing was heard from the peer for too long.
+        /// The peer has been unresponsive for too long.
         case silence
-        /// This node has no cluster key, and was called from a public address.
+        /// This node has no link credentials, and the connection came from a public address.
         case strangerAddress
-        /// Too many open connections whose openers have not said who they are.
+        /// Too many unauthenticated connections are open.
         case tooManyStrangers
-        /// The peer said goodbye.
+        /// The peer has closed the link gracefully.
         case goodbye
     }
 
@@ -44,6 +44,6 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 extension LinkHelloAnswer.Verdict {
-    /// The failure that a refusal stands for.
+    /// The error code for this refusal.
     package var failure: LinkError.Code { self == .noCommonVersion ? .version : .refused }
 }

@@ -60,8 +60,7 @@ extension LinkFrame {
         }
     }
 
-    /// Appends what comes before the records of a publish frame or the body of a control frame. So these need not be
-    /// copied.
+    /// Appends the header of a publish or control frame, so that its records or body need not be copied.
     package static func encodePublishHeader(_ batch: RecordBatch, into buffer: inout ByteBuffer) {
         guard !batch.isControl else {
             buffer.writeLinkInteger(UInt64(1 + batch.records.readableBytes))
@@ -198,7 +197,7 @@ extension LinkFrame {
             if let via = hello.via { self.encode(name: via, into: &body) }
             return
         }
-        // An opener that carries its own link has a direct one.
+        // For a direct link, the relay field has the initiator's own name.
         self.encode(name: hello.via ?? hello.origin, into: &body)
         let successor = hello.successor ?? LinkHello.Successor(epoch: 0, batch: 0)
         body.writeInteger(successor.epoch)
@@ -238,6 +237,6 @@ extension LinkFrame {
         }
     }
 
-    /// Stands in place of the QoS if nobody subscribes to the filter any more.
+    /// The `interest` byte of a filter that has no subscribers any more.
     static let removed: UInt8 = 0xFF
 }

@@ -46,16 +46,16 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     package static let skippableFrom: UInt8 = 128
 }
 
-/// Message records back to back, each after its length. They leave one broker and enter the other in this form.
+/// Consecutive message records, each preceded by its length. They pass from one broker to the other in this form.
 package struct RecordBatch: Hashable, Sendable {
-    /// All records.
+    /// The number of records.
     package var count: Int
-    /// Records of QoS 1 and 2. Each takes a sequence number.
+    /// The number of QoS 1 and 2 records. Each takes a sequence number.
     package var sequenced: Int
     package var records: ByteBuffer
     /// The batch is the body of a control frame instead of records. It takes one sequence number.
     package var isControl = false
-    /// A control message that still counts if the peer is declared dead before it arrives, and comes back.
+    /// A control message that remains valid if the peer is declared dead before it arrives, and then returns.
     package var isLasting = false
 
     package init(count: Int, sequenced: Int, records: ByteBuffer) {
@@ -64,7 +64,7 @@ package struct RecordBatch: Hashable, Sendable {
         self.records = records
     }
 
-    /// Replaces a control message that no longer counts, so that its sequence number stays taken.
+    /// The placeholder for a control message that is no longer valid. It still takes its sequence number.
     package static let voidControl = ByteBuffer(bytes: [0])
 
     package init(control body: ByteBuffer, isLasting: Bool = false) {
@@ -76,14 +76,14 @@ package struct RecordBatch: Hashable, Sendable {
 
 /// One change of a node's table of subscriptions, or one entry of a snapshot of it.
 package struct TableChange: Hashable, Sendable {
-    /// Set if a subscriber's session outlives its connection.
+    /// Set if a subscriber has a persistent session.
     package static let keptBit: UInt8 = 4
 
     package var filter: [UInt8]
-    /// The highest QoS of the subscriptions, with `keptBit` if a session with one at QoS 1 or 2 outlives its
-    /// connection; `nil` if nobody subscribes any more.
+    /// The highest QoS of the subscriptions, with `keptBit` if a persistent session subscribes at QoS 1 or 2; `nil` if
+    /// the filter has no subscribers any more.
     package var interest: UInt8?
-    /// For a share group: twice the number of connected members, plus one if there are others, whose sessions wait.
+    /// For a share group: twice the number of connected members, plus one if it has offline members.
     package var members: UInt32
 
     /// A bound on the members that a node can report.
@@ -101,14 +101,14 @@ package struct TableChange: Hashable, Sendable {
     }
 }
 
-/// The opener's state, sent at least every second, in order with everything else.
+/// The initiator's state. It is sent at least once a second, in order with all other frames.
 package struct LinkHeartbeat: Hashable, Sendable {
     /// The last sequence number sent on this link.
     package var sequence: UInt64
-    /// The number of changes of the opener's table since its start, and the table's digest.
+    /// The number of changes to the initiator's table since it started, and the table's digest.
     package var tableSequence: UInt64
     package var tableDigest: UInt64
-    /// The XOR of the digests of the opener's retained buckets.
+    /// The XOR of the digests of the initiator's retained buckets.
     package var retainedDigest: UInt64
 
     package init(sequence: UInt64, tableSequence: UInt64, tableDigest: UInt64, retainedDigest: UInt64) {
@@ -119,7 +119,7 @@ package struct LinkHeartbeat: Hashable, Sendable {
     }
 }
 
-/// Why a side ends a link on purpose.
+/// Why one end closes a link deliberately.
 package enum LinkGoodbye: UInt8, Hashable, Sendable {
     case stopping = 0
     case superseded = 1
@@ -128,7 +128,7 @@ package enum LinkGoodbye: UInt8, Hashable, Sendable {
 
 /// Everything that travels on a link. `docs/internals/link-protocol.md` describes every byte.
 package enum LinkFrame: Hashable, Sendable {
-    // From the opener.
+    // From the initiator.
     case hello(LinkHello)
     case position(nextSequence: UInt64)
     case publish(RecordBatch)
@@ -139,11 +139,11 @@ package enum LinkFrame: Hashable, Sendable {
     case snapshotEnd(digest: UInt64)
     case retainedRecords(RecordBatch, isLast: Bool)
     case heartbeat(LinkHeartbeat)
-    /// The opener's clocks.
+    /// The initiator's clocks.
     case clocks(LinkClocks)
     /// Client connections that the initiator knows of. They precede every message that those connections publish.
     case connections(ConnectionPage)
-    /// A message about a session that moves. It is numbered and kept until it is acknowledged, like a message of QoS 1.
+    /// A message about a migration or failover. Like a QoS 1 message, it is numbered and kept until it is acknowledged.
     case control(ByteBuffer)
     /// The filters of the initiator's slow and full subscribers. They replace those sent earlier on this connection.
     case backpressure([PressuredFilter])
@@ -159,24 +159,25 @@ package enum LinkFrame: Hashable, Sendable {
     case retiredDirectories([RetiredDirectory])
     case membership(MembershipMessage)
     case checkRequest(UInt64)
-    /// What people want to know of the called node.
+    /// An administrative request to the acceptor.
     case question(number: UInt64, ByteBuffer)
-    /// What the opener's storage has written. Only on a connection for copies.
+    /// A batch or page of the initiator's storage. Only on a replication connection.
     case copy(BatchCopy)
-    // From the called node, on the same connection.
+    // From the acceptor, on the same connection.
     case helloAnswer(LinkHelloAnswer)
     case acknowledgement(sequence: UInt64, tableSequence: UInt64)
-    /// Up to here it has the messages, though its backup may not. As the opener keeps them too, publishers need not wait.
+    /// The acceptor has the messages up to here, though its replica may not. The initiator still has them too, so
+    /// publishers need not wait.
     case held(sequence: UInt64)
     /// The retained messages up to here are in its storage, but the acknowledgement is waiting for its replica.
     case written(sequence: UInt64)
     case snapshotRequest
     case retainedRequest(digests: [UInt64])
     case checkReport(CheckReport)
-    /// A part of the answer to a question.
+    /// A part of the response to an administrative request.
     case answer(number: UInt64, isLast: Bool, ByteBuffer)
     case copied(CopyAnswer)
-    // Instead of a hello: a call to a member that is to carry the link to another one, and its answer.
+    // Instead of a hello: a request to relay the link to another member, and its response.
     case relay(RelayCall)
     case relayAnswer(RelayVerdict)
     // From either.

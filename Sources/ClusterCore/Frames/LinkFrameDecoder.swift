@@ -2,14 +2,14 @@ import DunlinClusterTypes
 package import NIOCore
 import Protocol
 
-/// Reads frames from a stream of bytes, however it is cut.
+/// Reads frames from a stream of bytes, which may be split at any point.
 ///
 /// A frame's length is checked before its body is waited for. Memory is allocated only for bytes that have arrived,
 /// never for what a length or count claims.
 package struct LinkFrameDecoder: Sendable {
     /// The longest frame accepted, in bytes after its length. It is small before the hello.
     package var frameBytesMax: Int
-    /// Bytes that are not read as frames yet. The decompressor writes straight into it.
+    /// Bytes that have not been decoded yet. The decompressor writes directly into this buffer.
     package var buffer = ByteBuffer()
 
     package init(frameBytesMax: Int) {
@@ -37,8 +37,8 @@ package struct LinkFrameDecoder: Sendable {
         return span.byteCount - start >= Int(length) ? Int(length) : nil
     }
 
-    /// Whether the bytes so far can begin a hello or a call to a relay. If not, a stranger's connection is closed at
-    /// once.
+    /// Whether the bytes so far can begin a hello or a relay request. If not, the unauthenticated connection is closed
+    /// at once.
     package func canBeHello() throws(LinkError) -> Bool {
         let span = self.buffer.readableBytesSpan
         var offset = 0

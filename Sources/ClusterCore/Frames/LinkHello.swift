@@ -5,10 +5,10 @@ package enum LinkProtocol {
     /// The oldest and newest protocol version this release speaks.
     package static let versionMin: UInt8 = 3
     package static let versionMax: UInt8 = 4
-    /// What a connection is for: messages, or copies of what its opener stores.
+    /// The purpose of a connection: messages, or replication of the initiator's storage.
     package static let messageLane: UInt8 = 0
     package static let copyLane: UInt8 = 1
-    /// The longest hello or answer, and so the most that a stranger can make this node hold.
+    /// The size limit of a hello or its response. It bounds the memory that an unauthenticated peer can use.
     package static let helloBytesMax = 2_048
     /// How much longer than its records a frame may be.
     package static let frameOverheadBytes = 64
@@ -18,42 +18,42 @@ package enum LinkProtocol {
     package static let retainedBuckets = 256
 }
 
-/// The compression of everything the opener sends after its hello.
+/// The compression of everything that the initiator sends after its hello.
 package enum LinkCompression: UInt8, Hashable, Sendable {
     case none = 0
     case zstd = 1
 }
 
-/// The first frame on a link, sent by the node that opened it.
+/// The first frame on a link, sent by its initiator.
 package struct LinkHello: Hashable, Sendable {
     package var versionMin: UInt8
     package var versionMax: UInt8
-    /// A set of bits. Bit 0: the opener can send zstd.
+    /// A bit set. Bit 0: the initiator can send zstd.
     package var compressionOffered: UInt8
     /// `messageLane` or `copyLane`.
     package var lane: UInt8
-    /// The opener's name and boot epoch, which together say who it is.
+    /// The initiator's name and boot epoch, which together identify its process.
     package var origin: String
     package var originEpoch: UInt64
-    /// The node that the opener means to reach. Another process at the same address must not take its messages.
+    /// The process that the initiator wants to reach. Another process at the same address must not accept its messages.
     package var target: String
     package var targetEpoch: UInt64
-    /// Counts the opener's message streams to this target. Each new stream begins at sequence 1.
+    /// Numbers the initiator's message streams to this target. Each new stream begins at sequence 1.
     package var stream: UInt64
-    /// The member that carries the link, if the opener cannot reach the target; nil for a direct link.
+    /// The member that relays the link, if the initiator cannot reach the target; nil for a direct link.
     package var via: String?
-    /// What became of an earlier process of the target; nil if its sessions were not taken over.
+    /// The failover of an earlier process of the target; nil if no node has adopted its sessions.
     package var successor: Successor?
-    /// How many members the opener has links to, besides the target; 0 if it does not say.
+    /// How many members the initiator has links to, besides the target; 0 if it does not report that.
     package var linkedCount: UInt16
 
-    /// Another node has opened its copy of what the target had stored.
+    /// The record of a failover: another node has promoted its replica of the target.
     package struct Successor: Codable, Hashable, Sendable {
-        /// The target's boot epoch then.
+        /// The boot epoch of the process that failed.
         package var epoch: UInt64
-        /// The last batch in the copy.
+        /// The last batch in the replica.
         package var batch: UInt64
-        /// The copy may lack what was acknowledged last.
+        /// The replica may lack the last acknowledged changes.
         package var isOld: Bool
 
         package init(epoch: UInt64, batch: UInt64, isOld: Bool = false) {
@@ -101,22 +101,22 @@ package struct LinkHello: Hashable, Sendable {
     }
 }
 
-/// The answer to a hello. The opener must wait for it before it sends anything else.
+/// The response to a hello. The initiator must wait for it before it sends anything else.
 package struct LinkHelloAnswer: Hashable, Sendable {
-    /// Whether the called node accepts the link, and if not, why.
+    /// Whether the acceptor accepts the link, and if not, why.
     package enum Verdict: UInt8, Hashable, Sendable {
         case accepted = 0
         /// No protocol version in common.
         case noCommonVersion = 1
-        /// The called node has not heard of the opener yet, or not of this boot epoch: try again.
+        /// The acceptor does not know the initiator or this boot epoch yet. The initiator should retry.
         case unknownMember = 2
-        /// The called node knows a later boot epoch of the opener: this one is over.
+        /// The acceptor knows a later boot epoch of the initiator.
         case staleOrigin = 3
-        /// The called node has another name or boot epoch than the one called.
+        /// The acceptor's name or boot epoch differs from the expected one.
         case wrongTarget = 4
         /// A lane or stream number out of range.
         case wrongStream = 5
-        /// The called node is going away.
+        /// The acceptor is stopping.
         case stopping = 6
         /// The initiator's data directory was replaced or forgotten.
         case retiredData = 7
@@ -126,14 +126,14 @@ package struct LinkHelloAnswer: Hashable, Sendable {
     /// The version that both will use; 0 in a refusal.
     package var version: UInt8
     package var compression: LinkCompression
-    /// The called node's name and boot epoch. A refusal has them too: they prove that the node was restarted.
+    /// The acceptor's name and boot epoch. A refusal has them too, because they can prove that the node has restarted.
     package var name: String
     package var epoch: UInt64
-    /// The last sequence number of the stream that the called node has. The opener need not send up to it again.
+    /// The acceptor has the stream up to this sequence number, so the initiator need not retransmit that part.
     package var sequence: UInt64
-    /// The last change of the opener's table that the called node has; 0 for none.
+    /// The last change of the initiator's table that the acceptor has; 0 for none.
     package var tableSequence: UInt64
-    /// The longest frame the called node accepts, in bytes.
+    /// The longest frame that the acceptor allows, in bytes.
     package var frameBytesMax: UInt32
     /// The serial of the last `connections` frame that the acceptor has received from this process; 0 for none.
     package var connectionSerial: UInt64

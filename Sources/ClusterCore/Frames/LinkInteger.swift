@@ -114,14 +114,14 @@ struct BodyReader {
         return name
     }
 
-    /// All that is left, without copying.
+    /// All remaining bytes, without copying.
     mutating func rest() -> ByteBuffer {
         let rest = self.buffer
         self.buffer.moveReaderIndex(to: self.buffer.writerIndex)
         return rest
     }
 
-    /// All that is left, which is not nothing.
+    /// All remaining bytes, of which there must be at least one.
     mutating func line() throws(LinkError) -> ByteBuffer {
         guard self.remaining > 0 else { throw Self.short }
         return self.rest()

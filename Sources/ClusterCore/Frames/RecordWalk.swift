@@ -32,7 +32,7 @@ enum RecordWalk {
         return Step(end: start + Int(length), flags: flags)
     }
 
-    /// A record, with its length, that names no share group and so is for nobody.
+    /// A placeholder record, with its length. Its list of share groups is empty, so it is delivered to no subscriber.
     static func recordForNobody(qos: UInt8) -> [UInt8] {
         [10, RecordFlags.groups | qos, 5, 0, 0, 0, 0, 0, 0, 1, UInt8(ascii: "-")]
     }

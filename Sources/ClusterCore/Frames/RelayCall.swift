@@ -1,6 +1,6 @@
 import NIOCore
 
-/// A request to carry a link. A node sends it to a member that it can reach, and names one that it cannot.
+/// A request to relay a link. A node sends it to a member that it can reach, and names one that it cannot.
 ///
 /// The relay connects to that member directly and never asks a third node, so a link has at most one relay.
 package struct RelayCall: Hashable, Sendable {
@@ -17,17 +17,17 @@ package struct RelayCall: Hashable, Sendable {
     }
 }
 
-/// The relay's answer.
+/// The relay's response.
 package enum RelayVerdict: UInt8, Hashable, Sendable {
-    /// It has reached the target. From here on, it passes on every byte.
+    /// The relay has reached the target, and forwards all further bytes.
     case accepted = 0
-    /// It does not know the opener, or knows it with another boot epoch.
+    /// The relay does not know the initiator, or knows it with another boot epoch.
     case unknownMember = 1
-    /// It has no direct link to the target.
+    /// The relay has no direct link to the target.
     case noLink = 2
-    /// It carries as many links as it may.
+    /// The relay has reached its limit of relayed links.
     case tooMany = 3
-    /// It is going away.
+    /// The relay is stopping.
     case stopping = 4
 }
 

@@ -2,7 +2,7 @@
 ///
 /// A value without I/O or clock.
 package struct AbsentPeerState: Hashable, Sendable {
-    /// Who else has the messages of the backlog.
+    /// Which other nodes have the messages of the backlog.
     package enum Phase: Hashable, Sendable {
         /// No other node has them.
         case collecting

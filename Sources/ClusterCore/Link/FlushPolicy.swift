@@ -3,8 +3,8 @@ package import NIOCore
 /// Decides when collected messages are sent: at once if the link was idle, otherwise after enough messages or a short
 /// delay.
 ///
-/// So a single message does not wait, and messages in quick succession share a frame, a compression flush and a write.
-/// With sixteen to a flush, a telemetry publish costs 25 bytes instead of 44, and half the processor time.
+/// A single message thus does not wait, and messages in quick succession share a frame, a compression flush and a
+/// write. With sixteen messages per flush, a telemetry publish costs 25 bytes instead of 44, and half the CPU time.
 package struct FlushPolicy: Hashable, Sendable {
     package enum Decision: Hashable, Sendable {
         case now

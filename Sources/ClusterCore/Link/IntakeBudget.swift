@@ -1,9 +1,10 @@
 import DunlinClusterTypes
 import NIOCore
 
-/// How much an incoming link takes in during one turn. The clients of its event loop wait meanwhile.
+/// Limits how much an incoming link processes in one turn, because the clients of its event loop wait meanwhile.
 ///
-/// Bytes alone are no measure: tables, retained messages and lists of sessions have short entries, and each is looked up.
+/// A limit in bytes is not enough: tables, retained messages and session lists have short entries, and each needs a
+/// lookup.
 package struct IntakeBudget {
     private static let bytesMax = 4 << 20
     private static let tableEntriesMax = 2_048

@@ -2,19 +2,19 @@ package import NIOCore
 
 /// Decides when to connect to a peer, and whether a failure proves that the peer's process is dead.
 ///
-/// A broken link is opened again at once. If that fails, the next attempt follows after 50 ms, then after twice as long
-/// each time, up to half a second, with jitter. That goes on for as long as the member is alive. Time and randomness
-/// are passed in. Links that keep breaking right after their hello back off in the same way.
+/// A broken link is reopened at once. If that fails, the delay starts at 50 ms and doubles up to half a second, with
+/// jitter. Attempts continue as long as the member is alive. Links that keep breaking right after their hello back off
+/// in the same way. The caller supplies time and randomness.
 package struct LinkConnector: Hashable, Sendable {
     /// How an attempt or a connection ended.
     package enum Ending: Hashable, Sendable {
-        /// Nobody listens at the address: the host answers, the process does not.
+        /// The host has refused the connection, so no process listens on the port.
         case connectionRefused
         /// The peer's address answered with the peer's name and another boot epoch: the process has been replaced.
         case reborn
-        /// The peer said that it stops. That proves no death: Gossip tells whether it has left.
+        /// The peer has announced that it is stopping. That is no proof of death; gossip reports whether it has left.
         case goodbye
-        /// Anything else: a timeout, a reset, silence, a refusal of the hello.
+        /// Anything else: a timeout, a reset, an unresponsive peer or a refused hello.
         case other
     }
 
@@ -22,7 +22,7 @@ package struct LinkConnector: Hashable, Sendable {
     package struct Instruction: Hashable, Sendable {
         /// How long to wait before connecting.
         package var retryAfter: TimeAmount
-        /// Whether the peer's process is proven dead, and not merely silent.
+        /// Whether the peer's process is proven dead, and not merely unreachable.
         package var isProofOfDeath: Bool
     }
 
@@ -33,19 +33,19 @@ package struct LinkConnector: Hashable, Sendable {
     private static let briefTime: TimeAmount = .milliseconds(500)
 
     private var failures = 0
-    /// The number of consecutive links that have not.
+    /// The number of consecutive links that have ended sooner.
     private var briefLinks: Int = 0
     private var upSince: NIODeadline?
-    /// Whether this process of the peer has accepted a direct link and not said goodbye. Only then does a refused
-    /// connection prove its death. Otherwise its listener may not be open yet.
+    /// Whether this process of the peer has accepted a direct link and not closed it gracefully. Only then does a
+    /// refused connection prove its death. Otherwise its listener may not be open yet.
     private var wasUp = false
 
     package init() {}
 
     /// The hello was accepted.
     ///
-    /// - Parameter isDirect: whether no relay is between. Only after a direct link does a refused direct connection
-    ///   prove anything.
+    /// - Parameter isDirect: whether the link has no relay. A refused connection proves something only after a direct
+    ///   link.
     package mutating func onUp(isDirect: Bool, now: NIODeadline) {
         self.upSince = now
         self.failures = 0
@@ -78,7 +78,7 @@ package struct LinkConnector: Hashable, Sendable {
         self.failures += 1
         let steps = min(max(0, self.failures - 2), 5)
         let backoff = min(Self.backoffMin.nanoseconds << Int64(steps), Self.backoffMax.nanoseconds)
-        // Half of the delay is random, so that peers which lost a node together do not come back together.
+        // Half of the delay is random, so that peers that lost a node together do not all reconnect at once.
         let jittered = backoff / 2 + Int64.random(in: 0...(backoff / 2), using: &generator)
         return Instruction(retryAfter: .nanoseconds(jittered), isProofOfDeath: isProof)
     }

@@ -1,26 +1,27 @@
-/// The receiving end of a peer's message stream: takes in each numbered record once, however often the connection
-/// breaks.
+/// The receiving end of a peer's message stream. It accepts each numbered record once, however often the connection
+/// breaks. `LinkSender` describes the sequencing.
 ///
-/// It outlives connections. There is one for each name and boot epoch of a peer. If the peer has to forget its queue,
-/// it begins a new stream with a higher number, and the sequence starts over.
+/// It outlives connections. There is one for each name and boot epoch of a peer. If the peer must discard or renumber
+/// its queue, it starts a new stream with a higher number, and the sequence starts again at 1.
 package struct LinkReceiver: Hashable, Sendable {
     /// What to do with a batch.
     package enum Decision: Hashable, Sendable {
         case take
-        /// It was taken in on an earlier connection.
+        /// The batch was already processed on an earlier connection.
         case drop
     }
 
     package private(set) var stream: UInt64 = 0
-    /// The last sequence number taken in of this stream.
+    /// The last sequence number of this stream that has been processed.
     package private(set) var highest: UInt64 = 0
     /// The number of the next record on this connection; `nil` until the peer has sent its position.
     private var next: UInt64?
     /// The sequence number in the answer to this connection's hello.
     private var answered: UInt64 = 0
-    /// Set after a restart of this node. It may have taken in more than `highest`, as not every message is stored.
+    /// Set after a restart of this node. It may have processed more than `highest`, because not every message is
+    /// stored.
     private var isRestored = false
-    /// The first sequence numbers of batches that are taken in and not stored yet.
+    /// The first sequence numbers of the batches that are processed and not stored yet.
     private var unstored: [UInt64] = []
 
     /// The two ends disagree about the stream's sequence numbers, so only a new stream is accepted.
@@ -37,7 +38,7 @@ package struct LinkReceiver: Hashable, Sendable {
 
     /// A connection begins.
     ///
-    /// - Returns: the last sequence number that need not come again, or `nil` if the stream is old or broken.
+    /// - Returns: the last sequence number that need not be retransmitted, or `nil` if the stream is old or broken.
     package mutating func onHello(stream: UInt64) -> UInt64? {
         guard stream >= self.stream, stream > 0, stream > self.stream || !self.isBroken else { return nil }
         if stream > self.stream {
@@ -58,11 +59,11 @@ package struct LinkReceiver: Hashable, Sendable {
 
     private var stored: UInt64 { self.unstored.first.map { $0 - 1 } ?? self.highest }
 
-    /// Up to where the peer may forget its messages. Never beyond what was sent on this connection or stated in the
-    /// answer to its hello; the rest is resent.
+    /// The sequence number up to which the peer may discard its messages. It never exceeds what was sent on this
+    /// connection or reported in the response to its hello, because the remainder is being retransmitted.
     package var acknowledgeable: UInt64 { min(self.stored, self.next.map { $0 - 1 } ?? self.answered) }
 
-    /// Up to where messages are taken in, stored or not.
+    /// The sequence number up to which messages are processed, whether stored or not.
     package var held: UInt64 { min(self.highest, self.next.map { $0 - 1 } ?? self.answered) }
 
     /// Some messages of the latest batch are still to be stored.
@@ -78,10 +79,10 @@ package struct LinkReceiver: Hashable, Sendable {
         self.unstored.removeAll { $0 <= first }
     }
 
-    /// The peer says which sequence number it continues with.
+    /// The peer announces the sequence number with which it continues.
     package mutating func onPosition(nextSequence: UInt64) throws(LinkError) {
         guard self.next == nil, nextSequence > 0 else { throw LinkError(.sequence, "duplicate position frame") }
-        // For a stream that this node does not know, any position is fine: this node has forgotten what came before.
+        // Any position is valid in a stream that this node does not know, because it has forgotten what came before.
         guard nextSequence <= self.highest + 1 || self.highest == 0 || self.isRestored else {
             throw LinkError(
                 .sequence,
@@ -94,7 +95,7 @@ package struct LinkReceiver: Hashable, Sendable {
         self.isRestored = false
     }
 
-    /// A batch with `count` numbered records has come.
+    /// A batch with `count` numbered records has arrived.
     package mutating func onBatch(sequenced count: Int) throws(LinkError) -> Decision {
         guard let first = self.next else {
             throw LinkError(.unexpectedFrame, "batch received before the position frame")
@@ -108,7 +109,7 @@ package struct LinkReceiver: Hashable, Sendable {
         return .take
     }
 
-    /// The peer states its last sequence number. Both ends must have counted alike.
+    /// The peer reports its last sequence number, which must equal this node's count.
     package func onHeartbeat(sequence: UInt64) throws(LinkError) {
         guard let next = self.next, sequence == next - 1 else {
             throw LinkError(

@@ -3,20 +3,50 @@ package import NIOCore
 
 /// The sending end of a message stream: the messages for one peer that are queued, or sent and not acknowledged.
 ///
-/// Records of QoS 1 and 2 are numbered in order and kept until the peer has acknowledged them. After a reconnect they
-/// are sent again, in the same order and the same batches. Records of QoS 0 have no number and are forgotten once sent.
-/// All are in one queue, so that a publisher's messages keep their order whatever their QoS.
+/// A TCP connection can break at any byte, and neither end knows how much the other has processed. A *stream* therefore
+/// outlives its connections. The *initiator* of a link has a `LinkSender`, and the *acceptor* a `LinkReceiver`. Each
+/// QoS 1 or 2 record and each control message takes the stream's next *sequence number*. The numbers are not
+/// transmitted, which saves about four bytes per unbatched message. Instead, both ends count, and each heartbeat
+/// verifies the count. QoS 0 records have no number, and are forgotten once sent. All share one queue, so a publisher's
+/// messages keep their order whatever their QoS.
 ///
-/// Above the high-water mark, the oldest QoS 0 is dropped, and publishers are held back until the queue is below the
-/// low-water mark. At the hard limit, new messages of QoS 1 and 2 are dropped too, and counted as lost.
+/// The invariant: the acceptor processes each sequence number once and in order, and the initiator keeps every numbered
+/// batch until it is acknowledged. A batch that has been sent is never split or joined, so the acceptor can recognize
+/// it.
+///
+/// ```text
+/// initiator                                  acceptor
+///   │── batch 1–3, batch 4–5, batch 6 ─────────▶│  processes 1–5, and stores 1–3
+///   │             ╳ the connection breaks       │
+///   │── hello, same stream ────────────────────▶│
+///   │◀──────────────────────── sequence 3 ──────│  the initiator discards 1–3
+///   │── position 4, batch 4–5, batch 6 ────────▶│  drops 4–5 as duplicates, and processes 6
+///   │◀───────────────── acknowledgement 6 ──────│  once all are stored, where that is required
+/// ```
+///
+/// Failures:
+/// - The peer is slow. Above the high-water mark, which is half of the limits, the oldest QoS 0 records are dropped,
+///   and publishers get backpressure until the queue is below a quarter. At the limits, new QoS 1 and 2 records are
+///   dropped too and counted as lost, unless the outbox bounds them.
+/// - The peer is declared dead. Its numbered batches are kept in case it returns (`onPeerAway`). Placeholders replace
+///   the control messages that are no longer valid, and the records that go to other members of share groups, so that
+///   the numbers stay the same.
+/// - The peer crashes and restarts. It reports the position that it has stored. That is exact for QoS 2, but can lag
+///   behind its acknowledgements for QoS 1. The stream resumes after the higher of the two, which can repeat QoS 1
+///   messages.
+/// - The two ends disagree about the count. The initiator renumbers its queue in a new stream (`restart`), and the
+///   acceptor refuses the old one. Nothing is lost, but unacknowledged messages may be duplicated.
+/// - The peer is given up. The queue is dropped and counted (`onPeerGone`).
+///
+/// A value without I/O or clock. `OutgoingLink` drives it.
 package struct LinkSender: Sendable {
     package struct Limits: Hashable, Sendable {
-        /// The hard bounds of what is held for one peer.
+        /// The hard limits for one peer's queue.
         package var bytesMax: Int
         package var messagesMax: Int
         /// The longest record that the peer accepts. Longer ones are dropped and counted.
         package var recordBytesMax: Int
-        /// About the size of a batch. It is bounded so that no frame occupies the link for long.
+        /// The approximate size limit of a batch, so that no frame occupies the link for long.
         package var batchBytes: Int
 
         package init(
@@ -32,14 +62,14 @@ package struct LinkSender: Sendable {
         }
     }
 
-    /// What became of messages for this peer, since the sender was made.
+    /// What has happened to the messages for this peer since the sender was created.
     package struct Counters: Hashable, Sendable {
         package var sent: UInt64 = 0
         package var resent: UInt64 = 0
         package var acknowledged: UInt64 = 0
-        /// QoS 0 that was dropped because the queue was full, or the peer gone.
+        /// QoS 0 messages that were dropped because the queue was full or the peer was gone.
         package var droppedAtMostOnce: UInt64 = 0
-        /// QoS 1 and 2 that was dropped at the hard limit, or because the peer was given up.
+        /// QoS 1 and 2 messages that were dropped at the hard limit, or because the peer was given up.
         package var lost: UInt64 = 0
         /// Records that were longer than the peer accepts.
         package var oversized: UInt64 = 0
@@ -54,7 +84,7 @@ package struct LinkSender: Sendable {
         var content: RecordBatch
         /// The value of `taken` at the end of this batch.
         var takenThrough: UInt64
-        /// How many of its records were replaced by ones for nobody.
+        /// How many of its records were replaced by placeholders.
         var nobodys = 0
 
         var bytes: Int { self.content.records.readableBytes }
@@ -66,11 +96,11 @@ package struct LinkSender: Sendable {
     /// The number of this message stream; see `LinkHello.stream`.
     package private(set) var stream: UInt64
     package private(set) var isCongested = false
-    /// The size of all that is held, sent or not.
+    /// The size of all queued and unacknowledged records.
     package private(set) var bytes = 0
     package private(set) var messages = 0
 
-    /// The number of messages that can be dropped: those in unsent batches of QoS 0 alone.
+    /// The number of messages that can be dropped: those in unsent batches that have only QoS 0.
     private var droppableMessages = 0
     private var unacknowledged: Deque<Batch> = Deque()
     private var unacknowledgedPeak: Int = 0
@@ -84,11 +114,11 @@ package struct LinkSender: Sendable {
         self.limits = limits
     }
 
-    /// How many records of QoS 1 and 2 were taken over from the broker, lost ones among them.
+    /// How many QoS 1 and 2 records the broker has passed to this sender, including lost ones.
     package private(set) var taken: UInt64 = 0
     /// How many batches with such records are held.
     private var sequencedBatches = 0
-    /// How many of those records, from the first one on, the peer has or will never get.
+    /// How many of those records, counted from the first, the peer has or will never receive.
     package private(set) var finished: UInt64 = 0
 
     /// `messages`, without the batches of claims and answers that were sent last. The peer acknowledges those late.
@@ -102,20 +132,19 @@ package struct LinkSender: Sendable {
     /// The last sequence number handed out by `next()` on this connection, for the heartbeat.
     package private(set) var lastSentSequence: UInt64 = 0
 
-    // MARK: Taking in
+    // MARK: Enqueuing
 
-    /// Takes over what the broker has collected for this peer.
+    /// Queues the records that the broker has collected for this peer.
     ///
     /// - Parameter isBounded: the caller bounds the QoS 1 and 2 records, so the hard limit does not apply to them.
-    /// - Throws: `malformed` if the bytes are not records. Nothing is taken from the first faulty one on.
+    /// - Throws: `malformed` if the bytes are not valid records. Nothing is queued from the first invalid one on.
     package mutating func enqueue(_ records: ByteBuffer, isBounded: Bool = false) throws(LinkError) {
         let span = records.readableBytesSpan
         var cut = RecordCut()
         var offset = 0
         while offset < span.byteCount {
             let step = try RecordWalk.step(span, at: offset)
-            // The queue is above the high-water mark with QoS 1 and 2 alone. A record of QoS 0 would be the first to be
-            // dropped.
+            // If QoS 1 and 2 alone exceed the high-water mark, a QoS 0 record would be the first to be dropped.
             let isUnwanted = step.qos == 0 && self.isSequencedAboveHighWater
             let isTooLong = step.end - offset > self.limits.recordBytesMax
             // In a full queue, QoS 0 gets batches of its own, which can be dropped.
@@ -162,10 +191,9 @@ package struct LinkSender: Sendable {
         self.dropAboveHighWater()
     }
 
-    /// Queues a control message. These do not count towards the limit in bytes: there are only as many as sessions that
-    /// move.
+    /// Queues a control message. These do not count towards the byte limit, because the migrating sessions bound them.
     ///
-    /// - Parameter isLasting: whether it still counts if the peer is declared dead meanwhile and comes back.
+    /// - Parameter isLasting: whether it remains valid if the peer is declared dead and then returns.
     package mutating func enqueue(control body: ByteBuffer, isLasting: Bool = false) {
         self.append(RecordBatch(control: body, isLasting: isLasting))
     }
@@ -193,7 +221,7 @@ package struct LinkSender: Sendable {
     }
 
     private static func canJoin(_ batch: Batch, _ content: RecordBatch) -> Bool {
-        // A batch that was sent must stay as it is: the receiver recognises it by its first and last number.
+        // A batch that was sent must not change, because the receiver recognizes it by its first and last number.
         !batch.wasSent && !batch.content.isControl && !content.isControl
             && (batch.content.sequenced > 0) == (content.sequenced > 0)
             && batch.bytes + content.records.readableBytes <= 64 << 10
@@ -258,10 +286,10 @@ package struct LinkSender: Sendable {
 
     // MARK: The connection
 
-    /// The peer has accepted the hello, and says what it has of this stream.
+    /// The peer has accepted the hello, and has reported its position in this stream.
     ///
     /// - Returns: the sequence number to continue with, for the position frame.
-    /// - Throws: `sequence` if the peer claims to have messages that were never sent, or half a batch.
+    /// - Throws: `sequence` if the peer reports messages that were never sent, or part of a batch.
     package mutating func onConnected(peerSequence: UInt64) throws(LinkError) -> UInt64 {
         precondition(self.unacknowledged.isEmpty, "a connection begins before the last one has ended")
         guard peerSequence < self.nextSequence else {
@@ -300,7 +328,7 @@ package struct LinkSender: Sendable {
         return batch.content
     }
 
-    /// The peer has taken in everything up to `sequence`.
+    /// The peer has acknowledged everything up to `sequence`.
     package mutating func onAcknowledged(_ sequence: UInt64) throws(LinkError) {
         while let batch = self.unacknowledged.first, batch.last <= sequence {
             _ = self.unacknowledged.popFirst(trackingPeak: &self.unacknowledgedPeak)
@@ -313,7 +341,8 @@ package struct LinkSender: Sendable {
         }
     }
 
-    /// The peer has everything up to `sequence`, and it is kept here until it is acknowledged: two nodes have it.
+    /// The peer has processed everything up to `sequence`. It stays here until it is acknowledged, so two nodes have
+    /// it.
     package mutating func onHeld(_ sequence: UInt64) {
         self.finished = max(self.finished, self.taken(through: sequence))
     }
@@ -330,9 +359,9 @@ package struct LinkSender: Sendable {
         self.unacknowledged.removeAll()
     }
 
-    /// Begins a new stream with everything that is still held, as the two ends do not agree on the sequence numbers.
+    /// Renumbers the whole queue in a new stream, because the two ends disagree about the sequence numbers.
     ///
-    /// Nothing is lost, but messages that the peer has taken in and not acknowledged come twice.
+    /// Nothing is lost, but messages that the peer has processed and not acknowledged are duplicated.
     package mutating func restart(stream: UInt64) {
         precondition(stream > self.stream, "stream \(stream) after \(self.stream)")
         self.onDisconnected()
@@ -350,8 +379,7 @@ package struct LinkSender: Sendable {
         }
     }
 
-    /// The peer is gone, and may come back, restarted or not: messages of QoS 1 and 2 that it has not acknowledged are
-    /// kept for it.
+    /// The peer is absent and may return, restarted or not. Its unacknowledged QoS 1 and 2 messages are kept.
     package mutating func onPeerAway() {
         self.onDisconnected()
         let batches: Deque<Batch> = self.unsent
@@ -359,7 +387,8 @@ package struct LinkSender: Sendable {
         for var batch in batches {
             if batch.content.sequenced > 0 {
                 if batch.content.isControl, !batch.content.isLasting {
-                    // Moves between the two nodes are given up, so only the message's number still counts.
+                    // Migrations between the two nodes are cancelled, so only the message's sequence number is still
+                    // needed.
                     batch.content = RecordBatch(control: RecordBatch.voidControl)
                 }
                 self.unsent.append(batch)
@@ -370,11 +399,11 @@ package struct LinkSender: Sendable {
         }
     }
 
-    /// Takes out records for share groups, as the peer is gone and other nodes may have members. Each is replaced by a
-    /// record for nobody, so that the sequence numbers stay the same if the peer comes back.
+    /// Removes the records for share groups, because the peer is gone and other nodes may have members. Each is
+    /// replaced by a placeholder, so that the sequence numbers stay the same if the peer returns.
     ///
-    /// Records of QoS 2 that were sent stay, unless `all` is set: the peer may have them, and nobody else must get them
-    /// too. [MQTT-4.8.2-5]
+    /// QoS 2 records that were already sent stay, unless `all` is set. The peer may have them, and then no other member
+    /// may receive them. [MQTT-4.8.2-5]
     ///
     /// - Returns: the records, each preceded by its length.
     package mutating func takeShares(
@@ -426,7 +455,7 @@ package struct LinkSender: Sendable {
         return rest
     }
 
-    /// The peer is given up, and all that is held for it is dropped.
+    /// The peer is given up, and its whole queue is dropped.
     ///
     /// - Returns: how many messages of QoS 1 and 2 are lost.
     package mutating func onPeerGone() -> Int {

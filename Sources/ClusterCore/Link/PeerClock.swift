@@ -2,7 +2,7 @@ import DunlinClusterTypes
 
 /// A node's clocks at one moment, in milliseconds since the Unix epoch.
 package struct LinkClocks: Hashable, Sendable {
-    /// The clock by which messages expire. It is never set while the node runs.
+    /// The monotonic clock by which messages expire. It is never adjusted while the node runs.
     package var steady: UInt64
     package var wall: UInt64
 
@@ -14,16 +14,16 @@ package struct LinkClocks: Hashable, Sendable {
 
 /// Estimates how far a peer's clocks differ from this node's, from the times that the peer sends.
 ///
-/// Each time is late by its way through the network, so the least difference is the best estimate. Differences from
-/// more than some minutes ago are forgotten, as clocks drift.
+/// Network delay inflates each sample, so the smallest difference is the best estimate. Samples older than a few
+/// minutes are forgotten, because clocks drift.
 package struct PeerClock: Hashable, Sendable {
-    /// Smaller differences count as none. Clocks that NTP keeps differ by that much, and nodes that leave an expiry
-    /// unchanged hold identical records.
+    /// Smaller differences count as none. Clocks that NTP synchronizes differ by that much, and nodes that leave an
+    /// expiry unchanged hold identical records.
     static let differenceMin: Int64 = 250
-    /// Taken off the difference, as even the fastest times were late by something. No message may get more time than
-    /// its publisher gave it. [MQTT-3.3.2-6]
+    /// Subtracted from the difference, because even the fastest sample was delayed. No message may get a longer
+    /// lifetime than its publisher gave it. [MQTT-3.3.2-6]
     static let delayMax: Int64 = 100
-    /// After so many times from the peer, the search for the least difference starts anew.
+    /// After this many samples, a new search for the smallest difference begins.
     static let samplesMax = 120
 
     private var least = Int64.max
@@ -45,7 +45,7 @@ package struct PeerClock: Hashable, Sendable {
         self.wallLead = Int64(clamping: peer.wall) - Int64(clamping: own.wall)
     }
 
-    /// Add it to a time of the peer's clock to get this node's.
+    /// The offset to add to a time on the peer's clock to convert it to this node's.
     package var shift: Int64 {
         let least = min(self.least, self.leastBefore)
         guard least < .max, least.magnitude >= Self.differenceMin.magnitude else { return 0 }

@@ -1,6 +1,6 @@
 package import DunlinClusterTypes
 
-/// What the `connections` frames of one peer process have said.
+/// The state of the `connections` frames received from one peer process.
 package struct PeerConnections: Sendable {
     /// This node has all entries of the peer's log up to here.
     package private(set) var serial: UInt64 = 0

@@ -1,5 +1,5 @@
-/// Chooses the member to carry a link: the first by name, then the next. So nodes that cannot reach the same member
-/// choose the same relay.
+/// Chooses the member that relays a link, in name order. Nodes that cannot reach the same member thus choose the same
+/// relay.
 package struct RelayChoice: Hashable, Sendable {
     /// How many members are asked after each failed direct attempt.
     package static let most = 3

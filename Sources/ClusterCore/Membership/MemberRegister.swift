@@ -1,7 +1,33 @@
 package import DunlinClusterTypes
 
 /// The replicated part of the member records: who belongs to the cluster, and who has left, been replaced or been
-/// forgotten. Merging is commutative, so all nodes reach the same register.
+/// forgotten.
+///
+/// Gossip soon forgets a dead member, and a new node never learns of it. A repair can take months, however, and the
+/// operator must be alerted for all that time, whichever nodes restart or join. Each node therefore stores this
+/// register, and sends it to its peers: all of it on each new link, and then its changes (`RegisterKeeper`).
+///
+/// An `Entry` records facts about a member, such as that it has left. A `FormerDirectory` records that a member has
+/// returned with another data directory, and whether the sessions in the previous one are accounted for. Whether a
+/// member is *absent* is not recorded, because that is each node's own observation (see `absences`).
+///
+/// The invariant: merging is commutative, associative and idempotent, so all nodes reach the same register without
+/// coordination. Within one *generation* of an entry, facts are only added. A node that is linked with the member
+/// withdraws them by raising the generation, and the higher generation wins.
+///
+/// For example, member C fails, and its entry stays unchanged while A and B report it as absent. A adopts its sessions
+/// and sets `isAdopted`. A new node D joins, receives the register, and sets `replacedBy` (`ReplacementChoice`). If C
+/// returns after all, the first node that links with it starts a new generation without these facts.
+///
+/// Failures:
+/// - A network partition lets both sides change an entry. In the same generation and epoch their facts are combined.
+///   Otherwise the higher generation wins, and then the higher epoch.
+/// - A merge brings in a fact about a member that is running. A node that is linked with it refutes that at the next
+///   heartbeat. A node never merges the entry for itself.
+/// - Two new nodes replace the same member. The first name in sort order wins, and the other node chooses again.
+/// - The register is full. It drops the oldest items, beginning with those that need no attention.
+///
+/// A value without I/O or clock. `MemberRecordKeeper` stores it, and `docs/internals/absent-members.md` has its format.
 package struct MemberRegister: Codable, Hashable, Sendable {
     package struct Entry: Codable, Hashable, Sendable {
         /// Rises whenever the member returns, which clears the facts below. It is 1 for a new name, and 0 for an entry
@@ -119,7 +145,7 @@ package struct MemberRegister: Codable, Hashable, Sendable {
 
     // MARK: Replication
 
-    /// Skips the entry of this node, and entries with texts that no node can have.
+    /// Skips this node's own entry, and entries with names or addresses that are too long to be valid.
     package mutating func merge(_ other: MemberRegister, ownName: String) {
         func fit(_ texts: String...) -> Bool { texts.allSatisfy { $0.utf8.count <= UInt8.max } }
         for (name, entry) in other.entries where name != ownName && fit(name, entry.address, entry.replacedBy ?? "") {

@@ -1,4 +1,4 @@
-/// The members that store sessions. It tells which of them must be waited for when they are absent.
+/// The members that store sessions. It determines for which absent members the outbox keeps messages.
 package struct MemberRoster: Hashable, Sendable {
     /// For the same process, a later case overrides an earlier one.
     package enum State: UInt8, Sendable {
@@ -42,7 +42,7 @@ package struct MemberRoster: Hashable, Sendable {
         if self.entries[node.name]?.state == .idle { self.learn(Entry(node, .released)) }
     }
 
-    /// Applies news of a member that is not linked.
+    /// Applies a report about a member that is not linked.
     package mutating func learn(_ news: Entry) {
         if let known: Entry = self.entries[news.node.name],
             (known.node.epoch, known.state.rawValue) >= (news.node.epoch, news.state.rawValue)

@@ -22,7 +22,7 @@ package struct SegmentProgress: Hashable, Sendable {
         case promotion(NodeID)
     }
 
-    /// The process that the messages are for. Its epoch selects sessions, as `Redirection.formerNode`.
+    /// The process that the messages are for. Its epoch selects the sessions, as `Redirection.formerNode` does.
     package private(set) var member: NodeID
     package private(set) var direct: Direct
     /// The messages for share groups must be given to other members.

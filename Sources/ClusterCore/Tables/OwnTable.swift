@@ -1,10 +1,38 @@
-/// This node's own table of subscriptions, of which it is the only writer.
+/// This node's subscription table, of which it is the only writer.
 ///
-/// Every change takes the next sequence number of the boot epoch. The latest changes are kept in a log of bounded
-/// length, from which each link reads what its peer lacks. If the log does not reach back far enough, the peer gets a
-/// snapshot. So nothing is queued per peer, and a peer that is away for long costs no memory.
+/// A publisher's node sends each message only to the peers that have a matching subscriber, so it must know their
+/// filters. Each node therefore keeps a *table* with one entry for each filter that its clients subscribe to, and every
+/// peer holds an exact replica of it (`PeerTable`). A single writer means that there are no conflicts to resolve.
+///
+/// Every change takes the next *sequence number* of the boot epoch, and updates the table's *digest* (`TableDigest`).
+/// The latest changes are kept in a bounded log, from which each link reads the *deltas* that its peer lacks. Nothing
+/// is queued per peer, so a peer that is absent for long costs no memory.
+///
+/// The invariant: a replica at sequence number N equals the table after its first N changes. Each heartbeat verifies
+/// that.
+///
+/// ```text
+/// this node                                  peer
+///   │◀──────── hello answer: table sequence 7 ──│
+///   │── delta: changes 8 and 9 ────────────────▶│  updates its broker's routes
+///   │◀─────── acknowledgement: table sequence 9 │  the SUBACK for change 9 can be sent
+///   │── heartbeat: sequence 9, digest ─────────▶│  compares them with its replica
+/// ```
+///
+/// A SUBACK waits for these acknowledgements (`SubscriptionBarrier`), so a message that is published on any node
+/// afterwards reaches the subscriber. `RouteObserver` collects the broker's changes into batches.
+///
+/// Failures:
+/// - The link breaks. The replica outlives the connection, and the deltas resume after its sequence number.
+/// - The log no longer has the changes that a peer lacks. The peer receives a *snapshot* of the whole table, which it
+///   collects separately and installs in one step.
+/// - The peer finds a gap or a different digest. It requests a snapshot.
+/// - This node restarts. Its table starts again in the new boot epoch. Peers keep the old routes of its persistent
+///   sessions until the new table has arrived (`LinkPeer.oldRoutes`).
+///
+/// A value without I/O or clock. `LinkFeed` reads it for each link.
 package struct OwnTable: Sendable {
-    /// What a peer lacks that has the table up to some change.
+    /// What a peer needs in order to catch up from some change.
     package enum Catching: Hashable, Sendable {
         case upToDate
         case changes(firstSequence: UInt64, [TableChange])
@@ -22,12 +50,12 @@ package struct OwnTable: Sendable {
     private let logBytesMax: Int
     /// The number of changes in this boot epoch.
     package private(set) var sequence: UInt64 = 0
-    /// The states after the latest changes, to compare with a replica that is a moment behind.
+    /// The states after the latest changes, for comparison with a replica that lags slightly.
     private var states = [TableState()]
 
     /// - Parameters:
-    ///   - logMax: how many changes of a large table are kept at least. At most it is twice as many.
-    ///   - logBytesMax: the same for the bytes of their filters. The first limit reached counts.
+    ///   - logMax: the log of a large table keeps at least this many changes, and at most twice as many.
+    ///   - logBytesMax: the same for the total size of their filters. The limit that is reached first applies.
     package init(logMax: Int = 16_384, logBytesMax: Int = 4 << 20) {
         self.logMax = logMax
         self.logBytesMax = logBytesMax
@@ -38,11 +66,11 @@ package struct OwnTable: Sendable {
     /// The whole table, for a snapshot at `sequence`.
     package var all: [TableChange] { self.entries.all }
 
-    /// The latest states, the present one last.
+    /// The latest states, ending with the current one.
     package var latestStates: [TableState] { self.states.suffix(CheckReport.statesMax) }
 
     package mutating func apply(_ changes: [TableChange]) {
-        // The first changes are all subscriptions that the broker has.
+        // The first changes are all of the broker's existing subscriptions.
         if self.sequence == 0 { self.entries.reserveCapacity(changes.count) }
         for change in changes {
             self.entries.apply(change)
@@ -56,7 +84,7 @@ package struct OwnTable: Sendable {
         if self.states.count > 2 * statesMax { self.states.removeFirst(self.states.count - statesMax) }
     }
 
-    /// Cuts the log in large steps, as each cut moves the whole array.
+    /// Truncates the log in large steps, because each truncation moves the whole array.
     private mutating func cutLog() {
         // A snapshot is cheaper than a log that is longer than the table.
         let kept: Int = min(self.logMax, max(Self.logMin, self.count))

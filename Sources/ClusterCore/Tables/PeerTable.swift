@@ -1,14 +1,14 @@
-/// The exact replica of one peer's table of subscriptions, for one boot epoch of the peer.
+/// The exact replica of one peer's subscription table, for one boot epoch of that peer. See `OwnTable`.
 ///
-/// Changes are applied in order. After a gap, or a heartbeat with another digest, the peer is asked for a snapshot.
-/// That is collected aside and replaces the replica in one step. The replica outlives connections.
+/// Changes are applied in order. After a gap, or a heartbeat with a different digest, the peer is asked for a snapshot,
+/// which is collected separately and replaces the replica in one step. The replica outlives connections.
 package struct PeerTable: Sendable {
-    /// What to do with the broker's routes, or to ask of the peer.
+    /// How to update the broker's routes, or what to request from the peer.
     package enum Outcome: Hashable, Sendable {
         case nothing
         case changed([TableChange])
         case replaced([TableChange])
-        /// The replica cannot be right: ask the peer for a snapshot.
+        /// The replica is inconsistent: request a snapshot from the peer.
         case snapshotWanted
     }
 
@@ -30,7 +30,7 @@ package struct PeerTable: Sendable {
         self.entriesMax = entriesMax
     }
 
-    /// Whether the replica is complete: no snapshot is asked for or on its way.
+    /// Whether the replica is complete: no snapshot is requested or arriving.
     package var isWhole: Bool { self.snapshot == nil && !self.isSnapshotWanted }
     package var count: Int { self.entries.count }
     package var digest: UInt64 { self.entries.digest }
@@ -42,7 +42,7 @@ package struct PeerTable: Sendable {
     /// The interest in a filter.
     package subscript(filter: [UInt8]) -> UInt8? { self.entries[filter] }
 
-    /// The connection is gone, and with it any snapshot that was asked for or on its way.
+    /// The connection has ended, and with it any snapshot that was requested or arriving.
     package mutating func onDisconnected() {
         self.snapshot = nil
         self.isSnapshotWanted = false
@@ -90,8 +90,8 @@ package struct PeerTable: Sendable {
         return .replaced(self.entries.all)
     }
 
-    /// The peer says which state its table has. All changes up to it came before on the same connection, so the replica
-    /// must be equal.
+    /// The peer reports the state of its table. All changes up to that state preceded the report on the same
+    /// connection, so the replica must equal it.
     package mutating func onHeartbeat(sequence: UInt64, digest: UInt64) -> Outcome {
         guard self.snapshot == nil, sequence != self.sequence || digest != self.digest else { return .nothing }
         return self.wantSnapshot()

@@ -1,14 +1,14 @@
 /// Decides when to ask a peer for retained messages that this node may lack, and which of them the peer then sends.
 ///
-/// Retained messages reach every node as they are published, but a node that was away has missed some. It finds out by
-/// comparing digests. A peer's heartbeat has the XOR of the digests of its 256 buckets. If that differs from this
-/// node's, this node sends all its 256 digests, and the peer sends the buckets that differ.
+/// Retained messages reach every node as they are published, but a node that was absent has missed some. It detects
+/// this by comparing digests. A peer's heartbeat carries the XOR of the digests of its 256 buckets. If that differs
+/// from this node's, this node sends its own 256 digests, and the peer returns the buckets that differ.
 ///
 /// Every message carries a stamp and the highest wins, so it does no harm to send too much or twice. The two directions
 /// are independent.
 package struct RetainedSync: Hashable, Sendable {
-    /// How many heartbeats in a row must differ before this node asks: a publish on its way makes the digests differ
-    /// for a moment.
+    /// How many consecutive heartbeats must differ before this node sends a request. A message in flight also makes the
+    /// digests differ briefly.
     package static let patience = 3
     private static let patienceMax = 60
 
@@ -19,14 +19,14 @@ package struct RetainedSync: Hashable, Sendable {
 
     package init() {}
 
-    /// Whether the digests were compared on this connection, and everything asked for has come.
+    /// Whether the digests were compared on this connection, and everything requested has arrived.
     package var isSettled: Bool { !self.isFirst && !self.isWaiting }
 
-    /// A heartbeat of the peer has come.
+    /// A heartbeat has arrived from the peer.
     ///
     /// - Parameter isSending: this node is sending the peer retained messages. The digests differ until that ends, and
     ///   a request would only fetch the same messages back.
-    /// - Returns: whether to ask for what differs.
+    /// - Returns: whether to request the buckets that differ.
     package mutating func onHeartbeat(peerDigest: UInt64, ownDigest: UInt64, isSending: Bool = false) -> Bool {
         let isFirst = self.isFirst
         self.isFirst = false
@@ -45,12 +45,12 @@ package struct RetainedSync: Hashable, Sendable {
         return true
     }
 
-    /// The last frame of an answer has arrived.
+    /// The last frame of a response has arrived.
     package mutating func onLastRecords() {
         self.isWaiting = false
     }
 
-    /// The connection is gone, and with it any answer on its way. The next connection begins with a comparison.
+    /// The connection has ended, and with it any response in flight. The next connection begins with a comparison.
     package mutating func onDisconnected() {
         self = RetainedSync()
     }

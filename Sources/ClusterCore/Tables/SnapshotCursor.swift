@@ -1,6 +1,6 @@
-/// Cuts a snapshot of this node's table into frames for one peer, made one by one as the socket takes them.
+/// Splits a snapshot of this node's table into frames for one peer. They are created as the socket accepts them.
 package struct SnapshotCursor: Sendable {
-    /// The peer takes in a frame in one step, and its clients wait meanwhile.
+    /// The peer processes a frame in one step, and its clients wait meanwhile.
     private static let bytesMax = 32 << 10
 
     private let sequence: UInt64

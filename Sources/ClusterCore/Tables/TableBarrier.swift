@@ -1,9 +1,9 @@
 package import NIOCore
 
-/// Holds back SUBACKs until all linked peers know of the subscription, so that a publish at any node is delivered from
-/// then on. The wait is bounded, so a peer that does not answer holds up nobody.
+/// Delays SUBACKs until all linked peers know of the subscription, so that any message published afterwards on any node
+/// is delivered. The wait is bounded, so an unresponsive peer cannot block subscribers.
 ///
-/// A value without IO or clock.
+/// A value without I/O or clock.
 package struct TableBarrier<Waiter> {
     private struct Entry {
         var sequence: UInt64

@@ -1,6 +1,6 @@
 /// The state of a table of subscriptions, or of a replica. Two states with the same number of changes must be equal.
 package struct TableState: Hashable, Sendable {
-    /// The number of changes since the owner's start.
+    /// The number of changes since the table's node started.
     package var sequence: UInt64
     package var count: UInt64
     package var digest: UInt64

@@ -3,17 +3,18 @@ import Logging
 import NIOCore
 import Support
 
-/// Relays, for members that are alive and cannot reach each other: this node asks others to carry its links, and
-/// carries theirs.
+/// Relaying for members that are alive and cannot reach each other. This node asks others to relay its links, and
+/// relays theirs.
 extension LinkHub {
-    /// The members that can be asked to carry a link to another one, by name: those with a direct link to this node.
+    /// The members that can be asked to relay a link to another one, sorted by name. Each has a direct link from this
+    /// node.
     func relays(for name: String) -> [OutgoingLink] {
         self.peers.values.map(\.outgoing)
             .filter { $0.name != name && $0.phase == .up && $0.via == nil }
             .sorted { $0.name < $1.name }
     }
 
-    /// A member is gone. Links that it carries, and those that this node carries for it or to it, end.
+    /// A member is gone. Ends the links that it relays, and those that this node relays from or to it.
     func endRelaying(with name: String) {
         for peer in self.peers.values where peer.outgoing.via == name {
             peer.outgoing.fail(LinkError(.silence, "relay node \(name) is unavailable"))
@@ -21,14 +22,14 @@ extension LinkHub {
         self.closeTunnels { $0.call.origin == name || $0.call.target == name }
     }
 
-    /// A member asks this node to carry its link to another. From now on the connection is no link to this node.
+    /// A member asks this node to relay its link to another. The connection becomes a tunnel.
     func relay(_ call: RelayCall, from channel: any Channel) {
         let verdict = self.judge(call)
         guard verdict == .accepted, let target = self.peers[call.target] else {
             channel.send(.relayAnswer(verdict))
             return channel.close(promise: nil)
         }
-        // An opener has only one link to each member, so it has given an earlier one up.
+        // An initiator has only one link to each member, so it has abandoned any earlier one.
         self.closeTunnels { $0.call.origin == call.origin && $0.call.target == call.target }
         let tunnel = RelayTunnel(call: call, from: channel, hub: self)
         self.tunnels[ObjectIdentifier(tunnel)] = tunnel

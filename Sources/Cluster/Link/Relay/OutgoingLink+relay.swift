@@ -5,10 +5,10 @@ import NIOPosix
 import NIOSSL
 import Support
 
-/// If a member is alive and out of reach, another member carries the link to it until a direct connection succeeds.
+/// If a member is alive but unreachable, another member relays the link to it until a direct connection succeeds.
 ///
-/// The carried link is the same link, with its sequence numbers and its encryption. So the peer recognises messages
-/// that come again when the direct connection takes over.
+/// The relayed link keeps its sequence numbers and its end-to-end encryption. The peer therefore recognizes the
+/// messages that are retransmitted when the direct connection takes over.
 extension OutgoingLink {
     /// A direct connection to the peer has failed.
     func onUnreached(_ ending: LinkConnector.Ending, _ reason: String) {
@@ -28,7 +28,7 @@ extension OutgoingLink {
         }
     }
 
-    /// Connections that succeed mostly do so at once. If this one takes longer, relays are asked as well.
+    /// A successful connection is usually established at once. If this one takes longer, relays are asked as well.
     func callRelay(ifStill handler: OutgoingLinkHandler) {
         let delay = self.hub.configuration.relayDelay
         self.hub.loop.assumeIsolated().scheduleTask(in: delay) { [weak self, weak handler] in
@@ -39,9 +39,8 @@ extension OutgoingLink {
         }
     }
 
-    /// Nobody listens at the peer's address any more. If the peer has come back as another process, the old one is dead
-    /// for certain. If not, a firewall may be answering for the host, so other members are asked: the peer is dead if
-    /// none of them reaches it either.
+    /// The peer appears to be dead. That is certain if another process of it has responded. If its address only refuses
+    /// connections, a firewall may be the cause, so relays are asked, and the peer is dead if none reaches it either.
     func onProofOfDeath(isCertain: Bool) {
         guard !isCertain else { return self.hub.confirmDead(name: self.name, epoch: self.epoch) }
         let deadline = self.hub.loop.assumeIsolated().scheduleTask(in: self.hub.configuration.doubtMax) { [weak self] in
@@ -65,12 +64,12 @@ extension OutgoingLink {
         self.hub.confirmDead(name: self.name, epoch: self.epoch)
     }
 
-    /// The question is settled: the peer is alive, or is taken for dead.
+    /// Ends the wait for relays, because the peer is alive or has been declared dead.
     func endDoubt() {
         self.doubt.take()?.cancel()
     }
 
-    /// Asks the next member to carry the link, if there is one to ask.
+    /// Asks the next member to relay the link, if there is one.
     func callRelay() {
         guard self.relayCall == nil, self.phase == .waiting || self.phase == .connecting else { return }
         let relays = self.hub.relays(for: self.name)
@@ -89,7 +88,7 @@ extension OutgoingLink {
         let opener = RelayOpener(relay: name, call: call, timeout: timeout, link: self)
         self.relayCall = opener
         self.credentials = self.hub.credentials
-        // Two layers of TLS: the outer one proves to the relay who asks, the inner one is between the link's two ends.
+        // Two layers of TLS: the outer one authenticates this node to the relay, and the inner one is end to end.
         let outer = self.credentials.openings.first { $0.name == relay.provenOpening } ?? self.opening
         let inner = self.opening
         let handler = OutgoingLinkHandler(link: self, via: name)
@@ -116,7 +115,7 @@ extension OutgoingLink {
         self.confirmDeathIfNobodyIsAsked()
     }
 
-    /// Whether messages are sent on the present connection.
+    /// Whether messages are sent on the current connection.
     var isSending: Bool { self.phase == .up && self.successor == nil }
 
     /// A connection is open. A direct one replaces a relayed one, and never the other way round.
@@ -142,8 +141,8 @@ extension OutgoingLink {
         }
     }
 
-    /// Says goodbye on the relayed connection and waits until the peer closes it. By then the peer has taken in all
-    /// that was on its way, so no message of QoS 0 is lost.
+    /// Sends *goodbye* on the relayed connection and waits until the peer closes it. By then the peer has processed
+    /// everything in flight, so no QoS 0 message is lost.
     private func beginChangeOver(to handler: OutgoingLinkHandler, _ channel: any Channel) {
         self.drain()
         guard self.phase == .up else { return channel.close(promise: nil) }

@@ -2,15 +2,15 @@ import DunlinClusterCore
 import NIOCore
 import Support
 
-/// Stands before the link's handlers on a connection to a relay. It asks the relay to reach the member, and lets the
-/// link begin when that has succeeded.
+/// Precedes the link's handlers on a connection to a relay. It asks the relay to connect to the target, and lets the
+/// link begin once that has succeeded.
 ///
 /// Owned by the link loop.
 final class RelayOpener: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// The answer is short.
+    /// The relay's response is short.
     private static let frameBytesMax = 64
 
     let relay: String
@@ -43,7 +43,7 @@ final class RelayOpener: ChannelInboundHandler, RemovableChannelHandler {
         self.decoder.buffer.writeBuffer(&bytes)
         do throws(LinkError) {
             guard let frame = try self.decoder.next() else { return }
-            // The member sends nothing before it has the hello.
+            // The target sends nothing before it has received the hello.
             guard case .relayAnswer(let verdict) = frame, self.decoder.buffer.readableBytes == 0 else {
                 throw LinkError(.unexpectedFrame, "frame type \(frame.type) from a relay node")
             }

@@ -3,10 +3,10 @@ import Logging
 import NIOCore
 import Support
 
-/// Carries a link between two other members: what comes on one of its two connections goes out on the other.
+/// Relays a link between two other members, by forwarding the bytes of each connection to the other.
 ///
-/// It does not read the bytes. With a cluster key or certificates, the link's ends prove themselves to each other and
-/// encrypt what they send. A connection is read only while the other one can be written, so a tunnel holds little.
+/// It does not interpret the bytes. With a cluster key or certificates, the link is authenticated and encrypted end to
+/// end. A connection is read only while the other is writable, so a tunnel buffers little.
 ///
 /// Owned by the link loop.
 final class RelayTunnel {
@@ -27,7 +27,7 @@ final class RelayTunnel {
         self.hub = hub
     }
 
-    /// Connects to the target, and tells the opener whether that has succeeded.
+    /// Connects to the target, and tells the initiator whether that has succeeded.
     func open(to address: SocketAddress) throws {
         let (nearEnd, farEnd) = (self.makeEnd(), self.makeEnd())
         try self.near.syncOptions?.setOption(.writeBufferWaterMark, value: Self.waterMarks)

@@ -4,23 +4,22 @@ package import LocalBroker
 import NIOCore
 import NIOSSL
 
-/// What a node proves itself with on its links, and asks of others, before either end reads a byte of the bridge
-/// protocol.
+/// The TLS credentials with which both ends of a cluster link authenticate before they exchange frames.
 ///
 /// Credentials are replaced as a whole, and a connection keeps those it began with. Each set has its own TLS contexts,
 /// so that no TLS session from before a change is resumed after it.
 package struct LinkCredentials: Sendable {
-    /// How the two ends of a link know each other.
+    /// How the two ends of a link authenticate each other.
     package enum Kind: Hashable, Sendable {
-        /// Not at all: they talk to private addresses only.
+        /// They do not, and links are restricted to private addresses.
         case none
-        /// By a key of the ring that both have.
+        /// With a cluster key that both have.
         case keys
-        /// By certificates of the cluster's authority.
+        /// With certificates from the cluster's certificate authority.
         case certificates
     }
 
-    /// One way to open a link.
+    /// One TLS context with which an initiator can open a link.
     struct Opening: Sendable {
         let context: NIOSSLContext
         /// For the log.
@@ -49,14 +48,14 @@ package struct LinkCredentials: Sendable {
 
     // MARK: Keys
 
-    /// The only cipher suite. With ephemeral keys, whoever gets a key later cannot read what was recorded before. Its
-    /// mode has no padding, so there are no padding attacks.
+    /// The only cipher suite. Its ephemeral keys give forward secrecy, and its mode has no padding, which rules out
+    /// padding attacks.
     static let suite = "ECDHE-PSK-CHACHA20-POLY1305"
     /// The purpose for which a link's secret is derived. The key itself encrypts gossip, so TLS gets a secret of its
     /// own.
     static let purpose = "dunlin link 1"
 
-    /// Links with the keys of a ring. An opener tries the first key first; a called node accepts any of them.
+    /// Credentials from the cluster keys. An initiator tries them in order, and an acceptor accepts any of them.
     package init(keys ring: KeyRing) throws {
         let secrets = ring.keys.map { (identity: Self.identity(of: $0), secret: Self.secret(of: $0)) }
         let known = Dictionary(secrets) { first, _ in first }
@@ -75,7 +74,7 @@ package struct LinkCredentials: Sendable {
         self.init(kind: .keys, called: try NIOSSLContext(configuration: called), openings: openings)
     }
 
-    /// How the opener says which key it has.
+    /// The PSK identity with which the initiator names its key.
     static func identity(of key: KeyRing.Key) -> String { "dunlin-link-1:\(key.fingerprint)" }
 
     static func secret(of key: KeyRing.Key) -> NIOSSLSecureBytes { NIOSSLSecureBytes(key.derived(for: Self.purpose)) }
@@ -100,7 +99,7 @@ package struct LinkCredentials: Sendable {
         /// The node's certificate and its chain, and the key that belongs to it.
         package var certificate: String
         package var privateKey: String
-        /// The authorities that sign the certificates of this cluster's nodes only.
+        /// The certificate authorities, which must sign certificates only for this cluster's nodes.
         package var authority: String
 
         package init(certificate: String, privateKey: String, authority: String) {
@@ -112,7 +111,7 @@ package struct LinkCredentials: Sendable {
         package var all: [String] { [self.certificate, self.privateKey, self.authority] }
     }
 
-    /// Links with certificates: each end shows one that the authority has signed.
+    /// Credentials from certificates. Each end presents one that the certificate authority has signed.
     ///
     /// Reads files, which blocks.
     package init(certificates files: CertificateFiles) throws(TLSFileError) {
@@ -130,8 +129,8 @@ package struct LinkCredentials: Sendable {
             configuration.privateKey = key
             configuration.minimumTLSVersion = .tlsv13
             configuration.trustRoots = .certificates(authorities)
-            // Members and addresses change, so host names are not checked. It is enough that the cluster's own
-            // authority has signed.
+            // Members and addresses change, so host names are not checked. The signature of the cluster's own
+            // certificate authority is enough.
             configuration.certificateVerification = .noHostnameVerification
             configuration.shutdownTimeout = Self.shutdownTimeout
             return try TLSFiles.makeContext(configuration, certificateFile: files.certificate)

@@ -2,21 +2,21 @@ import LocalBroker
 import NIOSSL
 import Support
 
-/// Says in the log why a handshake failed, and what to do about it.
+/// Describes for the log why a handshake failed, and what to do about it.
 enum LinkHandshakeFailure {
     private static let sameKey = "give both nodes the same --cluster-key-file or --cluster-secret"
 
-    /// Whether the called node does not have the key that was tried.
+    /// Whether the acceptor lacks the key that was tried.
     static func isUnknownKey(_ error: any Error) -> Bool {
         Self.reason(error)?.contains("unknown psk identity") == true
     }
 
-    // MARK: The called side
+    // MARK: The acceptor
 
     /// Also happens when the initiator stops or selects another replica node while it is connecting.
     static let abandoned: String = "the initiator closed the connection during the handshake"
 
-    /// What is wrong with the first bytes of an opener.
+    /// Describes what is wrong with an initiator's first bytes.
     ///
     /// - Parameter kind: the credentials of this node.
     static func words(of opening: LinkOpening, _ kind: LinkCredentials.Kind) -> String {
@@ -44,7 +44,7 @@ enum LinkHandshakeFailure {
         if Self.isEnd(error) { return Self.abandoned }
         guard let reason = Self.reason(error) else { return nil }
         if reason.contains("psk identity not found") {
-            // The opener may have other keys, which it tries next.
+            // The initiator may have other keys, which it tries next.
             return """
                 the initiator tried a cluster key that this node does not have; if the link stays down, \
                 \(Self.sameKey)
@@ -53,7 +53,7 @@ enum LinkHandshakeFailure {
         return Self.words(reason, kind, other: "initiator")
     }
 
-    // MARK: The opening side
+    // MARK: The initiator
 
     /// - Parameter tried: the names of the tried keys, for the log.
     /// - Returns: nil if the error is not about the handshake.
@@ -72,7 +72,7 @@ enum LinkHandshakeFailure {
         return Self.words(reason, kind, other: "peer")
     }
 
-    /// The called node closed the connection on an unprotected hello.
+    /// The acceptor closed the connection after an unprotected hello.
     static let unanswered =
         """
         the peer closed the connection without responding; if it uses a cluster key or link certificates, start this \
@@ -91,7 +91,7 @@ enum LinkHandshakeFailure {
                 ? "the \(other) does not use a cluster key for links; check whether it uses certificates (\(reason))"
                 : "the \(other) does not use link certificates; check whether it has only a cluster key (\(reason))"
         }
-        // Two authorities with the same name and different keys show only in the signature.
+        // Two certificate authorities with the same name and different keys differ only in the signature.
         if reason.contains("certificate verify failed") || (kind == .certificates && reason.contains("bad signature")) {
             return "the \(other)'s certificate has expired or is not signed by a CA in --link-tls-ca (\(reason))"
         }

@@ -1,11 +1,11 @@
-/// Chooses which of several keys an opener tries.
+/// Chooses which of several cluster keys an initiator tries.
 ///
-/// The ring's first key is the one that all nodes should use. While keys are changed, the called node may not have it
-/// yet, so the others are tried as well, each once.
+/// All nodes should use the first key. During a key rotation the acceptor may not have it yet, so each of the others is
+/// tried once as well.
 struct LinkKeyChoice: Hashable, Sendable {
     private(set) var index = 0
 
-    /// The called node does not have the key that was tried.
+    /// The acceptor lacks the key that was tried.
     ///
     /// - Returns: whether to try another key at once.
     mutating func onUnknown(of count: Int) -> Bool {

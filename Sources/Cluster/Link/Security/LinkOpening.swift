@@ -1,7 +1,7 @@
 import DunlinClusterCore
 import NIOCore
 
-/// What kind of opener the first bytes of a connection are from.
+/// What the first bytes of a connection are.
 enum LinkOpening: Hashable, Sendable {
     /// A TLS handshake.
     case handshake
@@ -9,7 +9,7 @@ enum LinkOpening: Hashable, Sendable {
     case hello
     case other
 
-    /// - Returns: nil as long as nothing has come.
+    /// - Returns: nil if no byte has arrived yet.
     static func judge(_ bytes: ByteBuffer) -> LinkOpening? {
         guard let first = bytes.getInteger(at: bytes.readerIndex, as: UInt8.self) else { return nil }
         // A TLS handshake begins with 22. A hello begins with its length, which is larger.
@@ -20,8 +20,8 @@ enum LinkOpening: Hashable, Sendable {
     }
 }
 
-/// Stands before TLS if this node has credentials. It closes a connection that begins with anything but a TLS
-/// handshake, without an answer.
+/// Precedes TLS if this node has credentials. It closes a connection that begins with anything but a TLS handshake,
+/// without a response.
 ///
 /// Owned by the link loop.
 final class LinkOpeningHandler: ChannelInboundHandler {

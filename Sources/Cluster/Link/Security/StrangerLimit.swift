@@ -1,10 +1,9 @@
 import NIOCore
 import Support
 
-/// Bounds the open connections whose openers are not known to be members yet.
+/// Limits the number of unauthenticated connections.
 struct StrangerLimit: Sendable {
-    /// The addresses that one stranger can have: one IPv4 or private IPv6 address, or a /64 network of public IPv6
-    /// ones.
+    /// The addresses that one remote host can use: one IPv4 or private IPv6 address, or a public IPv6 /64 network.
     struct Source: Hashable, Sendable {
         let bytes: [UInt8]
 
@@ -28,7 +27,8 @@ struct StrangerLimit: Sendable {
         self.mostOfSource = mostOfSource
     }
 
-    /// - Parameter isOfMember: whether a member has this address. Then strangers at other addresses cannot keep it out.
+    /// - Parameter isOfMember: whether a member has this address. If so, connections from other addresses cannot crowd
+    ///   it out.
     /// - Returns: whether the connection is accepted. If so, `onClosed` must follow.
     mutating func onOpened(_ source: Source, isOfMember: Bool) -> Bool {
         guard self.open < self.most || isOfMember, self.sources[source, default: 0] < self.mostOfSource else {
@@ -39,7 +39,7 @@ struct StrangerLimit: Sendable {
         return true
     }
 
-    /// The connection is closed, or its opener is known to be a member.
+    /// The connection is closed, or its initiator has been identified as a member.
     mutating func onClosed(_ source: Source) {
         self.open -= 1
         guard let count = self.sources[source] else { return }

@@ -4,10 +4,10 @@ import Logging
 package import NIOCore
 import Support
 
-/// The called end of a link: answers the hello, then takes in frames and acknowledges them.
+/// The acceptor's end of a link: responds to the hello, and then processes and acknowledges frames.
 ///
-/// Owned by the link loop. It decompresses and handles a bounded amount in each turn. The socket is not read until all
-/// of that is done.
+/// Owned by the link loop. It decompresses and handles a bounded amount in each turn, and does not read from the socket
+/// again until all received input is done.
 package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler {
     package typealias InboundIn = ByteBuffer
     package typealias OutboundIn = ByteBuffer
@@ -17,9 +17,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     let number: UInt64
     private let source: StrangerLimit.Source
     private var peer: LinkPeer?
-    /// The member whose copies come here instead of messages.
+    /// The primary, if this is a replication connection.
     private var owner: String?
-    /// The member that carries the link; nil for a direct one.
+    /// The member that relays the link; nil for a direct one.
     private(set) var via: String?
     /// Whether the last heartbeat on this connection confirmed the replica of the peer's table.
     private(set) var isTableCurrent: Bool = false
@@ -30,7 +30,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private var isReadHeld = false
     private var acknowledging = FlushPolicy(messages: 256, delay: .milliseconds(2))
     private var unacknowledged = 0
-    /// The peer's questions that are being answered.
+    /// The number of the peer's administrative requests that are being handled.
     var openQuestions = 0
     private var isTimerArmed = false
     private var isAcknowledgementQueued: Bool = false
@@ -63,7 +63,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     package func channelInactive(context: ChannelHandlerContext) {
-        // A peer that stops does not send its last messages again.
+        // Process all received frames, because a peer that stops does not retransmit its last messages.
         self.input.stopOffloading()
         // A failed write closes the channel synchronously, possibly while a frame is being handled.
         if self.input.hasJobs, !self.isTakingIn { self.work() }
@@ -80,7 +80,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         context.close(promise: nil)
     }
 
-    /// The opener began without the TLS handshake that this node wants. The connection is closed already.
+    /// The initiator began without the TLS handshake that this node requires. The connection is already closed.
     func onUnprotected(_ opening: LinkOpening) {
         self.fail(LinkError(.handshake, LinkHandshakeFailure.words(of: opening, self.hub.credentials.kind)))
     }
@@ -90,7 +90,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        // TLS may still hand on bytes after the link is closed.
+        // TLS may still deliver bytes after the link is closed.
         guard !self.isClosed else { return }
         let bytes = self.unwrapInboundIn(data)
         self.lastHeard = self.hub.loop.now
@@ -104,12 +104,12 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         context.fireChannelReadComplete()
     }
 
-    // MARK: Taking in
+    // MARK: Receiving
 
-    /// Whether the opener has proven to be a member.
+    /// Whether the initiator has been identified as a member.
     private var isIdentified: Bool { self.peer != nil || self.owner != nil }
 
-    /// Whether the peer's messages must wait. Its bytes still count as a sign of life, and are answered.
+    /// Whether the peer's messages are paused. Its bytes still count as a sign of life, and are acknowledged.
     private var isHeld: Bool { self.peer.map { self.hub.held.contains($0.name) } ?? false }
 
     /// Whether frames are being read, and some have arrived within a heartbeat interval.
@@ -117,7 +117,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         !self.isHeld && self.hub.loop.now - self.lastHeard <= self.hub.configuration.heartbeatInterval
     }
 
-    /// Takes in frames that have waited.
+    /// Processes the frames that have been waiting.
     func goOn() {
         self.work()
         if !self.hasRest { self.acknowledgeIfDue() }
@@ -151,7 +151,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.isTakingIn = true
         defer { self.isTakingIn = false }
         var budget = IntakeBudget()
-        // Frames that the last turn has left come first, so that no more of them collect.
+        // Process the frames left over from the last turn first, so that they do not accumulate.
         if self.isIdentified, try !self.takeFrames(&budget) { return !self.isClosed && !self.isHeld }
         while !self.isClosed {
             let before = self.input.decoder.buffer.readableBytes
@@ -272,7 +272,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
     }
 
-    /// Messages that must be stored are acknowledged only when they are: the peer forgets them then.
+    /// Messages that must be stored are acknowledged only after that, because the peer then discards them.
     private func publishSequenced(_ batch: RecordBatch, from peer: LinkPeer) {
         let first = peer.receiver.highest + 1 - UInt64(batch.sequenced)
         let position = PeerPosition(
@@ -305,7 +305,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         return self.hub.host.publish(timed, from: peer.outlet, routed: routed, position: position, stored: stored)
     }
 
-    /// The same messages with their expiry in this node's time.
+    /// The same messages, with their expiry times converted to this node's clock.
     private func timed(_ batch: RecordBatch, from peer: LinkPeer) -> RecordBatch {
         let shift = peer.clock.shift
         guard shift != 0 else { return batch }
@@ -314,7 +314,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         return batch
     }
 
-    /// More may be acknowledged than before.
+    /// A write has completed, so more can be acknowledged.
     func onStored(count: Int) {
         self.unacknowledged += count
         // One write completes many batches. Acknowledging the first at once would leave the others to a timer.
@@ -357,7 +357,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.input.matcher = ParallelMatcher(workers: workers, expiryShift: shift, onReady: onReady)
     }
 
-    /// Copies have no sequence numbers. What is stored of them is confirmed by the `CopyLaneReceiver`.
+    /// Replication frames have no sequence numbers. The `CopyLaneReceiver` confirms them.
     private func onCopyFrame(_ frame: LinkFrame, from owner: String) throws(LinkError) {
         switch frame {
         case .copy(let copy): try self.hub.copyReceiver?.onCopy(copy, from: owner, by: self)
@@ -368,7 +368,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
     }
 
-    /// The opener wants this node to carry its link to another member. This connection is then no link to this node.
+    /// The initiator wants this node to relay its link to another member. The connection becomes a tunnel.
     private func onRelayCall(_ call: RelayCall) throws(LinkError) {
         guard !self.input.hasUnreadBytes, let context = self.context else {
             throw LinkError(.unexpectedFrame, "the initiator sent data before the handshake completed")
@@ -396,12 +396,11 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             isSending: isSending
         )
         self.hub.retainedFetcher.onHeartbeat(on: self, differs: differs)
-        // Answer every heartbeat, also if there is nothing to acknowledge, so that the opener knows that this node is
-        // alive.
+        // Acknowledge every heartbeat, even if nothing is new, so that the initiator knows that this node is alive.
         self.acknowledge()
     }
 
-    // MARK: Answering
+    // MARK: Acknowledging
 
     private func acknowledgeIfDue(now: NIODeadline? = nil) {
         guard self.peer != nil, !self.isClosed else { return }
@@ -443,13 +442,14 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     // MARK: Ending
 
-    /// Ends the link if nothing was heard for too long. Called every heartbeat interval.
+    /// Closes the link if the peer has been unresponsive for too long. Called every heartbeat interval.
     ///
-    /// If anything has come since the last answer, it answers. QoS 0 and retained messages take no acknowledgement, and
-    /// on a slow network they hold up heartbeats for so long that the opener would take this node for dead.
+    /// It also sends an acknowledgement if anything has arrived since the last one. QoS 0 and retained messages need
+    /// none, but on a slow network they delay heartbeats so long that the initiator would consider this node dead.
     func onTick(now: NIODeadline) {
         guard !self.isClosed else { return }
-        // The socket is not read, so silence means nothing. One read of compressed input can take many turns.
+        // While the socket is not read, a lack of input means nothing. One read of compressed input can take many
+        // turns.
         if self.isHeld || self.hasRest { self.lastHeard = now }
         guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
             return self.fail(LinkError(.silence, "no data received from the peer"))

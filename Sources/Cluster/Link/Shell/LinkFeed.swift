@@ -9,9 +9,9 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class LinkFeed {
-    /// How many bytes, uncompressed, are sent before other tasks of the loop have their turn.
+    /// How many uncompressed bytes are sent before the loop's other tasks get their turn.
     private static let turnBytes = 2 << 20
-    /// The size of a frame of table changes or retained messages, about.
+    /// The approximate size of a frame of table changes or retained messages.
     private static let frameBytes = 256 << 10
 
     private let output: LinkOutput
@@ -62,8 +62,8 @@ final class LinkFeed {
         try self.output.flush()
     }
 
-    /// Gathers what the peer lacks, for as long as the socket takes it. `flush` must follow: until then nothing reaches
-    /// the socket, so nobody calls back while the sender is lent out.
+    /// Collects the frames that the peer lacks, while the socket is writable. `flush` must follow. Until then nothing
+    /// reaches the socket, so no callback can run while the sender is borrowed.
     ///
     /// - Returns: whether there is more to send in another turn.
     func fill(
@@ -93,7 +93,7 @@ final class LinkFeed {
                 }
                 try self.output.send(batch)
             }
-            // These come last, as nobody waits for them as clients do for messages.
+            // These come last, because clients wait for messages but not for these.
             let isPart = try self.sendSnapshotPart()
             let isRetainedPart: Bool = includesRetained ? try self.sendRetainedPart() : false
             isOver = isRetainedPart || isPart || self.output.bytesRaw >= end
@@ -162,7 +162,7 @@ final class LinkFeed {
 
     /// Begins to send the whole table.
     func startSnapshot(of table: OwnTable) {
-        // A snapshot that is on its way will do.
+        // A snapshot that is already being sent is enough.
         guard self.snapshot == nil else { return }
         self.snapshot = SnapshotCursor(sequence: table.sequence, digest: table.digest, entries: table.all)
         self.tableCursor = table.sequence
@@ -212,9 +212,9 @@ final class LinkFeed {
         self.retainedSent += UInt64(part.count)
     }
 
-    /// Says what was sent so far, and shows the peer that this node is alive.
+    /// Reports what has been sent so far, and shows the peer that this node is alive.
     func sendHeartbeat(sequence: UInt64, table: OwnTable) throws(LinkError) {
-        // Not while changes of the table wait to be sent: the peer would take its replica for wrong.
+        // Skip it while table changes are unsent, because the peer would consider its replica inconsistent.
         guard self.output.isWritable, self.tableCursor == table.sequence else { return }
         let digest = self.host.retainedDigests().reduce(0, ^)
         try self.connections.send(before: .heartbeat)

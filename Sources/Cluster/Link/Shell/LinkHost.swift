@@ -2,27 +2,27 @@ package import DunlinClusterCore
 package import LocalBroker
 package import NIOCore
 
-/// What the links need of the broker. Everything is called on the link loop.
+/// The broker's interface to the links. Everything is called on the link loop.
 ///
 /// The links know `PeerOutlet`, from which they take messages, but not the broker itself. `ClusterHost` implements this
 /// with the real one; tests have their own.
 package protocol LinkHost: AnyObject {
     // MARK: Peers
 
-    /// A member is found: messages for it are collected from now on.
+    /// A member has been discovered. Messages for it are collected from now on.
     func attach(peer name: String) -> PeerOutlet
 
-    /// The member is gone for good: its routes are removed, and no more messages are collected for it.
+    /// The member is permanently gone. Its routes are removed, and no more messages are collected for it.
     func detach(_ peer: PeerOutlet)
 
-    /// The member is gone and may come back, or it is back. While it is away, QoS 1 and 2 is collected for its kept
-    /// sessions, and no publisher waits for it to have them.
+    /// The member has become absent, or has returned. While it is absent, QoS 1 and 2 messages are collected for its
+    /// persistent sessions, and publishers do not wait for it to acknowledge them.
     func setAway(_ peer: PeerOutlet, _ isAway: Bool)
 
-    /// Says whether there is a link to the peer. Before the first call it counts as linked.
+    /// Sets whether there is a link to the peer. Before the first call it counts as linked.
     func setLinked(_ peer: PeerOutlet, _ isLinked: Bool)
 
-    /// Says whether to hold back publishers of QoS 1 and 2 for this peer.
+    /// Sets whether to apply backpressure to the QoS 1 and 2 publishers for this peer.
     func setCongested(_ peer: PeerOutlet, _ isCongested: Bool)
 
     /// The filters of this node's slow and full subscribers.
@@ -56,10 +56,10 @@ package protocol LinkHost: AnyObject {
     ///
     /// - Parameters:
     ///   - routed: the batch's receivers, if it was matched in advance.
-    ///   - position: how far the peer has been followed with this batch. It is never stored before the messages
-    ///     that must be; nil for QoS 0.
-    ///   - stored: called later if some of QoS 1 or 2 are still to be stored, when they are.
-    /// - Returns: whether all that must be stored is.
+    ///   - position: the position in the peer's stream after this batch; nil for QoS 0. It is never stored before the
+    ///     messages that must be stored.
+    ///   - stored: called once the QoS 1 and 2 messages are stored, if the result is false.
+    /// - Returns: whether everything that must be stored already is.
     func publish(
         _ batch: RecordBatch,
         from peer: PeerOutlet,
@@ -68,8 +68,8 @@ package protocol LinkHost: AnyObject {
         stored: @escaping () -> Void
     ) -> Bool
 
-    /// Gives messages for share groups to other members: the one that they were for has not taken them, and its routes
-    /// are removed.
+    /// Reassigns messages for share groups to other members. Their peer has not acknowledged them, and its routes are
+    /// removed.
     ///
     /// - Parameter records: each preceded by its length.
     func redispatch(_ records: ByteBuffer)
@@ -117,7 +117,7 @@ extension LinkHost {
     package func whenRoutesAreStored(_ done: @escaping () -> Void) { done() }
 }
 
-/// Retained messages for a peer, read as the link takes them.
+/// Retained messages for a peer, which are read as fast as the link sends them.
 package protocol RetainedSource: AnyObject {
     /// The next messages, about `bytesMax` bytes in all, without those longer than `recordBytesMax`. Do not call it
     /// after the last part.

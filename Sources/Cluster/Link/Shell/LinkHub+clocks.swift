@@ -20,7 +20,7 @@ extension LinkHub {
         }
     }
 
-    /// Add it to an expiry from a peer to get this node's time.
+    /// The offset that converts a peer's expiry time to this node's clock.
     func expiryShift(from name: String) -> Int64 {
         self.peers[name]?.clock.shift ?? 0
     }

@@ -3,14 +3,14 @@ import Logging
 import NIOCore
 import Support
 
-/// Failed connections in the log.
+/// Logging of failed connections.
 extension LinkHub {
-    /// A connection was given up, by either end.
+    /// Either end has closed a connection because of an error.
     ///
-    /// Strangers can cause failures without end, so those are logged once a minute for each address. Failures of this
-    /// node's own calls are counted apart: the two ends of a link may have different words for what is wrong.
+    /// Unauthenticated peers can cause any number of failures, so those are logged once a minute for each address. This
+    /// node's own attempts are counted separately, because the two ends of a link may describe the problem differently.
     ///
-    /// - Parameter peer: nil if it is not known who called.
+    /// - Parameter peer: nil if the initiator is unknown.
     func onFailure(_ error: LinkError, peer: String?, address: SocketAddress?) {
         self.failureCounts.count(error.code)
         let host = address?.ipAddress ?? "?"

@@ -7,7 +7,7 @@ extension LinkHub {
     /// once, at the start.
     ///
     /// - Parameter patience: how long to wait for a first peer; nil for `timeout`.
-    /// - Returns: false if the time was over first, or the wait was ended.
+    /// - Returns: false after a timeout, or if the wait was cancelled.
     package func whenInStep(within timeout: TimeAmount, orAloneFor patience: TimeAmount? = nil) -> EventLoopFuture<Bool>
     {
         guard !self.isFirstSyncOver else { return self.loop.makeSucceededFuture(false) }
@@ -32,8 +32,8 @@ extension LinkHub {
         return UInt16(clamping: linked.count { self.isMember($0.name) })
     }
 
-    /// Whether gossip has told this node of as many members as its peers have. It may tell of one after the other, and
-    /// one that is still unknown may have sessions of this node's clients, or messages for them.
+    /// Whether gossip has reported as many members as this node's peers have. It may report them one at a time, and a
+    /// member that is still unknown may have sessions of this node's clients, or messages for them.
     var knowsAllMembers: Bool {
         self.mostLinked.count == 0 || self.peers.keys.count { self.isMember($0) } > self.mostLinked.count
     }

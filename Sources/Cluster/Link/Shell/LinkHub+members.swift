@@ -4,10 +4,10 @@ import Logging
 package import NIOCore
 import Support
 
-/// Members that come, go and come back: each has a link while it is alive, and what it has not acknowledged is kept for
-/// a while when it is gone.
+/// Membership changes. Each member has a link while it is alive, and its unacknowledged messages are kept for a while
+/// after it is gone.
 extension LinkHub {
-    /// A member with a link port is alive: there is a link to it from now on.
+    /// A member with a link port is alive. This node maintains a link to it from now on.
     package func memberAlive(name: String, epoch: UInt64, address: SocketAddress) {
         guard !self.isStopping, name != self.configuration.name else { return }
         let wasUnreachable: Bool = self.gone[name]?.isSilent == true
@@ -22,7 +22,7 @@ extension LinkHub {
         self.lifecycle?.willAddPeer(node)
         var gone = self.gone.removeValue(forKey: name)
         if self.lifecycle?.shouldResume(node, from: gone, wasUnreachable: wasUnreachable) == false { gone = nil }
-        // A restarted peer counts its messages to us anew. Our messages to it resume where its hello says.
+        // A restarted peer starts a new stream to this node. The stream to it resumes where its hello answer says.
         let kept = gone.flatMap { $0.epoch == epoch ? $0 : nil }
         let sender = gone?.sender ?? LinkSender(stream: self.nextStream(), limits: self.configuration.sender)
         let outlet = gone?.outlet ?? self.host.attach(peer: name)
@@ -53,7 +53,7 @@ extension LinkHub {
         } else {
             peer.oldRoutes = gone?.routes ?? []
         }
-        // Also for an empty table: its sequence number counts.
+        // Report an empty table too, because its sequence number matters.
         if let kept { self.observer?.tableAdvanced(peer: name, to: kept.table.sequence) }
         self.lifecycle?.didAddPeer(node)
         if self.admission?.defersLinks != true { outgoing.connect() }
@@ -61,9 +61,9 @@ extension LinkHub {
 
     /// Gossip has declared a member dead.
     ///
-    /// When a broken network heals, the suspicions of the side that was cut off run out, and its verdicts reach nodes that
-    /// have heard each other all along. They are refuted within milliseconds. Acting on them would end links, copies and
-    /// moves for nothing, so a member that is heard gets a moment for that.
+    /// When a network partition heals, the suspicions on the isolated side expire, and its declarations of death reach
+    /// nodes that were in contact all along. They are refuted within milliseconds. Acting on them would needlessly end
+    /// links, replication and migrations, so a responsive member gets a moment to refute them.
     package func memberFailed(name: String, epoch: UInt64) {
         guard let peer = self.peers[name], peer.epoch == epoch, !peer.isDead, peer.outgoing.isLively else {
             return self.memberGone(name: name, epoch: epoch)
@@ -83,10 +83,10 @@ extension LinkHub {
         self.onDeferredVerdict()
     }
 
-    /// A member has failed or left. Its links are closed and its routes removed at once, but for those of kept
-    /// sessions. What it has not acknowledged is kept for a while, in case it comes back.
+    /// A member has failed or left. Its links are closed and its routes removed at once, except those of persistent
+    /// sessions. Its unacknowledged messages are kept for a while, in case it returns.
     ///
-    /// - Parameter hasLeft: it has said that it leaves, so this process of it does not come back.
+    /// - Parameter hasLeft: it has left gracefully, so this process will not return.
     package func memberGone(name: String, epoch: UInt64, hasLeft: Bool = false) {
         guard !self.isStopping, let known = self.peers[name], known.epoch <= epoch else { return }
         self.forget(known)
@@ -154,11 +154,11 @@ extension LinkHub {
         return sender
     }
 
-    /// Ends the links with a peer whose place another one takes.
+    /// Ends the links with a peer that another one replaces.
     ///
-    /// - Returns: where the broker collects messages, now for the other one.
+    /// - Returns: the outlet, in which the broker now collects messages for the replacement.
     func surrender(_ peer: LinkPeer) -> PeerOutlet {
-        // The other one gets these messages, too.
+        // The sender can be dropped, because the replacement receives the same messages.
         let sender = self.end(peer)
         self.past.sender.add(sender.counters)
         self.observer?.detached(peer: peer.name)
@@ -176,7 +176,7 @@ extension LinkHub {
         self.observer?.detached(peer: name)
     }
 
-    /// Takes out the messages for share groups that a gone member has not acknowledged.
+    /// Removes the messages for share groups that an absent member has not acknowledged.
     func takeShares(of sender: inout LinkSender, all: Bool) -> ByteBuffer {
         do throws(LinkError) {
             return try sender.takeShares(all: all)
@@ -189,7 +189,7 @@ extension LinkHub {
         }
     }
 
-    /// Takes over messages that were collected for the kept sessions of a gone member.
+    /// Moves the messages that were collected for an absent member's persistent sessions into its backlog.
     func collect(forGone name: String) {
         guard let outlet = self.gone[name]?.outlet else { return }
         do throws(LinkError) {
@@ -224,7 +224,7 @@ extension LinkHub {
         }
     }
 
-    /// Has a sender for a member that there was no link to since this node started. Others may have met it already.
+    /// Creates a sender for a member that this process has never linked with. Other nodes may already have met it.
     func expect(_ name: String) {
         guard self.gone[name]?.sender == nil else { return }
         let unmet = GonePeer(
@@ -239,7 +239,7 @@ extension LinkHub {
         )
     }
 
-    /// Takes over how far this node had stored a member's messages before it was restarted.
+    /// Restores the position up to which this node had stored a member's messages before it restarted.
     package func restore(_ position: PeerPosition) {
         self.gone[position.name] = GonePeer(
             epoch: position.epoch,

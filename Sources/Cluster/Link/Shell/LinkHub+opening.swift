@@ -3,9 +3,9 @@ import NIOCore
 import NIOSSL
 import Support
 
-/// What all connections to members have in common: where they may go, their protection, and the hello.
+/// What all outgoing connections have in common: the allowed addresses, TLS and the hello.
 extension LinkHub {
-    /// Without credentials this node talks to private addresses only.
+    /// Without credentials, this node connects only to private addresses.
     func mayConnect(to address: SocketAddress) -> Bool {
         self.credentials.isProtected || AddressRule.isPrivate(address)
     }
@@ -23,7 +23,7 @@ extension LinkHub {
             .assumeIsolated()
     }
 
-    /// Says on a new connection who calls whom.
+    /// Identifies this node and the intended acceptor on a new connection.
     func sendHello(
         to name: String,
         epoch: UInt64,
@@ -53,9 +53,10 @@ extension LinkHub {
         channel.writeAndFlush(buffer, promise: nil)
     }
 
-    /// Checks that an accepting answer is the right node's, and offers nothing that was not offered.
+    /// Checks that an acceptance comes from the right node, and selects only a version and compression that were
+    /// offered.
     ///
-    /// - Returns: what compresses all that follows on the connection; nil for no compression.
+    /// - Returns: the compressor for everything that follows on the connection; nil for no compression.
     func accept(_ answer: LinkHelloAnswer, of name: String, epoch: UInt64) throws(LinkError) -> ZstdCompressor? {
         guard answer.name == name, answer.epoch == epoch else {
             throw LinkError(.malformed, "the response came from a different node")

@@ -24,7 +24,7 @@ extension LinkHub {
         return linking.map(\.name) + self.gone.filter { $0.value.isSilent && $0.value.epoch != 0 }.keys
     }
 
-    /// All of it, with round-trip times, for which the system is asked.
+    /// The complete status, including the round-trip times, which are read from the kernel.
     package func status() -> EventLoopFuture<ClusterStatus> {
         var status = ClusterStatus()
         status.tableSequence = self.ownTable.sequence

@@ -13,7 +13,7 @@ package final class LinkHub {
     package private(set) var configuration: LinkConfiguration
     package let logger: Logger
     package unowned let host: any LinkHost
-    /// Nil until sessions can move.
+    /// Nil until session migration is set up.
     weak var observer: (any LinkObserver)?
     /// The hub retains these delegates, so they must not retain the hub. They are set before it listens.
     var admission: (any LinkAdmission)?
@@ -23,7 +23,7 @@ package final class LinkHub {
     private(set) lazy var retainedFetcher: RetainedFetcher = RetainedFetcher(self)
     var routePolicy: (any PeerRoutePolicy)?
     var requestHandler: (any LinkRequestHandler)?
-    /// Nil if connections on the copy lane are refused.
+    /// Nil if replication connections are refused.
     var copyReceiver: (any CopyLaneReceiver)?
     /// This node's own table of subscriptions. Each link reads from it what its peer lacks.
     package private(set) var ownTable = OwnTable()
@@ -34,17 +34,17 @@ package final class LinkHub {
     var generator: any RandomNumberGenerator
 
     var peers: [String: LinkPeer] = [:]
-    /// What is kept of gone members, in case they were only out of reach.
+    /// The state that is kept for absent members, in case they were only unreachable.
     var gone: [String: GonePeer] = [:]
-    /// Called when a member is gone by a verdict that was deferred.
+    /// Called when a deferred declaration of a member's death takes effect.
     var onDeferredVerdict: () -> Void = {}
-    /// Called when a link to a member is up, or a member has connected to send its copy.
+    /// Called when a link to a member is up, or a member has opened a replication connection.
     var onConnected: () -> Void = {}
-    /// Whether peers are told of messages that are here and not yet at the backup.
+    /// Whether peers are sent *held* for messages that are here and not yet replicated.
     var tellsHeld = false
-    /// The peer that has links to the most other members, by its latest hello. It matters at the start only.
+    /// The peer that has links to the most other members, according to its latest hello. It is used only at startup.
     var mostLinked = (peer: "", count: 0)
-    /// Members whose messages wait until `release`.
+    /// Members whose messages are paused until `release`.
     private(set) var held: Set<String> = []
     /// Peers whose acknowledgements are not reported to the broker for now.
     var withheldAcknowledgements: Set<String> = []
@@ -73,7 +73,7 @@ package final class LinkHub {
     /// The node was told to stop before it accepted clients.
     var isStartAbandoned: Bool = false
     private(set) var isStopping = false
-    /// Links between other members that this node carries.
+    /// Links between other members that this node relays.
     var tunnels: [ObjectIdentifier: RelayTunnel] = [:]
     private var stopped: EventLoopPromise<Void>?
 
@@ -108,7 +108,7 @@ package final class LinkHub {
 
     // MARK: Starting and stopping
 
-    /// Accepts links from now on. Port 0 takes a free one.
+    /// Accepts links from now on. Port 0 selects a free one.
     package func listen(host address: String, port: Int) -> EventLoopFuture<SocketAddress> {
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         self.heartbeat = self.timer(every: self.configuration.heartbeatInterval) { bound.value.onHeartbeat() }
@@ -158,7 +158,7 @@ package final class LinkHub {
         try channel.pipeline.syncOperations.addHandler(link)
     }
 
-    /// Sends what is queued, says goodbye and closes everything. Succeeds when all links are closed.
+    /// Sends the queued messages and closes all links gracefully. Succeeds when they are closed.
     package func stop() -> EventLoopFuture<Void> {
         let promise = self.loop.makePromise(of: Void.self)
         guard !self.isStopping else {
@@ -198,8 +198,8 @@ package final class LinkHub {
         stopped.succeed()
     }
 
-    /// Gives this node another boot epoch than it was started with. Called before other nodes know of it: a link that
-    /// was begun with the old one is refused, and begun anew.
+    /// Changes this node's boot epoch. It is called before other nodes know of the new one, so a link that was opened
+    /// with the old epoch is refused and reopened.
     package func renumber(epoch: UInt64) {
         self.configuration.epoch = epoch
     }
@@ -210,9 +210,9 @@ package final class LinkHub {
         return self.lastStream
     }
 
-    // MARK: The own table
+    // MARK: This node's table
 
-    /// This node's own clients have changed their subscriptions: tells all peers.
+    /// Applies changes to the subscriptions of this node's clients, and sends them to all peers.
     package func ownTableChanged(_ changes: [TableChange]) {
         self.ownTable.apply(changes)
         for peer in self.peers.values { peer.outgoing.drain() }
@@ -225,10 +225,11 @@ package final class LinkHub {
         }
     }
 
-    /// Sends a peer a control message, after all messages that were collected for it before. The peer takes it in once.
+    /// Sends a peer a control message, after all messages that were collected for it earlier. The peer processes it
+    /// once.
     ///
-    /// - Parameter isLasting: whether it still counts if the peer is declared dead, before or after this call, and
-    ///   comes back, or if this node has yet to meet it.
+    /// - Parameter isLasting: whether it remains valid if the peer is declared dead, before or after this call, and
+    ///   then returns, or if this node has yet to meet the peer.
     /// - Parameter flushes: false if others are about to follow, and all are to share a write.
     package func send(control body: ByteBuffer, to name: String, isLasting: Bool = false, flushes: Bool = true) {
         if let peer = self.peers[name] {
@@ -242,7 +243,7 @@ package final class LinkHub {
 
     // MARK: Held peers
 
-    /// Has a peer's messages wait from here on, until `release`.
+    /// Pauses the processing of a peer's messages until `release`.
     package func hold(_ name: String) {
         self.held.insert(name)
     }
@@ -255,7 +256,7 @@ package final class LinkHub {
     /// Whether there are peers, and this node and all of them have caught up with each other.
     var isInStep: Bool { !self.peers.isEmpty && self.peers.values.allSatisfy(\.isInStep) }
 
-    // MARK: Links in
+    // MARK: Incoming links
 
     /// Decides whether to accept a link.
     ///
@@ -270,7 +271,7 @@ package final class LinkHub {
         self.noteLinkedCount(of: hello)
         if let admission = self.admission, admission.defersLinks, hello.target == self.configuration.name {
             admission.helloDeferred(hello)
-            // The opener tries again soon.
+            // The initiator retries soon.
             answer.verdict = .unknownMember
             return (answer, nil)
         }
@@ -288,7 +289,7 @@ package final class LinkHub {
             answer.verdict = .wrongStream
             return (answer, nil)
         }
-        // The peer will send again what the older connection has not read.
+        // The peer will retransmit whatever the older connection has not read.
         peer.incoming?.close(.superseded)
         peer.incoming = link
         peer.table.onDisconnected()
@@ -314,7 +315,7 @@ package final class LinkHub {
         return hello.lane == LinkProtocol.messageLane || isForCopies ? .accepted : .wrongStream
     }
 
-    /// A batch from a member is stored. The link that it came by may be closed.
+    /// A batch from a member is stored. The link on which it arrived may have closed since.
     func onStored(first: UInt64, _ position: PeerPosition) {
         if let peer = self.peers[position.name], peer.epoch == position.epoch {
             peer.receiver.onStored(first: first, stream: position.stream)
@@ -324,13 +325,13 @@ package final class LinkHub {
         }
     }
 
-    /// A connection's opener is known to be a member, or the connection is closed. It does not count as a stranger's
-    /// any more.
+    /// A connection's initiator has been identified as a member, or the connection is closed. It no longer counts as
+    /// unauthenticated.
     func onIdentified(_ source: StrangerLimit.Source) {
         self.strangers.onClosed(source)
     }
 
-    /// The number of connections whose openers are not known yet.
+    /// The number of unauthenticated connections.
     var strangerCount: Int { self.strangers.open }
 
     func onIncomingClosed(_ link: IncomingLink) {
@@ -354,7 +355,7 @@ package final class LinkHub {
 extension LinkHub: Sendable {}
 
 extension SocketAddress {
-    /// Where a process on the same host reaches a listener that has this address, which may stand for all of them.
+    /// The address at which a process on the same host reaches a listener on this address, which may be a wildcard.
     fileprivate var reachable: SocketAddress {
         let loopback = ["0.0.0.0": "127.0.0.1", "::": "::1"]
         guard let ip = self.ipAddress.flatMap({ loopback[$0] }), let port = self.port else { return self }

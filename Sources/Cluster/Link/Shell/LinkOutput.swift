@@ -5,7 +5,7 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class LinkOutput {
-    /// Gathered bytes are written when they are this many, so that the channel's writability is true.
+    /// Gathered bytes are written once they reach this size, so that the channel's writability stays accurate.
     private static let gatherBytes = 64 << 10
     /// Uncompressed records longer than this are written as they are, instead of being copied.
     private static let copyBytesMax = 16 << 10

@@ -3,7 +3,7 @@ import DunlinClusterTypes
 import LocalBroker
 import NIOCore
 
-/// One member as this node sees it, until it is restarted: the link out, and what is known from the link in.
+/// One process of a member as this node sees it: the outgoing link, and the state received on the incoming link.
 ///
 /// Owned by the link loop.
 package final class LinkPeer {
@@ -18,7 +18,8 @@ package final class LinkPeer {
     var retainedSync = RetainedSync()
     var connections: PeerConnections
     var incoming: IncomingLink?
-    /// Routes from before the member's restart. The broker keeps them until the new table is here and the member takes messages.
+    /// Routes from before the member's restart. The broker keeps them until the new table has arrived and the member
+    /// accepts messages.
     var oldRoutes: [TableChange] = []
     /// For a promoted replica, the routes of its primary.
     var ownerInterests: [[UInt8]: UInt8] = [:]
@@ -26,13 +27,13 @@ package final class LinkPeer {
     var hasStorage: Bool?
     /// Its process is proven dead.
     var isDead = false
-    /// Gossip has declared it dead. That counts when this task runs, or the link breaks.
+    /// Gossip has declared it dead. That takes effect when this task runs, or when the link breaks.
     var deferredVerdict: Scheduled<Void>?
     /// Its initial control messages have arrived. Set by the layer that interprets them.
     var hasAnnouncedState = false
     var statistics = LinkStatistics()
     var clock = PeerClock()
-    /// The log says that its wall clock is far off.
+    /// Its clock skew has been logged.
     var isClockReported = false
 
     init(
@@ -55,7 +56,7 @@ package final class LinkPeer {
     /// The broker's side of the peer.
     var outlet: PeerOutlet { self.outgoing.outlet }
 
-    /// The link in is closed. A snapshot or answer that was on its way will not come.
+    /// The incoming link is closed. Any snapshot or response in flight is lost.
     func onIncomingClosed(_ link: IncomingLink) {
         guard self.incoming === link else { return }
         self.incoming = nil
@@ -63,7 +64,7 @@ package final class LinkPeer {
         self.retainedSync.onDisconnected()
     }
 
-    /// The routes of kept sessions. Messages are collected for these while the member is away.
+    /// The routes of persistent sessions. Messages are collected for these while the member is absent.
     var keptRoutes: [TableChange] {
         let known = self.table.all.filter { ($0.interest ?? 0) & TableChange.keptBit != 0 }
         return known + self.oldRoutes(besides: known)

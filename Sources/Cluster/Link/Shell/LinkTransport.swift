@@ -3,9 +3,9 @@ import Logging
 package import NIOCore
 import NIOPosix
 
-/// Makes the connections of links. Everything is called on the link loop.
+/// Creates the connections of links. Everything is called on the link loop.
 package protocol LinkTransport {
-    /// Opens a port; 0 takes a free one.
+    /// Opens a port; 0 selects a free one.
     ///
     /// - Parameter initialize: adds the handlers to the channel of an accepted connection.
     func listen(
@@ -24,7 +24,7 @@ package protocol LinkTransport {
     ) -> EventLoopFuture<any Channel>
 }
 
-/// Makes links of TCP connections.
+/// Uses TCP connections for links.
 struct SocketTransport: LinkTransport {
     static let waterMarks = ChannelOptions.Types.WriteBufferWaterMark(low: 128 << 10, high: 512 << 10)
 

@@ -11,7 +11,7 @@ import Musl
 import Darwin
 #endif
 
-/// What comes before the hello: the connection, and the TLS handshake if this node has credentials.
+/// The steps before the hello: the connection, and the TLS handshake if this node has credentials.
 extension OutgoingLink {
     func connect() {
         // While a relay carries the link, a direct connection is still wanted.
@@ -61,11 +61,11 @@ extension OutgoingLink {
         (error as? IOError)?.errnoCode == ECONNREFUSED
     }
 
-    /// The credentials to open the present connection with; nil without protection.
+    /// The credentials with which the current connection is opened; nil without protection.
     var opening: LinkCredentials.Opening? { self.credentials.opening(self.keyChoice) }
 
     /// TLS or the socket has failed. After a failed handshake, another key is tried if there is one, and otherwise the
-    /// log says what is wrong.
+    /// cause is logged.
     func onError(_ handler: OutgoingLinkHandler, _ error: any Error) {
         guard self.isPresent(handler), self.phase == .awaitingAnswer else { return }
         let openings = self.credentials.openings
@@ -84,7 +84,7 @@ extension OutgoingLink {
         self.onDown(.other, words, wasConnected: false)
     }
 
-    /// The called node closed the connection instead of answering.
+    /// The acceptor closed the connection instead of responding.
     func onUnanswered() {
         self.onHandshakeFailed(LinkHandshakeFailure.unanswered)
     }

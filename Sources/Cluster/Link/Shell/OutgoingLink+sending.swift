@@ -4,8 +4,8 @@ import Logging
 import NIOCore
 import Support
 
-/// The way of messages from the broker to the peer: when they are taken over and sent, and who is told that the peer has
-/// them.
+/// The path of messages from the broker to the peer: when they are queued and sent, and how the broker learns that the
+/// peer has them.
 extension OutgoingLink {
     /// The broker has collected messages. Called at most once a tick.
     func onPending() {
@@ -30,7 +30,7 @@ extension OutgoingLink {
         }
     }
 
-    /// Takes over the messages that the broker has collected.
+    /// Queues the messages that the broker has collected.
     func collect() {
         if self.outlet.pendingCount > 0 { self.enqueue(self.outlet.take().records) }
     }
@@ -49,7 +49,7 @@ extension OutgoingLink {
         self.reportProgress()
     }
 
-    /// Whether the peer has taken in all messages so far, or cannot.
+    /// Whether the peer has acknowledged all messages so far, or the link is down.
     func isDelivered() -> Bool {
         self.collect()
         return self.phase != .up || self.sender.outstandingMessages == 0
@@ -83,7 +83,7 @@ extension OutgoingLink {
         }
     }
 
-    /// Tells the broker which messages the peer has, and whether to hold publishers back.
+    /// Tells the broker which messages the peer has, and whether to apply backpressure to publishers.
     func reportProgress() {
         if self.sender.finished > self.takenBefore, !self.hub.withheldAcknowledgements.contains(self.name) {
             self.outlet.onFinished(self.sender.finished - self.takenBefore)
@@ -103,7 +103,7 @@ extension OutgoingLink {
         self.hub.host.setCongested(self.outlet, self.wasCongested)
     }
 
-    /// Sends all there is, for as long as the socket takes it, in turns of bounded length.
+    /// Sends everything while the socket is writable, in turns of bounded length.
     func drain() {
         guard self.isSending, let feed = self.feed else { return }
         do throws(LinkError) {
@@ -121,7 +121,7 @@ extension OutgoingLink {
         }
     }
 
-    /// The link is about to end. What waits for the next turn is sent ahead of the goodbye.
+    /// The link is about to end. Frames that are waiting for the next turn are sent ahead of the *goodbye*.
     func gatherDeferred() {
         guard self.isDrainScheduled, self.isSending, let feed = self.feed else { return }
         let table: OwnTable = self.hub.ownTable
@@ -155,8 +155,8 @@ extension OutgoingLink {
         }
     }
 
-    /// A member that is alive but out of reach may hold publishers back only for a bounded time. After that the outbox
-    /// takes their messages. Without one, the queue is dropped and counted.
+    /// A member that is alive but unreachable may apply backpressure only for a bounded time. Afterwards the outbox
+    /// takes the publishers' messages. Without one, the queue is dropped and counted.
     private func relieveIfUnreachable(now: NIODeadline) {
         guard self.sender.isCongested, self.phase != .stopped, self.phase != .up,
             now - self.changedAt > self.hub.configuration.stallMax

@@ -4,11 +4,10 @@ import Logging
 import NIOCore
 import Support
 
-/// The opening end of a link: connects to the peer for as long as the member is alive, and sends it everything this
-/// node has for it.
+/// The initiator's end of a link: connects to the peer for as long as the member is alive, and sends it everything that
+/// this node has for it.
 ///
-/// Owned by the link loop. `LinkConnector`, `LinkSender`, `FlushPolicy` and `OwnTable` decide; this class carries it
-/// out.
+/// Owned by the link loop. It carries out the decisions of `LinkConnector`, `LinkSender`, `FlushPolicy` and `OwnTable`.
 package final class OutgoingLink: LinkOpener {
     enum Phase {
         case waiting
@@ -24,7 +23,7 @@ package final class OutgoingLink: LinkOpener {
     unowned let hub: LinkHub
     /// Where the broker collects messages for the peer.
     let outlet: PeerOutlet
-    /// Set for a stand-in: the member whose place it has taken.
+    /// For a promoted replica, the primary whose place it has taken.
     var owner: NodeID?
 
     var phase = Phase.waiting
@@ -32,7 +31,7 @@ package final class OutgoingLink: LinkOpener {
     let takenBefore: UInt64
     private var connector = LinkConnector()
     var keyChoice = LinkKeyChoice()
-    /// The credentials that the present connection began with.
+    /// The credentials with which the current connection was opened.
     var credentials = LinkCredentials.none
     var flushing: FlushPolicy
     var isFlushTimerArmed = false
@@ -40,30 +39,29 @@ package final class OutgoingLink: LinkOpener {
     private var isStopping = false
     /// The direct connection that is being opened, also while a relay carries the link.
     var dialing: OutgoingLinkHandler?
-    /// The direct connection that takes over as soon as the relayed one has ended in good order.
+    /// The direct connection that takes over as soon as the relayed one has closed gracefully.
     var successor: (handler: OutgoingLinkHandler, channel: any Channel)?
-    /// The member that is being asked to carry the link.
+    /// The pending request to a member to relay the link.
     var relayCall: RelayOpener?
     var relayChoice = RelayChoice()
-    /// Set while the peer's process seems to be dead and another member is asked whether it is. Ends the wait for the
-    /// answer.
+    /// Set while the peer appears to be dead and a relay is trying to reach it. The task ends that wait.
     var doubt: Scheduled<Void>?
-    /// Why the last direct attempt failed, in words.
+    /// Why the last direct attempt failed.
     var directFailure: String?
     /// The name of the credentials with which the last direct link was accepted.
     private(set) var provenOpening: String?
     private var lastRefusal: LinkHelloAnswer.Verdict?
     /// The observer was told that the link is open.
     private var isAnnounced = false
-    /// Since when the link has been open, or missing.
+    /// Since when the link has been up or down.
     private(set) var changedAt: NIODeadline
-    /// Why there is no link, in words; `nil` if there is one, or the first attempt is not over.
+    /// Why the link is down; `nil` if it is up, or the first attempt has not finished.
     var failure: String?
     /// The number of failed handshakes since the link was last up.
     var failedHandshakes: Int = 0
 
-    // The present connection.
-    /// The member that carries it; nil if it is direct or there is none.
+    // The current connection.
+    /// The member that relays it; nil if it is direct or there is none.
     private(set) var via: String?
     private(set) var channel: (any Channel)?
     private var handler: OutgoingLinkHandler?
@@ -83,8 +81,7 @@ package final class OutgoingLink: LinkOpener {
 
     /// - Parameters:
     ///   - sender: holds what earlier links left unacknowledged, also those from before a restart of the peer.
-    ///   - takenBefore: how many messages the sender had taken over before the broker's side of the peer began to
-    ///     count.
+    ///   - takenBefore: how many messages the sender had taken before the outlet began to count.
     init(
         name: String,
         epoch: UInt64,
@@ -150,13 +147,13 @@ package final class OutgoingLink: LinkOpener {
         if instruction.isProofOfDeath { self.onProofOfDeath(isCertain: ending == .reborn) }
         if self.isStopping { return self.stopNow() }
         self.hub.enforceVerdict(on: self.name)
-        // The member may have been declared gone just now.
+        // The member may just have been declared dead.
         guard self.phase != .stopped else { return }
         self.hub.loop.assumeIsolated().scheduleTask(in: instruction.retryAfter) { [weak self] in self?.connect() }
         if wasConnected, wasRelayed { self.callRelay() }
     }
 
-    /// Closes the present connection, if there is one.
+    /// Closes the current connection, if there is one.
     func leaveConnection() {
         let channel = self.channel
         let wasUp = self.phase == .up
@@ -205,7 +202,7 @@ package final class OutgoingLink: LinkOpener {
         self.onDown(ending, "\(error)", wasConnected: wasUp)
     }
 
-    // MARK: Hearing
+    // MARK: Receiving
 
     func onHeard() {
         self.lastHeard = self.hub.loop.now
@@ -214,7 +211,7 @@ package final class OutgoingLink: LinkOpener {
     /// Whether the link is open and the peer has answered the last heartbeat, or is about to.
     var isLively: Bool { self.phase == .up && !self.hasMissedHeartbeat }
 
-    /// Whether the link has been up, and has then been silent or down for longer than a heartbeat takes.
+    /// Whether the link has been up, and has since been unresponsive or down for longer than a heartbeat interval.
     var hasMissedHeartbeat: Bool {
         let interval: TimeAmount = self.hub.configuration.heartbeatInterval
         let silence: TimeAmount = self.hub.loop.now - (self.phase == .up ? self.lastHeard : self.changedAt)
@@ -319,7 +316,7 @@ package final class OutgoingLink: LinkOpener {
     private func refusal(_ answer: LinkHelloAnswer) -> LinkError {
         self.lastRefusal = answer.verdict
         if answer.verdict == .retiredData { self.hub.admission?.onOwnDataRetired() }
-        // The same name with another epoch: the peer has been restarted, and the process that is meant here is dead.
+        // Only the same name with another epoch proves that the peer has restarted and the expected process is dead.
         if answer.verdict == .wrongTarget, answer.name != self.name || answer.epoch == self.epoch {
             self.lastRefusal = nil
         }
@@ -329,11 +326,11 @@ package final class OutgoingLink: LinkOpener {
 
     // MARK: Ending
 
-    /// Sends what is queued, waits for its acknowledgement and says goodbye.
+    /// Sends the queued messages, waits for their acknowledgement and closes the link gracefully.
     func stopGracefully() {
         self.isStopping = true
         self.collect()
-        // Unlike a batch of claims, a void message is acknowledged promptly.
+        // Unlike a batch of claims, a placeholder is acknowledged promptly.
         if self.sender.outstandingMessages < self.sender.messages {
             self.sender.enqueue(control: RecordBatch.voidControl)
         }
@@ -345,9 +342,9 @@ package final class OutgoingLink: LinkOpener {
         if self.phase != .up || self.sender.outstandingMessages == 0 { self.stopNow() }
     }
 
-    /// Ends the link for good.
+    /// Ends the link permanently.
     ///
-    /// - Returns: the sender, with all that the peer has not acknowledged, for when it comes back.
+    /// - Returns: the sender, with everything that the peer has not acknowledged, in case the peer returns.
     func stopAndKeep() -> LinkSender {
         self.gatherDeferred()
         self.collect()
@@ -356,7 +353,7 @@ package final class OutgoingLink: LinkOpener {
         return self.sender
     }
 
-    /// Ends the link for good, and drops what the peer has not acknowledged unless the outbox keeps it.
+    /// Ends the link permanently, and drops the unacknowledged messages unless the outbox keeps them.
     func stopNow() {
         self.gatherDeferred()
         if self.outlet.backing == nil { self.report(lost: self.sender.onPeerGone()) }

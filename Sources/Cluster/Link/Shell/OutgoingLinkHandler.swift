@@ -1,35 +1,35 @@
 import DunlinClusterCore
 import NIOCore
 
-/// The opening end of a link, as the handler of its connection knows it.
+/// The initiator's end of a link, as seen by the handler of its connection.
 protocol LinkOpener: AnyObject {
     func onConnected(_ handler: OutgoingLinkHandler, channel: any Channel)
     func onClosed(_ handler: OutgoingLinkHandler)
     /// TLS or the socket has failed.
     func onError(_ handler: OutgoingLinkHandler, _ error: any Error)
 
-    /// Whether a handler belongs to the present connection. TLS may still hand on bytes of one that was given up.
+    /// Whether a handler belongs to the current connection. TLS may still deliver bytes from an abandoned one.
     func isPresent(_ handler: OutgoingLinkHandler) -> Bool
     func onHeard()
     func onFrame(_ frame: LinkFrame) throws(LinkError)
     func fail(_ error: LinkError)
 
-    /// Sends all there is, for as long as the socket takes it.
+    /// Sends everything while the socket is writable.
     func drain()
 }
 
-/// Tells an outgoing link of one connection's events, and reads the frames of the called node.
+/// Passes one connection's events to an outgoing link, and decodes the acceptor's frames.
 ///
 /// Owned by the link loop.
 final class OutgoingLinkHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// Called nodes send short frames. The longest is a part of a report for a check.
+    /// Acceptors send short frames. The longest is a part of a check report.
     private static let frameBytesMax = 64 << 10
 
     private weak let link: (any LinkOpener)?
-    /// The member that carries the connection; nil for a direct one.
+    /// The member that relays the connection; nil for a direct one.
     let via: String?
     private var decoder = LinkFrameDecoder(frameBytesMax: OutgoingLinkHandler.frameBytesMax)
 

@@ -2,8 +2,8 @@ import CZstd
 package import DunlinClusterCore
 package import NIOCore
 
-/// A zstd stream that spans many writes. Each message is compressed with those before as its dictionary,
-/// which is what makes small messages small: a publish of 176 bytes takes 44, and 148 if compressed alone.
+/// A zstd stream that spans many writes. Each message is compressed with the earlier ones as its dictionary, which
+/// matters for small messages: a publish of 176 bytes shrinks to 44, but only to 148 if it is compressed alone.
 ///
 /// Owned by the link's event loop.
 package final class ZstdCompressor {
@@ -29,8 +29,8 @@ package final class ZstdCompressor {
         ZSTD_freeCCtx(self.context)
     }
 
-    /// Compresses all of `input` and appends what comes out to `output`. With `flush`, all of it comes out, so that the
-    /// receiver can read it at once.
+    /// Compresses all of `input` and appends the result to `output`. With `flush`, nothing stays buffered, so the
+    /// receiver can decode it at once.
     package func compress(_ input: ByteBuffer, flush: Bool, into output: inout ByteBuffer) throws(LinkError) {
         let room = ZSTD_compressBound(input.readableBytes) + 64
         let operation = flush ? ZSTD_e_flush : ZSTD_e_continue

@@ -2,7 +2,7 @@ import CZstd
 package import DunlinClusterCore
 package import NIOCore
 
-/// The receiving end of a zstd stream that lasts as long as its connection. A few hostile bytes can stand for
+/// The receiving end of a zstd stream that lasts as long as its connection. A few hostile bytes can expand to
 /// gigabytes, so the window is bounded, and the caller bounds the output of each call.
 ///
 /// Owned by the link's event loop.
@@ -11,7 +11,7 @@ package final class ZstdDecompressor {
     package static let windowLogMax: Int32 = 18
 
     private let context: OpaquePointer
-    /// The output had no more room, so the library may hold some back. It must be asked again, even without new input.
+    /// The output buffer was full, so the library may have more. It must be called again, even without new input.
     private(set) var mayHoldOutput = false
     /// The next input byte starts a zstd frame.
     private(set) var isBetweenFrames: Bool = true
