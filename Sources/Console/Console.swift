@@ -29,11 +29,11 @@ public final class Console: Service {
         /// Nil without a certificate.
         var tls: ConsoleTLS?
         var node: ClusterNode?
-        /// Answers of this many requests below `/api` are under way.
+        /// The number of `/api` requests in progress.
         var openAnswers = 0
-        /// For log lines about requests that were refused.
+        /// Limits the rate of log lines about refused requests.
         var lines = Allowance(most: 10, in: .seconds(10))
-        /// By the first digit of their status.
+        /// The number of responses by status class, such as `2xx`.
         var responses: [String: Int] = [:]
     }
 
@@ -122,7 +122,7 @@ public final class Console: Service {
 
     /// Reads all files, as a start does.
     ///
-    /// - Throws: the error that a start would end with.
+    /// - Throws: the error with which `start` would fail.
     package func check() throws {
         try self.readCertificate()
         do {
@@ -161,7 +161,7 @@ public final class Console: Service {
     /// Opens the port for a moment.
     ///
     /// - Parameter ports: ports that will be free by the start.
-    /// - Throws: the error that a start would end with.
+    /// - Throws: the error with which `start` would fail.
     package func checkPort(skipping ports: Set<Int>) async throws {
         let (host, port) = (self.configuration.host, self.configuration.port)
         guard let reason = await ListenFailure.reason(host: host, port: ports.contains(port) ? 0 : port) else { return }
@@ -172,7 +172,7 @@ public final class Console: Service {
     public func run() async throws {
         try await self.start()
         if let node = self.state.withLock(\.node) { self.attach(node) }
-        // It ends by cancellation, too.
+        // Cancellation also ends the wait.
         try? await gracefulShutdown()
         await self.stop()
     }
@@ -218,12 +218,12 @@ public final class Console: Service {
 
     // MARK: Logins
 
-    /// A token for who may do everything at this host anyway, and for how many seconds it is good.
+    /// Creates a token for a user of the control socket, who has full access anyway, and returns it with its lifetime.
     package func makeToken(issuer: String? = nil) async -> (token: String, seconds: Int) {
         await self.logins.openForCommand(issuer: issuer)
     }
 
-    /// An address of the page that logs in whoever opens it first, and for how many seconds it is good.
+    /// Creates a single-use login link to the web console, and returns it with its lifetime.
     package func makeLink() -> (address: String, seconds: Int)? {
         guard let port = self.address?.port, let host = self.address?.ipAddress else { return nil }
         let key = ConsoleSessions.makeToken()
@@ -286,7 +286,7 @@ public final class Console: Service {
         )
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
     func answer(_ request: ConsoleRequest) async -> ConsoleResponse {
         var response: ConsoleResponse
@@ -304,7 +304,7 @@ public final class Console: Service {
         return response
     }
 
-    /// A connection to the broker for a page that speaks MQTT: whoever may read all payloads.
+    /// Opens an MQTT connection to the broker for the web console. It requires `operate`, which may read all payloads.
     private func openWebSocket(
         _ request: ConsoleRequest
     ) async throws(ConsoleProblem) -> (socket: CInt, grant: AccessGrant) {
@@ -405,7 +405,7 @@ public final class Console: Service {
         }
     }
 
-    /// Sends other hosts on to HTTPS, so that nobody reads their tokens.
+    /// Redirects clients on other hosts to HTTPS, to protect their tokens from eavesdropping.
     private func redirection(_ request: ConsoleRequest) -> ConsoleResponse? {
         // A proxy that terminates TLS would forward the redirected request over HTTP again, in a loop.
         if let forwarding = request.forwarding, !forwarding.isPlaintext { return nil }
@@ -425,7 +425,7 @@ public final class Console: Service {
         return problem
     }
 
-    /// Answers few requests at a time, as each may take a walk over all clients.
+    /// Limits the number of concurrent requests, because each may scan all clients.
     private func inTurn(
         _ body: () async throws(ConsoleProblem) -> ConsoleResponse
     ) async throws(ConsoleProblem) -> ConsoleResponse {

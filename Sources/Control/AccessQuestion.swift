@@ -1,9 +1,9 @@
-/// May a client publish to a topic, or subscribe to a filter?
+/// Asks whether a client may publish to a topic or subscribe to a filter.
 package struct AccessQuestion: ControlQuestion {
     package static let command = "access"
 
     package var id: String
-    /// One of the two.
+    /// Exactly one of `publish` and `subscribe` is set.
     package var publish: String?
     package var subscribe: String?
 

@@ -3,11 +3,12 @@ import DunlinClusterCore
 package import Gossip
 import Support
 
-/// Have all members the same data? The answer is printed by `node check --json`; docs/reference/admin-commands.md describes it.
+/// Asks whether all members have the same data. `node check --json` prints the response, which
+/// docs/reference/admin-commands.md describes.
 package struct CheckQuestion: ControlQuestion {
     package static let command = "check"
 
-    /// How many of something are correct, and how many there are.
+    /// The number of items that passed the check, and the total.
     package struct Tally: Codable, Equatable, Sendable {
         package var good: Int
         package var all: Int
@@ -65,7 +66,7 @@ package struct CheckQuestion: ControlQuestion {
         }
     }
 
-    /// How many differences are listed. Beyond that only the number is told.
+    /// The maximum number of differences listed. Further ones are only counted.
     package static let differencesMax = 500
 
     /// True if a node without clustering should report its alerts instead of an error.
@@ -77,7 +78,7 @@ package struct CheckQuestion: ControlQuestion {
 }
 
 extension CheckQuestion.Answer {
-    /// - Parameter members: all of the ring. Nodes without links cannot be asked.
+    /// - Parameter members: All gossip members. Nodes without links cannot be queried.
     /// - Parameter dead: The failed members that are not replaced.
     /// - Parameter isRejected: Whether a key mismatch prevents the node from joining its cluster.
     package init(node: String, _ check: ClusterCheck, members: [Member], dead: [String] = [], isRejected: Bool = false)
@@ -121,7 +122,7 @@ extension CheckQuestion.Answer {
         self.differencesCount += differences.count
     }
 
-    /// For people. Parts come from other nodes.
+    /// The text for a terminal. It is escaped, because parts come from other nodes.
     package var text: String {
         var text: String = self.comparisonText
         if let settings: [String] = self.settings, !settings.isEmpty {

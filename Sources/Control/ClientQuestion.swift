@@ -1,7 +1,7 @@
 package import LocalBroker
 import Protocol
 
-/// Has the node a client with exactly this identifier? It is found without a search.
+/// Looks up a client on one node by its exact identifier, without scanning all clients.
 package struct ClientQuestion: ControlQuestion {
     package static let command = "client"
 
@@ -12,7 +12,7 @@ package struct ClientQuestion: ControlQuestion {
     }
 
     package struct Answer: Codable, Equatable, Sendable {
-        /// nil if neither the client nor a session of it is there.
+        /// Nil if the node has neither the client nor its session.
         package var client: ClientsQuestion.Item?
         /// nil without a client, and from nodes of older releases.
         package var details: Details?
@@ -23,16 +23,16 @@ package struct ClientQuestion: ControlQuestion {
         }
     }
 
-    /// What is asked of one client only.
+    /// Details that are reported for a single client, but not in lists.
     package struct Details: Codable, Equatable, Sendable {
         package struct Subscription: Codable, Equatable, Sendable {
             package var filter: String
             package var qos: UInt8
         }
 
-        /// 0 if it may be silent for any time; nil while the client is away.
+        /// 0 if keep alive is disabled; nil while the client is offline.
         package var keepAliveSeconds: Int?
-        /// How long the session outlives the connection; nil for ever.
+        /// How long the session outlives the connection; nil if it never expires.
         package var sessionExpirySeconds: Int?
         package var queuedBytes: Int
         package var unacknowledgedMessages: Int

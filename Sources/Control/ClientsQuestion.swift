@@ -8,8 +8,8 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Who is connected to the node, and whose sessions does it keep? The answer is printed by `node clients --json`;
-/// docs/reference/admin-commands.md describes it.
+/// Lists a node's connected clients and offline sessions. `node clients --json` prints the response, which
+/// docs/reference/admin-commands.md describes.
 package struct ClientsQuestion: ControlQuestion {
     package static let command = "clients"
 
@@ -17,7 +17,7 @@ package struct ClientsQuestion: ControlQuestion {
         case connected, disconnected
     }
 
-    /// By what the clients are compared, the greatest first. The names are those of `ClientRanking`.
+    /// The value by which clients are sorted, in descending order. The names are those of `ClientRanking`.
     package enum Sort: String, Codable, CaseIterable, Sendable {
         case received, sent, queued, dropped
     }
@@ -26,7 +26,7 @@ package struct ClientsQuestion: ControlQuestion {
     package static let limitDefault = 1000
     package static let searchBytesMax = 1024
 
-    /// A part of the client identifier; with `*` or `?` a pattern for the whole.
+    /// A substring of the client identifier, or a pattern for the whole identifier if it contains `*` or `?`.
     package var search: String?
     /// Like `search`, for the user name, the address, and any of the three. Earlier releases ignore these.
     package var user: String?
@@ -34,11 +34,11 @@ package struct ClientsQuestion: ControlQuestion {
     package var anyField: String?
     package var failover: FailoverExposure.Cost?
     package var state: State?
-    /// The most clients to list.
+    /// The maximum number of clients to list.
     package var limit: Int?
-    /// `next` of the previous answer.
+    /// The `next` value of the previous response.
     package var after: String?
-    /// nil for the order of the identifiers. Else the answer has the first clients, and no `next`.
+    /// Nil to sort by identifier. Otherwise the response has only the top clients, and no `next`.
     package var sort: Sort?
 
     package init(
@@ -57,13 +57,13 @@ package struct ClientsQuestion: ControlQuestion {
 
     package struct Answer: Codable, Equatable, Sendable {
         package var items: [Item]
-        /// `after` for the next question; nil if there are no more clients.
+        /// The `after` value for the next page; nil on the last page.
         package var next: String?
         /// True if `user`, `address` or `anyField` was applied, and nil otherwise.
         package var searched: Bool?
     }
 
-    /// What a client sends and gets: each second of late, but for the messages that it has not got since it connected.
+    /// A client's recent traffic per second. `droppedMessages` is instead a total since the client connected.
     package struct Traffic: Codable, Equatable, Sendable {
         package var receivedMessages: Double
         package var receivedBytes: Double
@@ -89,7 +89,7 @@ package struct ClientsQuestion: ControlQuestion {
         package var connectedSince: String?
         package var disconnectedSince: String?
         package var queuedMessages: Int
-        /// Only where it was asked for, and while the client is connected.
+        /// Set only if traffic was requested and the client is connected.
         package var traffic: Traffic?
         /// Earlier releases omit the number of subscriptions, and whether the session outlives its connection.
         package var subscriptions: Int?
@@ -151,7 +151,7 @@ extension ClientsQuestion {
 
     package static let noCursor = "'after' must be the 'next' value from the previous page"
 
-    /// The identifier as base64 of RFC 4648, section 5: it can be copied, whatever the client has put into it.
+    /// Encodes the identifier as base64url (RFC 4648, section 5), so that it is safe to copy whatever it contains.
     package static func cursor(behind id: String) -> String { Base64.encodeForURLs(Array(id.utf8)) }
 
     package static func identifier(ofCursor cursor: String) -> String? {
@@ -179,7 +179,7 @@ extension ClientsQuestion.Item {
         self.traffic = traffic.map { ClientsQuestion.Traffic($0) }
     }
 
-    /// By what a list was sorted.
+    /// The value by which `sort` ranks this client.
     package func amount(_ sort: ClientsQuestion.Sort) -> Double {
         switch sort {
         case .received: self.traffic?.receivedBytes ?? 0
@@ -218,7 +218,7 @@ extension ClientsQuestion.Traffic {
     }
 
     package init(_ traffic: ClientTraffic) {
-        // So that JSON has short numbers.
+        // Rounding keeps the numbers in the JSON short.
         func rounded(_ value: Double) -> Double { (value * 10).rounded() / 10 }
         self.init(
             receivedMessages: rounded(traffic.receivedMessages),
@@ -230,7 +230,7 @@ extension ClientsQuestion.Traffic {
 }
 
 extension ClientsQuestion.Answer {
-    /// For people. Clients may choose long identifiers, so these are cut.
+    /// The table for a terminal. Long identifiers are truncated.
     package var table: String {
         let heading = [
             "id", "user", "address", "listener", "version", "state", "since", "queued", "keep alive", "failover",
@@ -247,7 +247,7 @@ extension ClientsQuestion.Answer {
         return TextTable.render([heading] + rows)
     }
 
-    /// The same for people who want to know who is busy. Rates are for a second.
+    /// The table of traffic per client, for a terminal. Rates are per second.
     package var trafficTable: String {
         let heading = ["id", "user", "address", "messages in", "bytes in", "bytes out", "queued", "dropped"]
         let rows = self.items.map { client -> [String] in

@@ -5,7 +5,7 @@ package struct ClusterTraceQuestion: ControlQuestion {
     package static let command: String = "cluster-trace"
 
     package struct Answer: Codable, Sendable {
-        /// In the order of their times.
+        /// Sorted by time.
         package var items: [TraceQuestion.Item] = []
         package var next: [String: UInt64]
         package var missed: UInt64 = 0

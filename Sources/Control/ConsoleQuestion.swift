@@ -1,4 +1,4 @@
-/// Lets whoever may use the control socket open the node's page, without a password.
+/// Requests a link with which a user of the control socket can log in to the web console without a password.
 package struct ConsoleQuestion: ControlQuestion {
     package static let command = "console"
 
@@ -6,9 +6,9 @@ package struct ConsoleQuestion: ControlQuestion {
 
     package struct Answer: Codable, Equatable, Sendable {
         package var node: String
-        /// For a browser. It logs in whoever opens it first.
+        /// The URL to open in a browser. It is valid for a single login.
         package var address: String
-        /// How long it is good.
+        /// How long the link is valid.
         package var seconds: Int
 
         package init(node: String, address: String, seconds: Int) {

@@ -7,12 +7,12 @@ import Glibc
 import Darwin
 #endif
 
-/// Admits connections to the control socket: only of this user and root, and only some at a time. Owned by the socket's
-/// event loop.
+/// Admits a limited number of concurrent connections to the control socket, from the node's user and root only. Owned
+/// by the socket's event loop.
 package final class ControlAdmission: Sendable {
     package static let askersMax = 16
 
-    /// The time limit for the question, and for everything until the answer is read.
+    /// The time limits for receiving the request, and for the whole exchange.
     package struct Times: Sendable {
         package var question = TimeAmount.seconds(5)
         package var all = TimeAmount.seconds(120)
@@ -36,7 +36,7 @@ package final class ControlAdmission: Sendable {
         get async { (try? await self.loop.submit { self.askers.value == 0 }.get()) ?? true }
     }
 
-    /// - Returns: if it fails, the channel is closed.
+    /// - Returns: a future whose failure closes the channel.
     package func admit(_ channel: any Channel) -> EventLoopFuture<Void> {
         self.asker(channel).flatMapThrowing { asker in
             let isAllowed = asker.map { $0 == self.userID || $0 == 0 } ?? true
@@ -52,7 +52,7 @@ package final class ControlAdmission: Sendable {
         }
     }
 
-    /// The user at the other end; nil if the system does not tell. Then only the files' modes keep others out.
+    /// The client's user ID; nil if the system does not report it. Then only file permissions restrict access.
     private func asker(_ channel: any Channel) -> EventLoopFuture<UInt32?> {
         #if os(Linux)
         guard let provider = channel as? any SocketOptionProvider else {

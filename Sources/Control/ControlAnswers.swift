@@ -6,19 +6,19 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Answers a node's control commands. Complete when the control socket opens.
+/// Dispatches control requests to their handlers. All handlers are added before the control socket opens.
 package struct ControlAnswers: Sendable {
     private typealias Responder = @Sendable (_ line: Data) async throws -> [UInt8]
 
     private var responders: [String: Responder] = [:]
-    /// Named to clients that ask for something this release does not know.
+    /// Appears in the errors for unsupported commands and protocol versions.
     private let release: String
 
     package init(release: String) {
         self.release = release
     }
 
-    /// Adds the answer to a question. An error that it throws is shown to the client, so it must not contain secrets.
+    /// Adds the handler for a request type. The client sees the handler's errors, so they must not contain secrets.
     package mutating func add<Question: ControlQuestion>(
         _ question: Question.Type = Question.self,
         _ answer: @escaping @Sendable (Question) async throws -> Question.Answer
@@ -34,8 +34,8 @@ package struct ControlAnswers: Sendable {
         }
     }
 
-    /// - Parameter bytesMax: what is longer is not sent.
-    /// - Returns: the line to send back, in any case.
+    /// - Parameter bytesMax: a longer response is replaced by an error.
+    /// - Returns: the line to send back, which holds either the response or an error.
     package func answer(_ line: [UInt8], bytesMax: Int = ControlMessage.answerBytesMax) async -> [UInt8] {
         do {
             let answer = try await self.respond(Data(line))
@@ -43,7 +43,7 @@ package struct ControlAnswers: Sendable {
             return answer
         } catch {
             let failure = ControlMessage.Answer<[String: String]>(error: plainDescription(of: error))
-            // Encoding two texts cannot fail. An empty answer would look like a closed socket.
+            // Encoding an error string cannot fail. An empty response would look like a closed socket.
             return (try? ControlMessage.encode(failure)) ?? []
         }
     }

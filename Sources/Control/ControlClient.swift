@@ -13,7 +13,7 @@ import Glibc
 import Darwin
 #endif
 
-/// Asks a node by its control socket.
+/// Sends requests to a node's control socket.
 package struct ControlClient {
     /// The path of the node's socket.
     package let path: String

@@ -1,7 +1,7 @@
 package import NIOCore
 
-/// A connection to the control socket: reads one line, has it answered, writes the answer and closes. Owned by the
-/// socket's event loop.
+/// A connection to the control socket. It reads one request line, writes the response and closes. Owned by the socket's
+/// event loop.
 package final class ControlConnection: ChannelInboundHandler {
     package typealias InboundIn = ByteBuffer
     package typealias OutboundOut = ByteBuffer
@@ -20,7 +20,7 @@ package final class ControlConnection: ChannelInboundHandler {
     private var timers: [Scheduled<Void>] = []
     private var isAnswering = false
 
-    /// - Parameter onEnd: called when the connection is closed and its question is finished.
+    /// - Parameter onEnd: called once the connection is closed and its request has finished.
     package init(
         times: ControlAdmission.Times = .init(),
         answer: @escaping @Sendable ([UInt8]) async -> [UInt8],
@@ -66,7 +66,7 @@ package final class ControlConnection: ChannelInboundHandler {
         promise.futureResult.assumeIsolated().whenComplete { result in
             self.isAnswering = false
             if case .closed = self.state { return self.onEnd() }
-            // This never fails: errors are in the answer.
+            // This never fails, because errors are encoded in the response.
             let bytes = (try? result.get()) ?? []
             channel.writeAndFlush(ByteBuffer(bytes: bytes)).whenComplete { _ in channel.close(promise: nil) }
         }

@@ -18,12 +18,12 @@ package struct ControlDirectory: Equatable {
     package static let suffix = ".sock"
     /// The longest socket path that all systems accept.
     package static let pathBytesMax = 103
-    /// How many entries of a folder are looked at.
+    /// The maximum number of sockets listed per folder.
     private static let entriesMax = 1_000
-    /// Only root can create folders beside it, so its owner can be trusted.
+    /// Only root can create folders in `/run`, so this folder's owner can be trusted.
     private static let system = "/run/dunlin"
 
-    /// Without a slash at its end.
+    /// Has no trailing slash.
     package let path: String
 
     package init(path: String) {
@@ -42,7 +42,7 @@ package struct ControlDirectory: Equatable {
 
     package func socket(_ name: String) -> String { "\(self.path)/\(name)\(Self.suffix)" }
 
-    /// Creates the folder if need be, and makes sure that nobody else can put anything into it.
+    /// Creates the folder if necessary, and checks that no other user can write to it.
     package func prepare(userID: UInt32) throws(ControlFailure) {
         if self.owner == nil {
             do {
@@ -82,7 +82,7 @@ package struct ControlDirectory: Equatable {
         return owner.userID == userID || owner.userID == 0 || self.path == Self.system
     }
 
-    /// The sockets in it, in order.
+    /// The paths of the sockets in the folder, sorted.
     package var sockets: [String] {
         // This throws if the folder does not exist or may not be read.
         let names = (try? FileManager.default.contentsOfDirectory(atPath: self.path)) ?? []
@@ -97,7 +97,7 @@ package struct ControlDirectory: Equatable {
         var isClosed: Bool
     }
 
-    /// nil if nothing has that name. A symbolic link counts itself, and is not a folder.
+    /// Nil if the path does not exist. A symbolic link is not followed, so it is not a directory.
     private var owner: Owner? {
         guard let facts = FileFacts(self.path) else { return nil }
         let mode = facts.mode ?? 0o777

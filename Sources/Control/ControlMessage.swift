@@ -12,20 +12,20 @@ import Foundation
 /// {"version":1,"body":{"node":"n1", …}}   or   {"version":1,"error":"why not"}
 /// ```
 ///
-/// For a new command, make a `ControlQuestion` and add it to the node's `ControlAnswers`. Unknown fields are ignored,
-/// so fields may be added. A change of meaning needs a new version.
+/// To add a command, define a `ControlQuestion` and add its handler to the node's `ControlAnswers`. Unknown fields are
+/// ignored, so fields may be added. A change of meaning needs a new version.
 package enum ControlMessage {
     package static let version = 1
-    /// The longest question: the largest role fits in.
+    /// The size limit of a request, which is enough for the largest role.
     package static let questionBytesMax = 1024 * 1024
-    /// The longest answer: enough for a table of 4,096 members with all their tags.
+    /// The size limit of a response, which is enough for 4,096 members with all their tags.
     package static let answerBytesMax = 16 * 1024 * 1024
-    /// The longest answer to another node, which comes between messages.
+    /// The size limit of a response to a peer. It is lower, because the response shares the link with messages.
     package static let peerAnswerBytesMax = 1024 * 1024
 
     package static let lineEnd = UInt8(ascii: "\n")
 
-    /// The beginning of every question.
+    /// The fields that every request has.
     package struct Head: Codable {
         package var version: Int
         package var command: String
@@ -59,7 +59,7 @@ package enum ControlMessage {
     }
 }
 
-/// A question to a running node.
+/// A request to a running node.
 package protocol ControlQuestion: Codable, Sendable {
     associatedtype Answer: Codable, Sendable
 
@@ -75,7 +75,7 @@ extension ControlQuestion {
     }
 }
 
-/// Why a question was not answered. The client shows this text as it is.
+/// Why a request failed. The client shows this text unchanged.
 package struct ControlFailure: Error, CustomStringConvertible {
     package var description: String
 

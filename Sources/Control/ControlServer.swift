@@ -15,8 +15,8 @@ import Glibc
 import Darwin
 #endif
 
-/// A node's control socket. It has its own thread, so that even a busy broker answers, and questions delay nothing
-/// else.
+/// A node's control socket. It has its own thread, so that it responds even if the broker is busy, and its requests
+/// delay nothing else.
 package final class ControlServer: Sendable {
     /// Where to create the socket.
     package enum Place: Equatable {
@@ -60,20 +60,20 @@ package final class ControlServer: Sendable {
         }
     }
 
-    /// Closes the socket. Questions in progress get a moment more.
+    /// Closes the socket. Requests in progress get half a second to finish.
     package func stop() async {
         unlink(self.path)
-        // Closing fails only if that has happened already, the pause only if the task is cancelled.
+        // Closing fails only if the channel is already closed, and sleeping only if the task is cancelled.
         try? await self.channel.close().get()
         for _ in 0..<50 where await !self.admission.isIdle { try? await Task.sleep(for: .milliseconds(10)) }
         try? await self.group.shutdownGracefully()
     }
 
-    // MARK: The place
+    // MARK: The socket's location
 
     /// Checks whether a socket could be opened at the configured place. Changes nothing.
     ///
-    /// - Parameter isPassedOn: whether the process that has a path now will end before the start.
+    /// - Parameter isPassedOn: whether the process that now uses a path will exit before this node starts.
     package static func check(_ place: Place, isPassedOn: (String) -> Bool) throws(ControlFailure) {
         switch place {
         case .path(let path):
@@ -81,7 +81,7 @@ package final class ControlServer: Sendable {
             let folder = path[..<(path.lastIndex(of: "/") ?? path.startIndex)]
             guard access("\(folder)/", W_OK | X_OK) == 0 else { throw ControlFailure("\(path): \(SocketError.last)") }
         case .folder(let folder): try folder.check(userID: geteuid())
-        // A node can run without them.
+        // A node can start even if none of the default folders is usable.
         case .folders: break
         }
     }
@@ -124,8 +124,8 @@ package final class ControlServer: Sendable {
         return path
     }
 
-    /// Creates the socket under a temporary name and renames it when it is listening. So nobody takes it for an
-    /// abandoned one.
+    /// Creates the socket under a temporary name and renames it once it is listening, so that no other process mistakes
+    /// it for an abandoned socket.
     private static func listen(
         at path: String,
         group: MultiThreadedEventLoopGroup,
@@ -148,7 +148,7 @@ package final class ControlServer: Sendable {
             .childChannelInitializer { admission.admit($0) }
             .bind(unixDomainSocketPath: temporary).get()
         do {
-            // The client's credentials are checked too, so the moment before this does not matter.
+            // The client's credentials are checked too, so it is harmless that the mode is set only after binding.
             try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: temporary)
             guard rename(temporary, path) == 0 else { throw SocketError.last }
         } catch {

@@ -7,7 +7,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Where does the node keep its data? Asked by `node backup`, which reads the files itself.
+/// Asks for the node's data directory, for `node backup`, which reads the files itself.
 package struct DataQuestion: ControlQuestion {
     package static let command = "data"
 

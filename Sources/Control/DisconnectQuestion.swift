@@ -1,12 +1,12 @@
 package import LocalBroker
 
-/// Disconnects a client of the node, keeps it out for a while, ends its session.
+/// Disconnects a client from the node. It can also ban the client for a while, or end its session.
 package struct DisconnectQuestion: ControlQuestion {
     package static let command = "disconnect"
     package static let keepOutSeconds = 0...86_400
 
     package var id: String
-    /// It is refused for so long; 0 lets it in again.
+    /// The duration of the ban in seconds; 0 lifts a ban.
     package var keepOut: Int?
     package var endsSession: Bool
 
@@ -30,7 +30,7 @@ package struct DisconnectQuestion: ControlQuestion {
             guard Self.keepOutSeconds.contains(keepOut) else {
                 throw ControlFailure("the ban duration must be between 0 and \(Self.keepOutSeconds.upperBound) seconds")
             }
-            // First, as it may be back at once.
+            // Ban the client first, because it may reconnect immediately.
             if await !broker.keepOut(self.id, forSeconds: keepOut) { storageFailed = true }
         }
         let found: Bool = await self.endsSession ? broker.deleteSession(self.id) : broker.disconnect(self.id)

@@ -37,7 +37,7 @@ package struct HandoverQuestion: ControlQuestion {
         package var sessions: Int
         /// The node has stopped migrating them.
         package var isOver: Bool
-        /// How long the node is set to take over disconnecting its clients.
+        /// The time over which the node is configured to spread the disconnections.
         package var plannedSeconds: Int = 0
 
         package init(sessions: Int, isOver: Bool) {

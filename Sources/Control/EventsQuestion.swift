@@ -6,7 +6,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// What has happened at the node lately: who has come and gone, who was refused, what was dropped, which nodes were lost?
+/// Requests a node's recent events, such as connections, refusals, dropped messages and lost nodes.
 package struct EventsQuestion: ControlQuestion {
     package static let command = "events"
     package static let limitMax = 1000
@@ -26,10 +26,10 @@ package struct EventsQuestion: ControlQuestion {
         }
     }
 
-    /// An event as it is kept. Its text is made when somebody asks, as most are never read.
+    /// A recorded event. Its text is formatted on request, because most events are never read.
     package struct Noted: Sendable {
         package enum Content: Sendable {
-            /// Clients come and go all the time, so this is a plain value.
+            /// Client changes are frequent, so they are stored as plain values instead of closures.
             case change(ClientChange)
             case other(kind: String, text: @Sendable () -> String)
         }
@@ -48,10 +48,10 @@ package struct EventsQuestion: ControlQuestion {
         }
     }
 
-    /// Only of this client.
+    /// Selects the events of this client.
     package var client: String?
     package var limit: Int?
-    /// `next` of the answer before; nil for the latest events.
+    /// The `next` value of the previous response; nil for the latest events.
     package var after: UInt64?
 
     package init(client: String? = nil, limit: Int? = nil, after: UInt64? = nil) {
@@ -76,9 +76,9 @@ package struct EventsQuestion: ControlQuestion {
 }
 
 extension RecentEntries<EventsQuestion.Noted> {
-    /// In this module, so that the compiler makes code for just this kind of entry.
+    /// Declared in this module, so that the compiler specializes `add` for this entry type.
     package func note(_ content: EventsQuestion.Noted.Content, of client: String?) {
-        // What an event takes beside its texts, about.
+        // The approximate size of an event apart from its strings.
         let bytes = 200 + (client?.utf8.count ?? 0)
         self.add(EventsQuestion.Noted(client: client, content: content), bytes: bytes)
     }
@@ -96,7 +96,7 @@ extension ClientChange {
     }
 }
 
-/// What has the node written to its log lately?
+/// Requests a node's recent log lines.
 package struct LogQuestion: ControlQuestion {
     package static let command = "log"
     package static let limitMax = 1000
@@ -106,10 +106,10 @@ package struct LogQuestion: ControlQuestion {
         package var line: String
     }
 
-    /// Only lines with this in them.
+    /// Selects the lines that contain this text.
     package var search: String?
     package var limit: Int?
-    /// `next` of the answer before; nil for the latest lines.
+    /// The `next` value of the previous response; nil for the latest lines.
     package var after: UInt64?
 
     package init(search: String? = nil, limit: Int? = nil, after: UInt64? = nil) {

@@ -1,4 +1,4 @@
-/// Which node is this?
+/// Requests a node's name, release, addresses and data directory.
 package struct IdentityQuestion: ControlQuestion {
     package static let command = "identity"
 
@@ -19,11 +19,11 @@ package struct IdentityQuestion: ControlQuestion {
             self.data = data
         }
 
-        /// Whether this node must end before one with these settings starts, as in a restart. Another node of the host
-        /// need not, even if both use the host's name.
+        /// Whether this node must exit before a node with these settings starts, as in a restart. A different node on
+        /// the same host need not exit, even if both are named after the host.
         package func precedes(name: String, isNameGiven: Bool, data: String?) -> Bool {
             if data != nil, self.data == data { return true }
-            // Earlier releases do not tell their data directory. Such a node is probably being updated.
+            // Earlier releases do not report their data directory. Such a node is probably being upgraded.
             return self.name == name && (isNameGiven || self.data == nil || self.data == data)
         }
     }

@@ -1,8 +1,8 @@
 package import Gossip
 import Support
 
-/// Asks for the members' keys, or changes them everywhere. The answer is printed by `node key … --json`;
-/// docs/reference/admin-commands.md describes it. It contains only the fingerprints of keys.
+/// Lists the members' keys, or changes them on all members. `node key … --json` prints the response, which
+/// docs/reference/admin-commands.md describes. The response contains only fingerprints of keys.
 package struct KeyQuestion: ControlQuestion {
     package static let command = "key"
 
@@ -25,9 +25,9 @@ package struct KeyQuestion: ControlQuestion {
     package struct Answer: Codable, Equatable, Sendable {
         /// The node that was asked.
         package var node: String
-        /// The key that was added, made the first or removed.
+        /// The fingerprint of the key that was added, made primary or removed.
         package var key: String?
-        /// By name.
+        /// Sorted by name.
         package var members: [Entry]
     }
 
@@ -40,7 +40,7 @@ package struct KeyQuestion: ControlQuestion {
         package var outcome: Outcome
         /// The reason for a failure, or a remark of the member.
         package var message: String?
-        /// If asked for: the member's keys. The first one encrypts.
+        /// The fingerprints of the member's keys, for `list` only. The first is the primary key, which encrypts.
         package var keys: [String]?
     }
 }
@@ -56,15 +56,15 @@ extension KeyQuestion.Answer {
         self.members = (answered + silent).sorted { $0.name < $1.name }
     }
 
-    /// Whether every member did it.
+    /// Whether every member carried out the action.
     package var isComplete: Bool { self.members.allSatisfy { $0.outcome == .done } }
 
-    /// Failures and remarks of members, one a line.
+    /// The members' failures and remarks, one per line.
     package var messages: [String] {
         self.members.compactMap { member in member.message.map { "\(member.name): \($0)".escaped } }
     }
 
-    /// For people: each key with the members that have it.
+    /// A table for a terminal that shows on how many members each key is primary and installed.
     package var table: String {
         let listed = self.members.filter { $0.outcome == .done }
         var keys: [String] = []
@@ -79,7 +79,7 @@ extension KeyQuestion.Answer {
         return TextTable.render([["key", "primary on", "installed on"]] + rows)
     }
 
-    /// For people: what was done.
+    /// A line for a terminal that reports the action and how many members carried it out.
     package func summary(_ action: KeyQuestion.Action) -> String {
         let verb =
             switch action {
@@ -103,7 +103,7 @@ extension KeyQuestion.Entry {
 }
 
 extension KeyAnswer {
-    /// The keys; the first one encrypts. Agents up to Serf 0.9 do not say which one does, but list it first.
+    /// The keys' fingerprints, primary first. Agents up to Serf 0.9 do not name the primary key, but list it first.
     package var fingerprints: [String] {
         let first = self.primaryKey.isEmpty ? [] : [self.primaryKey]
         let texts = first + self.keys.filter { $0 != self.primaryKey }

@@ -1,7 +1,7 @@
 package import Gossip
 import Support
 
-/// Answers questions about the keys of the ring.
+/// Handles requests that list or change the cluster's gossip keys.
 package struct KeyQuestionHandler: Sendable {
     package let node: String
     package let ring: GossipNode

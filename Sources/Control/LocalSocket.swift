@@ -8,25 +8,25 @@ import Glibc
 import Darwin
 #endif
 
-/// A client of a Unix-domain socket, with timeouts. For commands, which do nothing else meanwhile.
+/// A blocking client for a Unix-domain socket, with timeouts. It suits commands, which have nothing else to do.
 package final class LocalSocket {
     private let descriptor: Int32
     private let deadline: NIODeadline
 
-    /// What the path of a socket leads to.
+    /// What is found at a socket's path.
     package enum Tenant: Equatable {
         case nobody
-        /// The process that had the socket has ended.
+        /// The socket exists, but its process has exited.
         case dead
         case live
         /// It cannot be examined, or is not a socket.
         case unknown(String)
     }
 
-    /// Whether somebody listens there.
+    /// Finds out whether a process is listening at `path`.
     package static func tenant(of path: String) -> Tenant {
-        // For a file the system also says that nobody is listening, but it must not be taken for an abandoned socket.
-        // Errors for missing files are told apart below.
+        // Connecting to a regular file also fails with ECONNREFUSED, but the file must not be mistaken for an abandoned
+        // socket. A missing file is handled below.
         if let facts = FileFacts(path), facts.kind != .socket { return .unknown("not a socket") }
         do throws(SocketError) {
             _ = try LocalSocket(connectingTo: path, within: .seconds(1))
@@ -35,7 +35,7 @@ package final class LocalSocket {
             return switch error.number {
             case ENOENT: .nobody
             case ECONNREFUSED: .dead
-            // So many connections are waiting that no more can: somebody is listening.
+            // The listen backlog is full, so a process is listening.
             case EAGAIN, ETIMEDOUT: .live
             default: .unknown(error.description)
             }
@@ -92,7 +92,7 @@ package final class LocalSocket {
     }
 }
 
-/// An error of the system for a socket.
+/// The `errno` of a failed socket call.
 package struct SocketError: Error, CustomStringConvertible {
     package let number: Int32
 

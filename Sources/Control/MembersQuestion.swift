@@ -2,8 +2,8 @@ import DunlinClusterCore
 package import Gossip
 import Support
 
-/// Who is in the ring, from the node's view? The answer is printed by `node members --json`; docs/reference/admin-commands.md
-/// describes it.
+/// Requests the cluster's members as one node sees them. `node members --json` prints the response, which
+/// docs/reference/admin-commands.md describes.
 package struct MembersQuestion: ControlQuestion {
     package static let command = "members"
 
@@ -79,7 +79,7 @@ extension MembersQuestion.Answer {
         self.members = self.members.prefix(1) + self.members.dropFirst().sorted { $0.name < $1.name }
     }
 
-    /// For people. All of it may come from other nodes.
+    /// The table for a terminal. Every cell is escaped, because it may come from another node.
     package var table: String {
         let heading = ["name", "address", "state", "incarnation", "round trip", "tags"]
         let rows = self.members.map { member in

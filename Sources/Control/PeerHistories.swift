@@ -1,7 +1,7 @@
 package import LocalBroker
 import Synchronization
 
-/// Records the statistics of the other nodes, so that charts keep the past of a node that has failed or restarted.
+/// Records the other nodes' statistics, so that charts keep the history of a node that has failed or restarted.
 package final class PeerHistories: Sendable {
     private static let peersMax: Int = 256
     private static let keptSeconds: Double = 86_400

@@ -1,6 +1,6 @@
 package import LocalBroker
 
-/// Which clients of the node get a message to this topic, or have subscribed to this very filter?
+/// Asks which of a node's clients would receive a message on a topic, or subscribe to exactly a given filter.
 package struct ReceiversQuestion: ControlQuestion {
     package static let command = "receivers"
 
@@ -30,7 +30,7 @@ package struct ReceiversQuestion: ControlQuestion {
 
     package struct Item: Codable, Equatable, Sendable {
         package var client: ClientsQuestion.Item
-        /// Those of its filters by which it was found.
+        /// The client's filters that matched.
         package var filters: [String]
         /// Whether messages are queued while it is offline. Earlier releases omit this and the delay.
         package var queues: Bool?

@@ -1,10 +1,11 @@
 import Synchronization
 
-/// The latest entries of a kind, with numbers by which readers go on. Bounded in count and bytes. Safe on any thread.
+/// A thread-safe buffer of recent entries, bounded in count and bytes. Entries are numbered, so that readers can
+/// continue where they stopped.
 package final class RecentEntries<Entry: Sendable>: Sendable {
     private struct State {
         var entries: [(number: UInt64, bytes: Int, entry: Entry)] = []
-        /// Those in front that do not count any more.
+        /// The number of evicted entries that are still at the front of `entries`.
         var outdated = 0
         var bytes = 0
         var last: UInt64 = 0
@@ -19,7 +20,7 @@ package final class RecentEntries<Entry: Sendable>: Sendable {
         self.bytesMax = bytesMax
     }
 
-    /// - Parameter bytes: how much memory it takes, about.
+    /// - Parameter bytes: the approximate memory that the entry uses.
     package func add(_ entry: Entry, bytes: Int) {
         self.state.withLock { state in
             state.last += 1
@@ -29,19 +30,19 @@ package final class RecentEntries<Entry: Sendable>: Sendable {
                 state.bytes -= state.entries[state.outdated].bytes
                 state.outdated += 1
             }
-            // Not each time, as the rest has to be moved.
+            // Remove evicted entries in batches, because removal moves all remaining ones.
             guard state.outdated > self.countMax / 2 || state.outdated == state.entries.count else { return }
             state.entries.removeFirst(state.outdated)
             state.outdated = 0
         }
     }
 
-    /// The entries behind a number that pass, the oldest first.
+    /// Reads the matching entries after a given number, oldest first.
     ///
     /// - Parameters:
-    ///   - number: `next` of the part before; nil for the latest entries.
-    ///   - limit: how many at most.
-    /// - Returns: them, and the number to go on from.
+    ///   - number: the `next` value of the previous call; nil for the latest entries.
+    ///   - limit: the maximum number of entries.
+    /// - Returns: the entries, and the number from which to continue.
     package func read(
         after number: UInt64?,
         limit: Int,
@@ -49,7 +50,7 @@ package final class RecentEntries<Entry: Sendable>: Sendable {
     ) -> (entries: [(number: UInt64, entry: Entry)], next: UInt64) {
         self.state.withLock { state in
             let known = state.entries.dropFirst(state.outdated)
-            // A number of an earlier process is higher than all, or leads to the beginning.
+            // A number above `last` is from an earlier process, and is treated like nil.
             if let number, number <= state.last {
                 var found: [(UInt64, Entry)] = []
                 for entry in known where entry.number > number && isWanted(entry.entry) {

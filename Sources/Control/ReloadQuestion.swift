@@ -1,4 +1,4 @@
-/// Has a node read its settings and files again, as SIGHUP does.
+/// Makes a node reload its settings and files, as SIGHUP does.
 package struct ReloadQuestion: ControlQuestion {
     package static let command: String = "reload"
 

@@ -9,8 +9,8 @@ import Foundation
 
 /// Finds the settings that should be equal on all nodes and are not, for `node check`.
 package enum SettingsComparison {
-    /// A client or its messages would be treated differently after a failover. Bridges, users and access files have
-    /// their own checks.
+    /// If these differ, a client or its messages are treated differently after a failover. Bridges, users and access
+    /// files have their own checks.
     package static let keys: [String] = [
         "anonymous", "mqtt-anonymous", "mqtts-anonymous", "ws-anonymous", "wss-anonymous", "allow-public", "scram",
         "check-retain-source", "tls-client-certificates", "tls-user-name", "tls-whole-subject", "tls-min-version",

@@ -1,4 +1,4 @@
-/// Which settings does the node have? What `node config` prints for a node that would be started now.
+/// Requests a running node's settings, in the form in which `node config` prints them.
 package struct SettingsQuestion: ControlQuestion {
     package static let command = "settings"
 

@@ -1,8 +1,8 @@
 import Support
 
 extension String {
-    /// Printed JSON with control characters and the like written out, as JSON writes them. It may have line ends between its
-    /// values; those within are written out already.
+    /// This JSON text with invisible characters replaced by `\u` escapes. Line breaks are kept, because in encoded JSON
+    /// they occur only between values.
     package var escapedJSON: String {
         self.unicodeScalars.reduce(into: "") { text, scalar in
             if scalar.isVisible || scalar == "\n" {

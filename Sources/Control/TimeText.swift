@@ -4,7 +4,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Times in answers: ISO 8601 with milliseconds, in UTC.
+/// Formats times in responses: ISO 8601 with milliseconds, in UTC.
 package enum TimeText {
     private static let style = Date.ISO8601FormatStyle(includingFractionalSeconds: true)
 
@@ -13,7 +13,7 @@ package enum TimeText {
         self.of(Date(timeIntervalSince1970: Double(milliseconds) / 1000))
     }
 
-    /// Accepts times without milliseconds too. Nil if the text is no time, or is before the Unix epoch.
+    /// Also accepts times without milliseconds. Nil if the text is not a time, or is before the Unix epoch.
     static func milliseconds(of text: String) -> UInt64? {
         // RFC 3339 also allows lowercase letters, and another separator between the date and the time.
         let text: String = (text.prefix(10) + "T" + text.dropFirst(11)).uppercased()
@@ -27,9 +27,9 @@ package enum TimeText {
     static func of(_ time: Date) -> String { time.formatted(Self.style) }
 }
 
-/// Payloads in answers.
+/// Formats payloads in responses.
 package enum PayloadText {
-    /// The text; nil if the bytes are none.
+    /// Returns the bytes as text, or nil if they are not valid UTF-8.
     ///
     /// - Parameter isCut: more bytes follow, so that the last character may be incomplete.
     package static func text(_ bytes: [UInt8], isCut: Bool) -> String? {

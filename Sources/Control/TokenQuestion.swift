@@ -1,8 +1,8 @@
-/// Lets whoever may use the control socket ask by HTTP, too.
+/// Requests an HTTP API token for a user of the control socket.
 package struct TokenQuestion: ControlQuestion {
     package static let command = "token"
 
-    /// Who asks, for the log.
+    /// The requester, for the log.
     package var author: String?
 
     package init(author: String? = nil) {
@@ -11,10 +11,10 @@ package struct TokenQuestion: ControlQuestion {
 
     package struct Answer: Codable, Equatable, Sendable {
         package var node: String
-        /// Where to send it: address and port.
+        /// The address and port of the HTTP API.
         package var address: String
         package var token: String
-        /// How long it is good.
+        /// How long the token is valid.
         package var seconds: Int
 
         package init(node: String, address: String, token: String, seconds: Int) {

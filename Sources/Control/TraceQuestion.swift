@@ -1,12 +1,13 @@
 package import LocalBroker
 import Support
 
-/// What has gone to and fro between a client and the node since the last question? Whoever goes on asking has a trace.
+/// Requests the packets exchanged with a client since the previous request. The trace lasts while the caller keeps
+/// polling.
 package struct TraceQuestion: ControlQuestion {
     package static let command = "trace"
 
     package var id: String
-    /// `next` of the answer before.
+    /// The `next` value of the previous response.
     package var after: UInt64?
     /// The same for a request that goes to several nodes.
     var afterByNode: [String: UInt64]?
@@ -27,7 +28,7 @@ package struct TraceQuestion: ControlQuestion {
     package struct Answer: Codable, Equatable, Sendable {
         package var items: [Item]
         package var next: UInt64
-        /// Packets that are not told, as there were too many.
+        /// The number of packets omitted because the trace buffer overflowed.
         package var missed: UInt64
     }
 
@@ -42,9 +43,9 @@ package struct TraceQuestion: ControlQuestion {
         package var qos: UInt8?
         package var retain: Bool?
         package var dup: Bool?
-        /// The first 256 bytes, as text where they are text.
+        /// The first 256 bytes of the payload, if they are text.
         package var payload: String?
-        /// The same in base64 where they are no text.
+        /// The same bytes in base64, if they are not text.
         package var payloadBase64: String?
         package var payloadSize: Int?
         package var text: String?
@@ -87,7 +88,7 @@ extension TraceQuestion.Item {
         self.text = packet.text
     }
 
-    /// One line for people.
+    /// One line for a terminal.
     package var line: String {
         var words = [String(self.time.dropFirst(11).prefix(12)), self.direction == "in" ? ">" : "<", self.type]
         if let topic { words.append(topic.logged) }

@@ -2,10 +2,10 @@ import DunlinControl
 import LocalBroker
 import Support
 
-/// Where a list goes on that comes from one node after the other.
+/// The position in a list that is read from one node after another.
 struct PageCursor: Equatable, Sendable {
     var node: String
-    /// Where that node goes on; nil for its beginning.
+    /// That node's own cursor; nil to start at its first item.
     var after: String?
 
     init(node: String, after: String? = nil) {
@@ -13,7 +13,7 @@ struct PageCursor: Equatable, Sendable {
         self.after = after
     }
 
-    /// Nil if the text is none of ours.
+    /// Nil if the text is not a valid cursor.
     init?(_ text: String) {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 2, let node = Base64.decodeForURLs(String(parts[0])) else { return nil }
@@ -42,7 +42,7 @@ struct ClientPages: Sendable {
 
     /// - Parameters:
     ///   - names: the nodes, in order.
-    ///   - ask: asks one of them; nil if it does not answer.
+    ///   - ask: sends the request to one node, and throws if it does not respond.
     func page(
         of names: [String],
         ask: (ClientsQuestion, String) async throws(ConsoleProblem) -> ClientsQuestion.Answer

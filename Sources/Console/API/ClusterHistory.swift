@@ -20,7 +20,7 @@ struct ClusterHistory: Encodable, Sendable {
     private(set) var totals: [String: Int] = [:]
     let nodes: [NodeNote]
 
-    /// - Parameter nodeCount: how many nodes should contribute; nil if no missing node has an answer.
+    /// - Parameter nodeCount: how many nodes should contribute; nil for the sum of `answers` and `missing`.
     init(_ range: HistoryRange, end: Int, answers: [HistoryQuestion.Answer], missing: [NodeNote], nodeCount: Int? = nil)
     {
         self.intervalSeconds = range.intervalSeconds

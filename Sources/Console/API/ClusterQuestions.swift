@@ -9,7 +9,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Asks this node and others, who answer in the same words.
+/// Sends control requests to this node and its peers through one interface.
 struct ClusterQuestions: Sendable {
     let node: ClusterNode
     let answers: ControlAnswers
@@ -27,13 +27,13 @@ struct ClusterQuestions: Sendable {
         return questions
     }
 
-    /// This node and all that should answer, in the order of their names.
+    /// The sorted names of this node and its peers.
     func names() async -> [String] {
         let others = await self.node.cluster?.status().links.map(\.peer) ?? []
         return ([self.node.name] + others).sorted()
     }
 
-    /// - Parameter name: whom to ask; nil for this node.
+    /// - Parameter name: the node to ask; nil for this node.
     func ask<Question: ControlQuestion>(
         _ question: Question,
         of name: String? = nil
@@ -52,7 +52,7 @@ struct ClusterQuestions: Sendable {
         }
     }
 
-    /// Asks these nodes, all at a time.
+    /// Asks one node, or all nodes concurrently. `names` must list either one node or all of them.
     ///
     /// - Returns: as for `askAll`.
     func askEach<Question: ControlQuestion>(
@@ -65,7 +65,7 @@ struct ClusterQuestions: Sendable {
 
     /// Asks all nodes.
     ///
-    /// - Returns: the answers in the order of the nodes' names, and who has given none.
+    /// - Returns: the responses sorted by node name, and the nodes that gave none.
     func askAll<Question: ControlQuestion>(
         _ question: Question
     ) async throws(ConsoleProblem) -> (answers: [(node: String, body: Question.Answer)], missing: [NodeNote]) {
@@ -105,7 +105,7 @@ struct ClusterQuestions: Sendable {
     }
 
     private func line<Question: ControlQuestion>(_ question: Question) -> [UInt8] {
-        // Questions are texts and numbers, which can always be encoded.
+        // Requests consist of strings and numbers, which can always be encoded.
         (try? ControlMessage.encode(ControlMessage.Question(command: Question.command, body: question))) ?? []
     }
 

@@ -5,7 +5,7 @@ import NIOHTTP1
 import Protocol
 import Support
 
-/// What changes something. Who has done it is for the caller to log.
+/// The routes that change state. The caller logs who made the change.
 extension ConsoleAPI {
     struct Disconnected: Encodable {
         /// The nodes where it was connected, or its session was.
@@ -97,7 +97,7 @@ extension ConsoleAPI {
             keepOut: try parameters.number("keep-out", in: DisconnectQuestion.keepOutSeconds),
             endsSession: try parameters.choice("session", SessionAction.self) == .end
         )
-        // One after the other: its own node may refuse, and the client must not find another one open meanwhile.
+        // Ask every node in turn, even if one refuses, so that the client cannot reconnect to a node without the ban.
         var result = Disconnected(found: [], nodes: [])
         var refusal: ConsoleProblem?
         var confirmed: Set<String> = []
@@ -130,7 +130,7 @@ extension ConsoleAPI {
         return ["deleted": await broker.deleteRetained(matching: topic)]
     }
 
-    // MARK: May it go?
+    // MARK: Draining
 
     /// Whether a node can be stopped now without harm to its clients.
     func drainVerdict(_ wanted: String?) async throws(ConsoleProblem) -> DrainVerdict {

@@ -11,23 +11,23 @@ extension ConsoleAPI {
         var name: String
         /// The whole topic up to here.
         var topic: String
-        /// There is a message on it, and there are topics below it.
+        /// Whether this topic has a retained message. `levels` is whether there are topics below it.
         var message: Bool
         var levels: Bool
     }
 
     struct RetainedMessage: Encodable, Sendable {
-        /// So much of each payload is told.
+        /// The maximum number of bytes returned per payload.
         static let payloadBytesMax = 256
 
         var topic: String
         var published: String
         var qos: UInt8
-        /// The beginning, as text where it is text, else in base64.
+        /// The start of the payload if it is text. Otherwise `payloadBase64` is set.
         var payload: String?
         var payloadBase64: String?
         var payloadSize: Int
-        /// Nil for ever.
+        /// Nil if the message never expires.
         var expirySeconds: UInt32?
 
         private enum CodingKeys: String, CodingKey {
@@ -91,13 +91,13 @@ extension ConsoleAPI {
         return ItemPage(items: items.map { RetainedMessage($0) }, next: next.map { Base64.encodeForURLs($0.key) })
     }
 
-    /// The payload as it is.
+    /// Returns the raw payload.
     func message(_ parameters: RouteParameters) async throws(ConsoleProblem) -> ConsoleResponse {
         let topic = try parameters.required("topic", "the topic of a retained message")
         guard let message = await self.questions.node.broker.retainedMessage(topic) else {
             throw Self.noMessage(topic)
         }
-        // Not the type that the publisher has named: a browser might run it.
+        // Ignore the publisher's content type, because it could make a browser run the payload.
         var response = ConsoleResponse(type: "application/octet-stream", "")
         response.bytes = Array(buffer: message.payload)
         response.headers = [("Content-Disposition", "attachment; filename=\"message\"")]

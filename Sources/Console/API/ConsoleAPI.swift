@@ -3,7 +3,7 @@ import DunlinControl
 import LocalBroker
 import NIOHTTP1
 
-/// Turns a route and its parameters into questions to nodes, and their answers into JSON: what commands print with `--json`.
+/// Translates a route and its parameters into control requests, and returns the JSON that commands print with `--json`.
 struct ConsoleAPI: Sendable {
     struct FoundClient: Encodable {
         /// Nil if no node has it.
@@ -24,7 +24,7 @@ struct ConsoleAPI: Sendable {
         self.questions = ClusterQuestions(node)
     }
 
-    /// What changes nothing.
+    /// Serves the read-only routes.
     func answer(
         _ route: Route,
         _ parameters: RouteParameters,
@@ -95,7 +95,7 @@ struct ConsoleAPI: Sendable {
         return ItemPage(items: Array(sorted.prefix(pages.limit)), nodes: missing)
     }
 
-    /// All nodes, or the one that is wanted.
+    /// The names of all nodes, or only `wanted` if it is given.
     func names(_ wanted: String?) async throws(ConsoleProblem) -> [String] {
         let names = await self.questions.names()
         guard let wanted else { return names }
@@ -105,7 +105,7 @@ struct ConsoleAPI: Sendable {
         return [wanted]
     }
 
-    /// Where the client is connected, or else its session is.
+    /// Finds the node to which the client is connected, or else a node that has its session.
     private func client(_ parameters: RouteParameters) async throws(ConsoleProblem) -> FoundClient {
         let id = try parameters.required("id", "the client identifier")
         let (answers, missing) = try await self.questions.askAll(ClientQuestion(id: id))
@@ -157,7 +157,7 @@ struct ConsoleAPI: Sendable {
         )
     }
 
-    // MARK: What happens
+    // MARK: Events, logs and traces
 
     private func live(
         _ route: Route,
@@ -176,7 +176,7 @@ struct ConsoleAPI: Sendable {
             return try await self.live(parameters, request) { LogQuestion(search: search, limit: limit, after: $0) }
         default:
             let id = try parameters.required("id", "the client identifier")
-            // Wherever the client is, and goes.
+            // All nodes are traced, because the client may reconnect to any of them.
             return try await self.live(parameters, request) { TraceQuestion(id: id, after: $0) }
         }
     }

@@ -5,12 +5,12 @@ import Support
 struct DrainVerdict: Encodable, Equatable, Sendable {
     var node: String
     var possible: Bool
-    /// What speaks against it, in words; empty if nothing does.
+    /// The reasons against stopping the node; empty if there are none.
     var reasons: [String] = []
-    /// How many clients are connected, and how many are away with a session here.
+    /// The number of connected clients. `away` is the number of offline clients with a session on this node.
     var clients: Int
     var away: Int
-    /// The nodes that take them.
+    /// The other nodes that accept clients.
     var servers: [String]
 
     /// - Parameters:

@@ -1,7 +1,7 @@
 /// An item of a list, with the node that it comes from.
 struct NodeItem<Body: Encodable & Sendable>: Encodable, Sendable {
     var node: String
-    /// With fields, which stand beside `node`.
+    /// Must encode as an object. Its fields appear alongside `node`.
     var body: Body
 
     private enum CodingKeys: String, CodingKey {
@@ -20,8 +20,8 @@ extension NodeItem: Equatable where Body: Equatable {}
 /// A list, or a part of one.
 struct ItemPage<Item: Encodable & Sendable>: Encodable, Sendable {
     var items: [Item] = []
-    /// Nil at the end.
+    /// Nil on the last page.
     var next: String?
-    /// Who has not said his part.
+    /// The nodes that did not respond.
     var nodes: [NodeNote]?
 }

@@ -1,8 +1,8 @@
-/// A node that has not said its part of an answer, and why.
+/// A node that is missing from a combined response, and the reason.
 struct NodeNote: Codable, Equatable, Sendable {
     enum Answer: String, Codable, CaseIterable, Sendable {
         case silent, unlinked, old
-        /// It could not answer.
+        /// The node returned an error or an unreadable response.
         case failed
     }
 

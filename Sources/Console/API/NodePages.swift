@@ -13,7 +13,7 @@ struct NodePages: Sendable {
         var page: ItemPage<NodeItem<Item>> = ItemPage(nodes: [])
         for name in names where name >= self.after?.node ?? "" {
             let after = name == self.after?.node ? self.after?.after : nil
-            // A full page goes on if another node has one more.
+            // Once the page is full, ask for one more item to find out whether there is a next page.
             let space = self.limit - page.items.count
             let answer: ItemPage<Item>
             do {

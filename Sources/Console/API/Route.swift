@@ -1,7 +1,7 @@
 import NIOHTTP1
 import Support
 
-/// What can be asked below `/api/v1`. `OpenAPI` describes it in full, and a test compares the two.
+/// The routes below `/api/v1`. `OpenAPI` describes them in full, and a test compares the two.
 enum Route: String, CaseIterable, Sendable {
     case nodes, status, settings, members, check, drain, bridges, alerts
     case clients, client, queue, access, subscriptions, groups, protection
@@ -35,7 +35,7 @@ enum Route: String, CaseIterable, Sendable {
         self.init(rawValue: String(path.dropFirst(Self.prefix.count)))
     }
 
-    /// The right that a method needs; nil if there is no such method here.
+    /// The permission that a method requires; nil if this route does not support the method.
     func right(_ method: Method) -> ConsoleRight? {
         switch (self, method) {
         case (.retained, .get), (.message, .get), (.trace, .get): .operate
@@ -90,7 +90,7 @@ enum Route: String, CaseIterable, Sendable {
     }
 }
 
-/// The parameters of a request, by their names. An unknown one is an error, as it is mostly a slip of the finger.
+/// A request's query parameters by name. An unknown parameter is an error, because it is usually a typo.
 struct RouteParameters: Sendable {
     private var values: [String: String] = [:]
 
@@ -121,7 +121,7 @@ struct RouteParameters: Sendable {
     /// Unlike the subscript, it distinguishes an empty value from a missing one.
     func exactly(_ name: String) -> String? { self.values[name] }
 
-    /// - Parameter what: what it is, for who has left it out.
+    /// - Parameter what: describes the parameter in the error that reports it missing.
     func required(_ name: String, _ what: String) throws(ConsoleProblem) -> String {
         guard let text = self[name] else {
             throw ConsoleProblem(.badParameter, "'\(name)' is missing: specify \(what).")

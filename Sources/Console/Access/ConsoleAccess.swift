@@ -3,7 +3,7 @@ import NIOCore
 import NIOHTTP1
 import Support
 
-/// Decides what somebody may do: by a token, a login, or where the request comes from.
+/// Authorizes a request by its token, its login or its source address.
 struct ConsoleAccess: Sendable {
     /// Evaluated for each request, because the default policy changes when the cluster gets users.
     var anonymous: @Sendable () -> ConsoleConfiguration.Anonymous
@@ -11,7 +11,7 @@ struct ConsoleAccess: Sendable {
     var sessions = ConsoleSessions()
     var users: ConsoleUsers = ConsoleUsers()
 
-    /// - Throws: `ConsoleProblem` if the request does not prove the right.
+    /// - Throws: `ConsoleProblem` if the request lacks the permission.
     @discardableResult
     func require(
         _ right: ConsoleRight,
@@ -71,7 +71,7 @@ struct ConsoleAccess: Sendable {
                 "Log in, or send a bearer token listed in console-token-file."
             )
         }
-        // A page from the internet may let its own name lead here. An address or a local name cannot be such a name.
+        // Prevents DNS rebinding: a website can point its own name at this host, but not an IP address or a local name.
         guard Self.isOwnName(request.headers.first(name: "Host")) else {
             throw ConsoleProblem(
                 .wrongHost,
@@ -95,9 +95,9 @@ struct ConsoleAccess: Sendable {
         return LocalName.isOne(parts.host) || (try? SocketAddress(ipAddress: parts.host, port: 0)) != nil
     }
 
-    /// A page of another server may send requests too, but a browser says where it comes from.
+    /// Refuses cross-origin requests, which browsers identify with the `Origin` header.
     ///
-    /// - Throws: `ConsoleProblem` if the request comes from such a page.
+    /// - Throws: `ConsoleProblem` if the request comes from a page of another origin.
     static func requireOwnOrigin(_ request: ConsoleRequest) throws(ConsoleProblem) {
         guard let origin = request.headers.first(name: "Origin") else { return }
         guard Self.isOwnOrigin(origin.lowercased(), request) else {

@@ -6,7 +6,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// What somebody sends to log in: a name with its password, or the key of a link.
+/// The body of a login request: a user name and password, or the key of a login link.
 struct ConsoleLogin: Decodable {
     var user: String?
     var password: String?
@@ -31,7 +31,7 @@ struct ConsoleLogin: Decodable {
 
     /// Checks the password. Takes the same time for users who do not exist, or may not log in.
     ///
-    /// - Returns: who it is; nil if the password is wrong.
+    /// - Returns: the authenticated user; nil if the password is wrong.
     func check(_ access: ConsoleAccess) async -> (visitor: Visitor, owner: ConsoleSessions.Owner)? {
         let (user, password) = (self.user ?? "", self.password ?? "")
         let account: ConsoleUsers.Account? = access.users.account(of: user)

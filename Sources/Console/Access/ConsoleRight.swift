@@ -1,10 +1,10 @@
 import Protocol
 
-/// What somebody may do beside asking the probes, which everybody may. Each right includes those before it.
+/// The console's permissions, each of which includes the preceding ones. Health checks need no permission.
 enum ConsoleRight: String, CaseIterable, Comparable, Sendable {
     /// To read `/metrics`.
     case metrics
-    /// To see figures, and the names of nodes, clients, users and topics.
+    /// To see statistics, and the names of nodes, clients, users and topics.
     case view
     /// To see messages too, to disconnect clients and delete retained messages.
     case operate
@@ -19,10 +19,10 @@ enum ConsoleScope: String, CaseIterable, Sendable {
     case publish, disconnect, bans, users
 }
 
-/// Who has sent a request.
+/// The sender of a request.
 struct Visitor: Equatable, Sendable {
     var right: ConsoleRight
-    /// For the log; nil for somebody who need not say who he is.
+    /// The name for the log; nil for anonymous access.
     var name: String?
     /// Distinguishes tokens with the same `name` in the log.
     var label: String?

@@ -34,13 +34,13 @@ struct ConsoleSessions: Sendable {
     /// An unknown login that expires before this may be one whose end was forgotten, so it is not merged.
     private var forgottenUntil: NIODeadline = .distantPast
 
-    /// Links to the page are for one login each.
+    /// How long a login link is valid. Each link can be used once.
     static let linkTimeMax = TimeAmount.minutes(5)
     private static let linksMax = 16
-    /// The keys in them, and until when they are good.
+    /// The hashes of the unused links' keys, and when they expire.
     private var links: [(key: SecretHash, end: NIODeadline)] = []
 
-    /// 32 random bytes that can stand in an address.
+    /// Returns 32 random bytes in a URL-safe encoding.
     static func makeToken() -> String {
         var generator = SystemRandomNumberGenerator()
         return Base64.encodeForURLs((0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) })
@@ -64,7 +64,7 @@ struct ConsoleSessions: Sendable {
         }
         for (token, session) in latest.filter({ self.sessions[$0.key]?.owner == nil }).dropFirst(Self.rememberedMax) {
             self.sessions[token] = nil
-            // A lifetime grows by its time in transit.
+            // The margin covers the time in transit, by which a replicated login's lifetime grows.
             self.forgottenUntil = max(self.forgottenUntil, session.end + .seconds(5))
         }
     }
@@ -74,7 +74,7 @@ struct ConsoleSessions: Sendable {
         self.links.append((SecretHash(key), now + Self.linkTimeMax))
     }
 
-    /// - Returns: whether the key of a link was right, and not used before.
+    /// - Returns: whether the key belongs to a link that is valid and unused.
     mutating func useLink(_ key: String, now: NIODeadline) -> Bool {
         let hash = SecretHash(key)
         guard let index = self.links.firstIndex(where: { $0.key == hash && now < $0.end }) else { return false }

@@ -8,7 +8,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The tokens of a file. Only their hashes are kept, which are compared: how long that takes tells nothing of a token.
+/// The tokens of a token file. Only hashes are stored and compared, so a lookup's timing reveals nothing about a token.
 struct ConsoleTokens: Sendable, Equatable {
     static let lengthMin = 32
     static let fileBytesMax = 1024 * 1024
@@ -83,7 +83,7 @@ struct SecretHash: Hashable, Codable, Sendable {
     }
 }
 
-/// What is wrong in a file of tokens.
+/// An error in a token file.
 struct ConsoleFileError: Error, CustomStringConvertible {
     var line: Int
     var reason: String

@@ -2,7 +2,7 @@ import NIOCore
 import NIOHTTP1
 import NIOSSL
 
-/// One connection: takes a request at a time, has it answered by a task, and writes the answer.
+/// An HTTP connection. It reads one request at a time, handles it in a task, and writes the response.
 final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
@@ -10,7 +10,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     struct Times: Sendable {
         /// How long a request may take to arrive.
         var request = TimeAmount.seconds(10)
-        /// How long it may take until its answer is read.
+        /// How long it may take until the client has read the response.
         var answer = TimeAmount.seconds(30)
         /// How long a connection may be idle. Prometheus asks every minute or more often.
         var idle = TimeAmount.seconds(300)
@@ -39,7 +39,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     private(set) var isAnswering = false {
         didSet { self.connections.finishDrainIfIdle() }
     }
-    /// Where the client is.
+    /// The client's IP address.
     private(set) var host: String?
 
     init(
@@ -75,7 +75,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         self.context?.close(promise: nil)
     }
 
-    /// Closes the connection unless something else is set before.
+    /// Schedules closing the connection, replacing any earlier timeout.
     private func close(after time: TimeAmount) {
         self.timer?.cancel()
         guard let context else { return }
@@ -225,7 +225,7 @@ extension ConsoleConnection {
 
     // MARK: Streams
 
-    /// Sends the head of an answer that goes on.
+    /// Sends the head of a streaming response.
     private func begin(_ response: ConsoleResponse, to request: HTTPRequestHead) {
         guard let context, !self.isClosing else { return }
         self.connections.leave(self)
@@ -253,7 +253,7 @@ extension ConsoleConnection {
         let body = HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(string: part)))
         let written = context.writeAndFlush(self.wrapOutboundOut(body))
         written.assumeIsolated().whenSuccess {
-            // It may be silent for as long as nothing happens.
+            // A stream has no timeout while it waits for events.
             self.timer?.cancel()
         }
         return written.map { true }.recover { _ in false }

@@ -7,31 +7,31 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// A request, as far as answers depend on it.
+/// The parts of an HTTP request on which the response depends.
 struct ConsoleRequest: Sendable {
     var method: HTTPMethod
-    /// Without percent signs.
+    /// Percent-decoded.
     var path: String
-    /// In their order. One without a value has an empty one.
+    /// In request order. A parameter without a value has an empty string.
     var query: [(name: String, value: String)]
     var headers: HTTPHeaders
     var source: SocketAddress?
     var body: [UInt8]
-    /// It has come by HTTPS.
+    /// Whether the request arrived over HTTPS.
     var isSecure = false
     /// The port on which it arrived.
     var localPort: Int?
-    /// The path as it was asked for, with its query.
+    /// The path and query as the client sent them.
     var uri: String
 
-    /// Nil if the address cannot be read, or the host is ambiguous.
+    /// Nil if the URL is invalid or the host is ambiguous.
     init?(_ received: HTTPRequestHead, from source: SocketAddress?, body: [UInt8] = []) {
         guard received.headers["Host"].count <= 1, let head = Self.inOriginForm(received),
             var parts = URLComponents(string: head.uri), parts.host == nil, parts.path.hasPrefix("/")
         else {
             return nil
         }
-        // As forms and most libraries write a space.
+        // Forms and most libraries encode a space as a plus sign.
         parts.percentEncodedQuery = parts.percentEncodedQuery?.replacing("+", with: "%20")
         self.method = head.method
         self.path = parts.path
@@ -67,9 +67,10 @@ struct ConsoleRequest: Sendable {
         return words.count == 2 && words[0].lowercased() == "bearer" ? words[1] : nil
     }
 
-    /// The page asks so: browsers report each status of 400 or more as an error, also one that only says that a client has gone.
+    /// The web console asks for the status in a header, because browsers report every status of 400 or more as an
+    /// error, even if it only means that a client no longer exists.
     var wantsStatusInHeader: Bool { self.headers.first(name: "Dunlin-Status") == "header" }
 
-    /// The client wants to hear what happens from now on, in place of a list.
+    /// Whether the client asks for server-sent events instead of a list.
     var wantsStream: Bool { self.headers["Accept"].contains { $0.contains("text/event-stream") } }
 }

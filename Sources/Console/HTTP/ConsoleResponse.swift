@@ -8,7 +8,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// An answer: small enough to be sent in one piece, or a stream.
+/// An HTTP response, which is either small enough to be sent in one piece or a stream.
 struct ConsoleResponse: Sendable {
     /// Writes one part after the other. `write` returns when the client has taken the part, and false if it is gone.
     typealias Stream = @Sendable (_ write: @Sendable (String) async -> Bool) async -> Void
@@ -23,9 +23,9 @@ struct ConsoleResponse: Sendable {
     var status = HTTPResponseStatus.ok
     var type = Self.plainText
     var body: String
-    /// In place of `body`, for what may be no text.
+    /// Replaces `body` for content that may be binary.
     var bytes: [UInt8]?
-    /// What follows the body, for as long as the client listens; nil for nothing.
+    /// Produces the content that follows the body, for as long as the client is connected.
     var stream: Stream?
     /// The stream ends when this is no longer valid.
     var grant: AccessGrant?
@@ -33,7 +33,7 @@ struct ConsoleResponse: Sendable {
 
     private static let plainText = "text/plain; charset=utf-8"
 
-    /// What a browser must know of every answer: it runs nothing, is shown in no other page, and is not kept.
+    /// By default, a browser must not run scripts in a response, embed it in another page or cache it.
     static let standardHeaders: [(String, String)] = [
         (
             "Content-Security-Policy",
@@ -51,12 +51,12 @@ struct ConsoleResponse: Sendable {
     init(json value: some Encodable) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        // Texts, and numbers that are finite, can always be encoded.
+        // Strings and finite numbers can always be encoded.
         let body = (try? encoder.encode(value)).map { String(decoding: $0, as: UTF8.self) }
         self.init(type: "application/json", (body ?? "{}") + "\n")
     }
 
-    /// An answer as `application/problem+json` (RFC 9457).
+    /// An error response as `application/problem+json` (RFC 9457).
     init(_ problem: ConsoleProblem) {
         self.status = problem.kind.status
         self.type = "application/problem+json"
@@ -83,7 +83,7 @@ struct ConsoleResponse: Sendable {
     }
 }
 
-/// Why a request was not answered as asked.
+/// Why a request failed.
 struct ConsoleProblem: Error {
     enum Kind: String, CaseIterable {
         case badRequest = "bad-request"
@@ -139,9 +139,9 @@ struct ConsoleProblem: Error {
     var kind: Kind
     /// What to do about it.
     var detail: String
-    /// Set if the answer of another node is missing.
+    /// Set if another node did not respond.
     var missing: NodeNote?
-    /// Set if the method is wrong: those that are right.
+    /// The allowed methods, if the request used another one.
     var allow: String?
     /// Set if a change was applied in part: the members that it has not reached.
     var pending: [String]?

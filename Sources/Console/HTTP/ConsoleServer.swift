@@ -4,7 +4,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// The HTTP port. It has a thread of its own, so that a busy broker answers, and answers delay no client.
+/// The HTTP listener. It has its own thread, so that it responds even if the broker is busy, and delays no MQTT client.
 final class ConsoleServer: Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let channel: any Channel
@@ -128,7 +128,7 @@ final class OpenConnections {
         drained.succeed(())
     }
 
-    /// The connection is not idle any more.
+    /// Marks the connection as the most recently used.
     func onRequest(_ connection: ConsoleConnection) {
         self.leave(connection)
         self.open.append(connection)

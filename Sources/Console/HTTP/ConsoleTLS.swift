@@ -3,7 +3,7 @@ import NIOCore
 import NIOSSL
 import Synchronization
 
-/// The certificate of the port, as it was last read without an error. Safe on any thread.
+/// The listener's TLS context, from the last files that were read without an error. Thread-safe.
 final class ConsoleTLS: Sendable {
     private let certificateFile: String
     private let privateKeyFile: String
@@ -60,7 +60,7 @@ final class ConsoleTLS: Sendable {
     }
 }
 
-/// TLS and plain HTTP share the port: a handshake begins with a byte that no request begins with.
+/// Lets TLS and plain HTTP share a port. No HTTP request begins with the first byte of a TLS handshake.
 final class TLSDetector: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer

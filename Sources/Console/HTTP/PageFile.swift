@@ -3,19 +3,19 @@ import LocalBroker
 import NIOHTTP1
 import Support
 
-/// A file of the page. All are a part of the program.
+/// A file of the web console. All of them are embedded in the executable.
 struct PageFile: Sendable {
     let type: String
     let bytes: [UInt8]
-    /// Differs if the content does.
+    /// The ETag, which is a hash of the content.
     let tag: String
 
-    /// By their paths. Read when somebody opens the page for the first time.
+    /// The files by path. They are loaded on first use.
     static let all: [String: PageFile] = {
         var files: [String: PageFile] = [:]
         var index = 0
         while let file = dunlin_page_file(index)?.pointee {
-            // These are constants of the C file, and each knows its size.
+            // The pointer refers to a C constant of `count` bytes, so it is always valid.
             var bytes = Array(UnsafeRawBufferPointer(start: file.bytes, count: file.count))
             let name = String(cString: file.name)
             if name == "app.js" {
@@ -31,7 +31,7 @@ struct PageFile: Sendable {
         return files
     }()
 
-    /// What the page may load and ask: only this server.
+    /// Allows the web console to load from and connect to this server only.
     private static let policy =
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
         + "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -42,7 +42,7 @@ struct PageFile: Sendable {
         let isKnown = request.headers[canonicalForm: "If-None-Match"].contains { matching.contains(String($0)) }
         var response = ConsoleResponse(status: isKnown ? .notModified : .ok, type: self.type, "")
         if !isKnown { response.bytes = self.bytes }
-        // A browser keeps the files and asks each time whether they are still right.
+        // Browsers may cache the files, but must revalidate them on each use.
         response.headers = [
             ("Content-Security-Policy", Self.policy), ("Cache-Control", "no-cache"), ("ETag", self.tag),
         ]

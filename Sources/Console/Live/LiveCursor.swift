@@ -6,13 +6,13 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Up to where somebody has read what happens, at each node.
+/// A reader's position in the events, log or trace of each node.
 struct LiveCursor: Equatable, Sendable {
     private(set) var numbers: [String: UInt64] = [:]
 
     init() {}
 
-    /// Nil if the text is none of ours.
+    /// Nil if the text is not a valid cursor.
     init?(_ text: String) {
         guard let bytes = Base64.decodeForURLs(text),
             let numbers = try? JSONDecoder().decode([String: UInt64].self, from: Data(bytes))
@@ -28,7 +28,7 @@ struct LiveCursor: Equatable, Sendable {
     var text: String {
         let encoder = JSONEncoder()
         encoder.outputFormatting = .sortedKeys
-        // Texts and numbers can always be encoded.
+        // Strings and numbers can always be encoded.
         return Base64.encodeForURLs((try? encoder.encode(self.numbers)).map { Array($0) } ?? [])
     }
 }

@@ -1,6 +1,6 @@
 import DunlinControl
 
-/// A part of what has happened at a node.
+/// A page of one node's events, log lines or traced packets.
 protocol LiveAnswer: Sendable {
     associatedtype Item: Encodable & Sendable
 
@@ -8,7 +8,7 @@ protocol LiveAnswer: Sendable {
     var items: [Item] { get }
     var next: UInt64 { get }
 
-    /// When it has happened, as text that is ordered like the times.
+    /// The item's time, as text that sorts chronologically.
     static func time(of item: Item) -> String
 }
 
@@ -25,23 +25,23 @@ extension LogQuestion.Answer: LiveAnswer {
     static func time(of item: LogQuestion.Item) -> String { String(item.line.prefix { $0 != " " }) }
 }
 
-/// Reads what happens at several nodes: once, or for as long as somebody listens.
+/// Reads the events, logs or traces of several nodes, either once or as a stream.
 struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: LiveAnswer {
     typealias Item = NodeItem<Question.Answer.Item>
 
     struct Part: Sendable {
-        /// In the order of their times.
+        /// Sorted by time.
         var items: [Item] = []
         var cursor: LiveCursor
         var missing: [NodeNote] = []
     }
 
-    /// How often nodes are asked for who listens, and how often he hears something if nothing happens.
+    /// The polling interval of a stream. After `pausesOfSilence` empty polls, the client is sent a keep-alive comment.
     private static var pause: Duration { .milliseconds(500) }
     private static var pausesOfSilence: Int { 30 }
 
     var names: [String]
-    /// - Parameter after: what the node has said as `next`.
+    /// - Parameter after: the `next` value of the node's previous response.
     let question: @Sendable (_ after: UInt64?) -> Question
     let ask: @Sendable (Question, String) async throws(ConsoleProblem) -> Question.Answer
 
@@ -66,17 +66,17 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
                 part.cursor[name] = answer.next
                 found += answer.items.map { (Question.Answer.time(of: $0), Item(node: name, body: $0)) }
             case .failure(let problem):
-                // A problem of the only one that was asked is the answer.
+                // If only one node was asked, its failure fails the request.
                 guard self.names.count > 1 else { throw problem }
                 part.missing.append(problem.missing ?? NodeNote(name: name, answer: .failed))
             }
         }
-        // What has happened at one node stays in its order.
+        // The items of one node keep their order.
         part.items = found.enumerated().sorted { ($0.1.time, $0.0) < ($1.1.time, $1.0) }.map(\.1.item)
         return part
     }
 
-    /// Server-sent events, each with the number to go on from.
+    /// Streams server-sent events, whose IDs let the client resume.
     ///
     /// - Parameter currentNames: the nodes to poll next, which change as nodes join and leave.
     func stream(
@@ -90,7 +90,7 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
             while !Task.isCancelled {
                 reader.names = await currentNames()
                 silence += 1
-                // Who does not answer now may do so next time.
+                // A node that fails now may respond to the next poll.
                 if let part = try? await reader.part(after: cursor) {
                     cursor = part.cursor
                     if !part.items.isEmpty {
@@ -111,7 +111,7 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
 
     private static func text(_ part: Part) -> String {
         let events = part.items.map { "data: \(ConsoleResponse(json: $0).body)\n" }
-        // The cursor is behind all of them.
+        // Only the last event carries the ID, because the cursor points past all of them.
         return events.dropLast().joined() + "id: \(part.cursor.text)\n" + (events.last ?? "")
     }
 }

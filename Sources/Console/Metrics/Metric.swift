@@ -19,7 +19,7 @@ struct Metric: Sendable, Equatable {
     var help: String
     var series: [Series]
 
-    /// - Parameter series: the values of one label, each with its figure. Without figures there is no metric.
+    /// - Parameter series: pairs of a label value and its sample. A metric without series is omitted.
     init(_ kind: Kind, _ name: String, _ help: String, by label: String, _ series: [(String, some BinaryInteger)]) {
         self.name = name
         self.kind = kind
@@ -43,7 +43,7 @@ struct Metric: Sendable, Equatable {
         self.series = [Series(labels: [], value: text)]
     }
 
-    /// Its lines.
+    /// The metric's lines in the text format.
     var text: String {
         guard !self.series.isEmpty else { return "" }
         let head = "# HELP \(self.name) \(self.help)\n# TYPE \(self.name) \(self.kind.rawValue)\n"
@@ -53,7 +53,7 @@ struct Metric: Sendable, Equatable {
         }
     }
 
-    /// Names of nodes are others' text.
+    /// Label values such as node names come from outside, so they must be escaped.
     private static func escaped(_ value: String) -> String {
         value.unicodeScalars.reduce(into: "") { text, scalar in
             switch scalar {

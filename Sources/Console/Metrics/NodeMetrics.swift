@@ -2,7 +2,7 @@ import Cluster
 import DunlinControl
 import Gossip
 
-/// What a node says of itself to Prometheus. `docs/reference/metrics.md` lists it, and a test compares the two.
+/// A node's Prometheus metrics. `docs/reference/metrics.md` lists them, and a test compares the two.
 struct NodeMetrics: Sendable {
     /// How many peers have series of their own, the first ones by name.
     static let peersMax = 64
@@ -14,11 +14,11 @@ struct NodeMetrics: Sendable {
     var gossip: GossipStatistics?
     var process: ProcessFigures
     var isReady: Bool
-    /// The longest that an event loop let this question wait.
+    /// The longest scheduling delay of an event loop during this scrape.
     var loopDelaySeconds: Double
     /// By listener, in seconds since the Unix epoch.
     var certificateExpiry: [String: Int]
-    /// The answers of this port, by the first digit of their status.
+    /// The console's HTTP responses by status class.
     var responses: [String: Int]
     var alerts: [Alert]
     var groups = GroupMetrics()

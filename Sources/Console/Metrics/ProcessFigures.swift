@@ -13,11 +13,11 @@ import Glibc
 import Darwin
 #endif
 
-/// Figures of the whole process, by the names that all exporters use.
+/// The metrics of the whole process, under their standard Prometheus names.
 struct ProcessFigures: Sendable {
     var startSeconds: Int
     var processorSeconds: Double
-    /// Nil if the system does not tell.
+    /// Nil if the system does not report it.
     var residentBytes: Int?
     var openFiles: Int?
     var openFilesMax: Int?
@@ -36,7 +36,8 @@ struct ProcessFigures: Sendable {
         )
     }
 
-    /// Only Linux has this directory. Since version 6.2 its size is their number, and to list thousands takes long.
+    /// Only Linux has this directory. Since Linux 6.2 its size is the number of open files, which avoids a slow
+    /// listing.
     private static var openFiles: Int? {
         let directory = "/proc/self/fd"
         let size = FileFacts(directory)?.size ?? 0

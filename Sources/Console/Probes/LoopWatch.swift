@@ -1,7 +1,7 @@
 import NIOCore
 import Synchronization
 
-/// Finds event loops that hang. Each question gives them a task; one that has left such a task undone for long is stuck.
+/// Detects event loops that hang. Each check submits a task to each loop; a loop that does not run it in time is stuck.
 final class LoopWatch: Sendable {
     /// Long enough for a machine that is very busy, or was suspended.
     static let patience = TimeAmount.seconds(30)
@@ -9,7 +9,7 @@ final class LoopWatch: Sendable {
     /// When each loop was given the task that it has not done yet.
     private let asked = Mutex<[Int: NIODeadline]>([:])
 
-    /// The longest that one of the loops lets a task wait now; nil if one is closed.
+    /// Measures the longest scheduling delay among the loops; nil if one has shut down.
     func delay(of loops: [any EventLoop]) async -> TimeAmount? {
         let begin = NIODeadline.now()
         let delays = loops.map { loop in loop.submit { NIODeadline.now() - begin } }

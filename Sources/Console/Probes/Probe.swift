@@ -1,17 +1,17 @@
 import DunlinControl
 import NIOHTTP1
 
-/// A question of a machine that starts, restarts or balances nodes. The answer has no names and no figures, so everybody may
-/// ask.
+/// A health check for an orchestrator or load balancer. The response contains no names or statistics, so it needs no
+/// authentication.
 enum Probe: String, CaseIterable {
     /// Has it started?
     case startup = "/startupz"
-    /// Must it be restarted? Never because of what other nodes, disks, clients or load do.
+    /// Must it be restarted? The result never depends on other nodes, disks, clients or load.
     case live = "/livez"
     /// Should new clients be sent to it?
     case ready = "/readyz"
 
-    /// What speaks against it, a word each; nothing if all is well.
+    /// - Parameter obstacles: one word for each reason why the check fails; empty if it passes.
     static func response(_ obstacles: [String]) -> ConsoleResponse {
         guard !obstacles.isEmpty else { return ConsoleResponse("ok\n") }
         return ConsoleResponse(status: .serviceUnavailable, obstacles.map { "\($0)\n" }.joined())

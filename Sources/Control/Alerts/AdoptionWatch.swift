@@ -1,7 +1,7 @@
 import Cluster
 import NIOCore
 
-/// Finds adoptions that make no progress. A transfer that starts again and again makes none.
+/// Finds adoptions that make no progress, including transfers that keep restarting.
 struct AdoptionWatch: Sendable {
     private static let patience: TimeAmount = .minutes(1)
 

@@ -16,7 +16,7 @@ package final class AlertFile: Sendable {
         package var losses = LossRecords()
         /// When the active alerts began, by their identities.
         package var starts: [String: String] = [:]
-        /// The alerts of other nodes that must outlast those nodes. Nil in a file of release 0.5.0.
+        /// Other nodes' alerts that stay active while those nodes are absent. Nil in a file of release 0.5.0.
         package var peerAlerts: [Alert]?
     }
 

@@ -48,7 +48,7 @@ package struct DirectoryChangeQuestion: ControlQuestion {
         self.isDryRun = isDryRun
     }
 
-    /// Applies the change. An import does not take their topics from the users of the broker's password file.
+    /// Applies the change. Imported users who had unrestricted access through the broker's password file keep it.
     package func answer(by service: DirectoryService, of broker: Broker) async -> Answer {
         guard case .importBatch(var batch) = self.change else { return await service.answer(self) }
         let names: Set<UserName> = broker.unrestrictedUsers(in: batch)

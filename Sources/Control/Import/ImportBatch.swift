@@ -2,7 +2,7 @@ package import LocalBroker
 package import NIOCore
 import Protocol
 
-/// Retained messages and sessions on their way from a command to a node.
+/// Retained messages and sessions that a command uploads to a node.
 ///
 /// They are encoded as MQTT 5 packets, so that the node validates them as it does a client's. Each packet is preceded
 /// by a `Kind` and a big-endian `u64`. Subscriptions, deliveries and receipts belong to the session before them.

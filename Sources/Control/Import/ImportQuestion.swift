@@ -19,7 +19,7 @@ package struct ImportQuestion: ControlQuestion {
         package var existingRetained: Int = 0
         package var existingSessions: Int = 0
         package var refused: Int = 0
-        /// For the first few that were refused.
+        /// The reasons for the first few refusals.
         package var reasons: [String] = []
 
         package enum CodingKeys: String, CodingKey {

@@ -91,7 +91,7 @@ package final class ImportReceiver: Sendable {
         }
     }
 
-    /// - Returns: the other nodes that have sessions, by the indices of those.
+    /// - Returns: for each session that exists on a peer, the peer's name, keyed by the session's index.
     private func sessionsOnPeers(_ sessions: [ImportedSession]) async throws -> [Int: String] {
         guard !sessions.isEmpty else { return [:] }
         let question = SessionsQuestion(clients: sessions.map(\.clientID))

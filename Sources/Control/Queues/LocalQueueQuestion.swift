@@ -29,7 +29,7 @@ package struct QueueSizeQuestion: ControlQuestion {
 package struct LocalQueueQuestion: ControlQuestion {
     package static let command: String = "local-queue"
     static let workTime: TimeAmount = .seconds(2)
-    /// How often a session may be busy in a row, 5 ms apart.
+    /// The number of attempts, 5 ms apart, to access a busy session.
     private static let attemptsMax: Int = 600
 
     struct Place: Codable, Sendable {

@@ -1,6 +1,6 @@
 package import LocalBroker
 
-/// The broker's figures, as under `$SYS`.
+/// The broker's statistics, as published under `$SYS`.
 package struct BrokerSection: StatusSection {
     package var clientsConnected: Int
     package var clientsDisconnected: Int
@@ -11,7 +11,7 @@ package struct BrokerSection: StatusSection {
     package var retainedBytes: Int
     package var queuedMessages: Int
     package var queuedBytes: Int
-    /// nil if the system does not tell.
+    /// Nil if the system does not report it.
     package var residentBytes: Int?
     package var connectionsOpened: UInt64
     package var connectsReceived: UInt64

@@ -1,6 +1,6 @@
 package import Gossip
 
-/// The ring from the node's view, and gossip's counters.
+/// The cluster membership as this node sees it, and the gossip counters.
 package struct GossipSection: StatusSection {
     /// The number of members by state, including the node itself.
     package var members: [String: Int]
@@ -51,7 +51,7 @@ extension GossipSection {
         }
     }
 
-    /// The same figures as topics below `$SYS/broker`.
+    /// The same statistics as topics below `$SYS/broker`.
     package static func systemFigures(members: [Member], statistics: GossipStatistics) -> [(name: String, value: Int)] {
         let states = MemberState.allCases.map { state in
             (name: "gossip/members/\(state)", value: members.count { $0.state == state })

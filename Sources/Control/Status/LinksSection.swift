@@ -11,7 +11,7 @@ package struct LinksSection: StatusSection {
         /// Counts the changes of the table.
         package var version: UInt64
         package var entries: Int
-        /// Equal if the entries are. In hexadecimal, as JSON's numbers may lose digits.
+        /// Equal for tables with equal entries. It is a hexadecimal string, because JSON numbers may lose precision.
         package var digest: String
     }
 
@@ -32,7 +32,7 @@ package struct LinksSection: StatusSection {
         /// The number of open connections for sending.
         package var lanes: Int
         package var inStep: Bool
-        /// nil without a connection, or if the system does not tell.
+        /// Nil without a connection, or if the system does not report it.
         package var roundTripMilliseconds: Double?
         package var queuedMessages: Int
         package var queuedBytes: Int
@@ -46,7 +46,7 @@ package struct LinksSection: StatusSection {
         package var table: Table
         /// The version of this node's table that the peer has.
         package var ownTableVersion: UInt64
-        /// How far the peer's wall clock is ahead of this node's; nil if it does not tell.
+        /// How far the peer's wall clock is ahead of this node's; nil if the peer does not report its time.
         package var clockAheadMilliseconds: Int64?
 
         package enum CodingKeys: String, CodingKey {
@@ -72,7 +72,7 @@ package struct LinksSection: StatusSection {
     package var ownTable: Table
     /// Failed and broken links, by reason.
     package var failures: [String: UInt64]?
-    /// By name.
+    /// Sorted by name.
     package var peers: [Peer]
     /// Nil from releases without an outbox.
     package var outbox: [OutboxStatus]?
@@ -86,7 +86,7 @@ package struct LinksSection: StatusSection {
 extension LinksSection {
     package static let linkPortIsOff = "cluster links are disabled on that node (link-port is off)"
 
-    /// - Parameter members: all of the ring. Nodes without links are shown too.
+    /// - Parameter members: all gossip members, so that nodes without links are shown too.
     package init(_ status: ClusterStatus, members: [Member]) {
         self.ownTable = Table(status.tableSequence, status.tableCount, status.tableDigest)
         self.failures = Counters.json(status.totals.failures.counters)
@@ -101,7 +101,7 @@ extension LinksSection {
         self.peers = (status.links + unlinked).sorted { $0.peer < $1.peer }.map(Peer.init)
     }
 
-    /// The figures of all links together, as topics below `$SYS/broker`.
+    /// The totals of all links, as topics below `$SYS/broker`.
     package static func systemFigures(_ totals: LinkTotals) -> [(name: String, value: Int)] {
         let state = [
             ("connected", totals.connected), ("missing", totals.missing), ("congested", totals.congested),

@@ -1,4 +1,4 @@
-/// Identifies the node, and tells its addresses.
+/// The node's identity and addresses.
 package struct NodeSection: StatusSection {
     package var name: String
     package var release: String

@@ -1,4 +1,4 @@
-/// Whether clients should be sent to a node, as a load balancer or the owner of a floating address has to know.
+/// Decides whether clients should be sent to a node, for a load balancer or the manager of a virtual address.
 package enum Readiness {
     package enum Finding: String, Sendable {
         case takesNoClients
@@ -20,7 +20,7 @@ package enum Readiness {
         }
     }
 
-    /// What speaks against it, in words; empty if the node is ready.
+    /// The reasons why the node is not ready; empty if it is ready.
     package static func obstacles(_ status: StatusQuestion.Answer) -> [String] { self.findings(status).map(\.words) }
 
     package static func findings(_ status: StatusQuestion.Answer) -> [Finding] {
@@ -28,7 +28,7 @@ package enum Readiness {
         if status.node.acceptsClients != true || status.node.isLeaving == true { findings.append(.takesNoClients) }
         if status.storage?.failing == true { findings.append(.storage) }
         if status.node.isRejected == true { findings.append(.rejected) }
-        // What began later has nothing yet that this node lacks.
+        // A peer that started later has no data yet that this node lacks.
         let peers = status.links?.peers.filter { $0.state != .unlinked && $0.bootEpoch < status.node.bootEpoch } ?? []
         if !peers.isEmpty, !peers.contains(where: \.inStep) { findings.append(.behind) }
         return findings

@@ -1,8 +1,8 @@
 package import Cluster
 
-/// Copies of what this node stores, at other nodes, and those that it keeps for others.
+/// This node's replicas on other nodes, and the replicas that it holds for others.
 package struct ReplicasSection: StatusSection {
-    /// A node that has a copy, or gets one.
+    /// A replica node that has this node's replica, or is receiving it.
     package struct Backup: Codable, Equatable, Sendable {
         package var name: String
         /// It has everything that this node has acknowledged.
@@ -17,7 +17,7 @@ package struct ReplicasSection: StatusSection {
         }
     }
 
-    /// A copy that this node keeps.
+    /// A replica that this node holds.
     package struct Copy: Codable, Equatable, Sendable {
         package var owner: String
         package var whole: Bool
@@ -26,21 +26,21 @@ package struct ReplicasSection: StatusSection {
         package var bytes: UInt64
     }
 
-    /// A dead node whose sessions are served here for now.
+    /// A promoted replica, which serves a failed node's sessions on this node.
     package struct StandIn: Codable, Equatable, Sendable {
         package var owner: String
-        /// How many are left.
+        /// The number of sessions that it still has.
         package var sessions: Int
     }
 
-    /// How many backups there are to be.
+    /// The configured number of replica nodes.
     package var wanted: Int
     /// The last batch that this node has stored.
     package var batch: UInt64
     package var backups: [Backup]
     package var copies: [Copy]
     package var standIns: [StandIn]
-    /// Messages that were acknowledged while no backup was in step, and for how long that was so.
+    /// The messages acknowledged while no replica was in sync. `aloneSeconds` is the total time in that state.
     package var unsafeMessages: UInt64
     package var aloneSeconds: UInt64
     /// Messages for unreachable nodes' persistent sessions that exist only in this node's memory. Earlier releases omit it.
@@ -104,7 +104,7 @@ extension ReplicasSection {
         )
     }
 
-    /// The figures as topics below `$SYS/broker`.
+    /// The statistics as topics below `$SYS/broker`.
     package static func systemFigures(_ status: ReplicaStatus) -> [(name: String, value: Int)] {
         [
             ("replicas/backups", status.backups.count(where: \.isInStep)),

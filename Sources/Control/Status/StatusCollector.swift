@@ -5,7 +5,7 @@ package import LocalBroker
 /// Collects the node's state from its parts.
 package struct StatusCollector: Sendable {
     package let identity: IdentityQuestion.Answer
-    /// The boot epoch at the start. The ring may have made it higher since.
+    /// The boot epoch at startup. Gossip may have raised it since.
     package let bootEpoch: UInt64
     package let broker: Broker
     package let cluster: ClusterService?

@@ -1,4 +1,4 @@
-/// How is the node? The answer is printed by `node status --json`; docs/reference/statistics.md describes it.
+/// Requests a node's status. `node status --json` prints the response, which docs/reference/statistics.md describes.
 ///
 /// Each section has a file of its own. New sections must be optional, as nodes of older releases do not have them.
 package struct StatusQuestion: ControlQuestion {
@@ -20,7 +20,7 @@ package struct StatusQuestion: ControlQuestion {
         package var gossip: GossipSection?
         /// nil if the node is not in a cluster.
         package var links: LinksSection?
-        /// nil if the node has no backups and keeps no copies.
+        /// Nil if the node has no replica nodes and holds no replicas.
         package var replicas: ReplicasSection?
         /// This node's bridges, including those for which it is a standby; nil if it has none.
         package var bridges: [BridgesQuestion.Item]?
@@ -32,7 +32,7 @@ package struct StatusQuestion: ControlQuestion {
             case virtualAddress = "virtual_address"
         }
 
-        /// For people. Parts may come from other nodes.
+        /// The text for a terminal. Parts of it may come from other nodes.
         package var text: String {
             let sections: [(any StatusSection)?] = [
                 self.node, self.virtualAddress, self.broker, self.storage, self.gossip, self.links, self.replicas,
@@ -44,9 +44,9 @@ package struct StatusQuestion: ControlQuestion {
     }
 }
 
-/// A part of the answer.
+/// A section of the status response.
 package protocol StatusSection: Codable, Equatable, Sendable {
-    /// For people: a heading and the lines below it.
+    /// The text for a terminal: a heading and the lines below it.
     var text: String { get }
 }
 

@@ -1,6 +1,6 @@
 import Support
 
-/// Formats the sections of `node status` for people.
+/// Formats the sections of `node status` for a terminal.
 package enum StatusText {
     /// A heading, and below it one line for each label with its value.
     package static func section(_ title: String, _ rows: [(String, String)]) -> String {

@@ -47,7 +47,7 @@ package struct VirtualAddressSection: StatusSection {
         return self.isKeepalivedRunning ? nil : "keepalived is not running there"
     }
 
-    /// Of the linked nodes, the one with the first name reports what concerns them all.
+    /// Among linked nodes, the one whose name sorts first reports the alerts that concern them all.
     func alerts(of node: String, partners: [String]) -> [Alert] {
         var alerts: [Alert] = []
         func report(_ kind: Alert.Kind, _ severity: Alert.Severity, _ message: String, _ advice: String) {
