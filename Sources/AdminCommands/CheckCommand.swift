@@ -2,7 +2,7 @@ import ArgumentParser
 import DunlinControl
 import NIOCore
 
-/// `node check`: whether all members hold the same.
+/// `node check`: checks that all members have the same data.
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",

@@ -10,7 +10,7 @@ import Glibc
 import Darwin
 #endif
 
-/// `node clients`: who is connected to a node, and whose sessions it keeps.
+/// `node clients`: lists a node's connected clients and offline sessions.
 struct ClientsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "clients",
@@ -72,7 +72,7 @@ struct ClientsCommand: ParsableCommand {
 }
 
 extension ClientsQuestion.State: ExpressibleByArgument {
-    /// `node status` also calls them "away".
+    /// Also accepts "away" for offline clients.
     init?(argument: String) {
         self.init(rawValue: argument == "away" ? Self.disconnected.rawValue : argument)
     }

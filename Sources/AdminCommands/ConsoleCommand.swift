@@ -1,7 +1,7 @@
 import ArgumentParser
 import DunlinControl
 
-/// `node console`: a link to the node's page.
+/// `node console`: prints a login link for the web console.
 struct ConsoleCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "console",

@@ -2,7 +2,7 @@ import ArgumentParser
 import Dispatch
 import DunlinControl
 
-/// `node drain`: stop a node, its clients going to others.
+/// `node drain`: redirects a node's clients to other nodes, and stops it.
 struct DrainCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drain",

@@ -8,7 +8,7 @@ import Darwin
 struct LogFile: Sendable {
     let path: String
 
-    /// Opens the file that has this path now, or makes it.
+    /// Opens or creates the file that is currently at this path.
     func openForAppending() throws(NodeError) -> Int32 {
         // Without O_NONBLOCK a named pipe without a reader would block the node for ever.
         let descriptor = open(self.path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK, 0o640)

@@ -11,20 +11,20 @@ import Glibc
 import Darwin
 #endif
 
-/// Writes the log from a queue, so that a slow reader blocks no event loop. If the queue is full, lines are dropped and
-/// counted, and a later line tells their number.
+/// Writes the log from a queue, so that a slow reader blocks no event loop. If the queue is full, lines are dropped,
+/// and a later line reports how many.
 final class LogStream: TextOutputStream, Sendable {
-    /// How many bytes may wait.
+    /// The maximum number of queued bytes.
     static let waitingMax = 1024 * 1024
 
     private struct State {
         var waitingBytes = 0
         var unsaid = 0
-        /// Written to in place of the first descriptor. Only the queue changes it.
+        /// The log file, which replaces `descriptor` while it is set. It is changed only on `queue`.
         var file: Int32?
     }
 
-    /// The last lines, for who asks the node.
+    /// The latest lines, for the HTTP API and the web console.
     let recent = RecentHistory.makeLines()
     private let isJSON: Atomic<Bool>
     /// The index of the lowest level that is logged, in `levels`. Each log statement reads it.
@@ -84,9 +84,9 @@ final class LogStream: TextOutputStream, Sendable {
         }
     }
 
-    /// Later lines go to this file. If it cannot be opened, they go where they went before.
+    /// Sends later lines to this file. If it cannot be opened, the destination is unchanged.
     ///
-    /// - Parameter file: nil for the first descriptor.
+    /// - Parameter file: nil to return to the original descriptor.
     func continueIn(_ file: LogFile?) throws(NodeError) {
         let opened: Int32? = try file?.openForAppending()
         self.queue.async {
@@ -102,7 +102,7 @@ final class LogStream: TextOutputStream, Sendable {
         return String(content).escaped + "\n"
     }
 
-    /// Waits until everything is written, but not for long, as the reader may have stopped.
+    /// Waits until all lines are written, but at most a second, because the reader may have stopped.
     func finish() {
         let isDone = DispatchSemaphore(value: 0)
         self.queue.async { isDone.signal() }

@@ -44,7 +44,7 @@ struct Node: AsyncParsableCommand {
     static func main() async {
         ProgramName.set(fromPath: CommandLine.arguments.first ?? "")
         if let command = MessageCommand(ProcessArguments.first) { return await command.main() }
-        // From the first moment on, as a SIGHUP before the node is ready must not end it.
+        // Ignore SIGHUP from the start, so that it cannot kill a node that is not ready yet.
         signal(SIGHUP, SIG_IGN)
         // The first process of a container gets only signals that it has a handler for.
         if getpid() == 1 { for number in [SIGINT, SIGTERM] { signal(number) { _exit(128 + $0) } } }
@@ -85,7 +85,7 @@ struct Node: AsyncParsableCommand {
         try await Self.reporting(log) { try await process.run() }
     }
 
-    /// Runs a start, or the check of one, and prints why if that fails, as the last line.
+    /// Runs a startup or its check. If that fails, prints the reason as the last line.
     ///
     /// - Throws: the exit status 1.
     static func reporting(_ log: LogStream, _ body: () async throws -> Void) async throws {
@@ -94,7 +94,7 @@ struct Node: AsyncParsableCommand {
         } catch let error as BrokerError {
             throw Self.failure(error.description, log)
         } catch let error as ClusterNodeError {
-            // What is a property for an application is a flag here.
+            // The library's message does not name the flag, so add it.
             throw Self.failure(error.description + (error.code == .nameTaken ? " (--name)" : ""), log)
         } catch let error as NodeError {
             throw Self.failure(error.description, log)
@@ -102,7 +102,7 @@ struct Node: AsyncParsableCommand {
     }
 
     private static func failure(_ text: String, _ log: LogStream) -> ExitCode {
-        // Lines of the log that still wait to be written come first.
+        // Flush the queued log lines first.
         log.finish()
         switch log.format {
         case .text: Output.write("Error: \(text)\n", to: STDERR_FILENO)

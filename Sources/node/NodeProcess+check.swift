@@ -12,12 +12,12 @@ import Glibc
 import Darwin
 #endif
 
-/// Checks everything that a start reads, or needs from its host. A running node with the same settings is no obstacle,
-/// as it would end before the start.
+/// Checks everything that startup reads or needs from the host. A running node with the same settings does not fail the
+/// check, because it would exit before a restart.
 extension NodeProcess {
     /// Checks files, the data directory and the control socket. Changes nothing.
     ///
-    /// - Throws: the error that a start would end with.
+    /// - Throws: the error with which startup would fail.
     func check() async throws {
         try self.logFile?.check()
         _ = try self.makeConsole()
@@ -33,7 +33,7 @@ extension NodeProcess {
 
     /// Checks addresses and ports by opening each for a moment.
     ///
-    /// - Throws: the error that a start would end with.
+    /// - Throws: the error with which startup would fail.
     func checkListeners() async throws {
         do {
             try await self.checkListeners(skipping: [])
@@ -58,7 +58,7 @@ extension NodeProcess {
         try await ClusterNode.checkListeners(self.configuration, skipping: ports, sockets: sockets)
     }
 
-    /// The running node that would end before a start with these settings, if it can be asked.
+    /// The running node that a node with these settings would replace, if it responds.
     private var predecessor: IdentityQuestion.Answer? {
         // The real user is the node's, even after root's rights were restored.
         let paths: [String] =
@@ -72,7 +72,7 @@ extension NodeProcess {
     }
 
     private func predecessor(at path: String) -> IdentityQuestion.Answer? {
-        // This throws if there is no node or it does not answer. Then the port is taken by some other program.
+        // This throws if there is no node or it does not respond. The port then counts as used by another program.
         guard let node = try? ControlClient(path: path).ask(IdentityQuestion(), within: .seconds(3)) else { return nil }
         let isNameGiven = self.configuration.name != nil
         let name = self.configuration.name ?? ClusterNode.defaultName(bind: self.configuration.bindHost)

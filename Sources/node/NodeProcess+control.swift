@@ -20,9 +20,9 @@ import Glibc
 import Darwin
 #endif
 
-/// The control socket and its answers.
+/// The control socket and its request handlers.
 extension NodeProcess {
-    /// Where a user's node has its control socket, by the settings; nil for nowhere.
+    /// The configured location of the control socket for a user's node; nil if the socket is off.
     func controlPlace(userID: UInt32 = geteuid()) -> ControlServer.Place? {
         switch self.options.control.controlSocket {
         case .off: return nil
@@ -34,8 +34,8 @@ extension NodeProcess {
         }
     }
 
-    /// - Returns: nil if no socket is wanted, or if none of the usual places works: a broker can serve its clients
-    ///   without it.
+    /// - Returns: nil if the socket is off, or if none of the default folders is usable. The broker can serve its
+    ///   clients without it.
     func startControl(_ node: ClusterNode, _ console: Console?, _ reloader: NodeReloader) async throws -> ControlServer?
     {
         guard let place = self.controlPlace() else { return nil }

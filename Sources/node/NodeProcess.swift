@@ -15,7 +15,7 @@ import Glibc
 import Darwin
 #endif
 
-/// One running node as a process: its signals, its control socket, and the line that says that it is ready.
+/// Runs a node as a process, with its signals, its control socket and its `ready` line.
 struct NodeProcess {
     let settings: Settings
     let configuration: ClusterNodeConfiguration
@@ -46,9 +46,9 @@ struct NodeProcess {
         for warning in self.settings.overrideWarnings { self.logger.warning("\(warning)") }
         ClusterNode.prepareProcess(shards: self.options.limits.shards)
         if self.settings.lacksListeners { self.logger.warning("\(NodeError.noListeners.description)") }
-        // A SIGHUP during the start is kept. The files are then read again after it.
+        // A SIGHUP during startup is remembered, and causes a reload afterwards.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
-        // Before anything is read, so that probes are answered.
+        // Start the console before loading any data, so that health checks get a response.
         let console = try await self.startConsole()
         let node: ClusterNode
         do {
@@ -89,8 +89,8 @@ struct NodeProcess {
         if node.strandedSessions > 0 { throw NodeError.sessionsLeft(node.strandedSessions) }
     }
 
-    /// - Returns: nil if no port is wanted, or if the one that was not asked for is taken: a broker can serve its clients
-    ///   without it.
+    /// - Returns: nil if the console is off, or if its default port is in use. The broker can serve its clients without
+    ///   it.
     private func startConsole() async throws -> Console? {
         guard let console = try self.makeConsole() else { return nil }
         do {
@@ -105,7 +105,7 @@ struct NodeProcess {
         }
     }
 
-    /// - Returns: nil if no port is wanted.
+    /// - Returns: nil if the console is off.
     /// - Throws: `NodeError` if the file of tokens cannot be used.
     func makeConsole() throws -> Console? {
         guard let configuration = self.options.consoleConfiguration else { return nil }
@@ -204,7 +204,7 @@ enum NodeError: Error, CustomStringConvertible {
     }
 }
 
-/// The node, with what this process does meanwhile.
+/// Runs the node as a service, with this process's hooks.
 private struct Member: Service {
     let node: ClusterNode
     let conduct: ClusterNode.Conduct

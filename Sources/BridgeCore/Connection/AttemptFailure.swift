@@ -7,11 +7,11 @@ package enum AttemptFailure: Equatable, Sendable {
     /// A password, certificate or key could not be loaded.
     case file(BridgeConfigurationError)
     case transport(String, TransportAttempt.Layer)
-    /// The remote closed the connection after CONNECT, without an answer.
+    /// The remote closed the connection after CONNECT, without a response.
     case closed
     case timedOut
     case refused(ConnAck)
-    /// The answer to CONNECT was not a valid CONNACK.
+    /// The response to CONNECT was not a valid CONNACK.
     case invalidAnswer
 
     /// Whether the remote may have accepted CONNECT, and created a session, without the bridge learning of it.

@@ -4,7 +4,7 @@ package import Protocol
 /// What a runner knows about the remote session, and what it still owes it, across connections.
 package struct RemoteSession: Sendable {
     package enum Action: Equatable, Sendable {
-        /// The remote has kept the session, or cannot say.
+        /// The remote has kept the session, or its protocol version does not report that.
         case resume
         /// The remote will reuse QoS 2 identifiers, so the local receipts must be cleared before subscribing.
         case clearReceipts

@@ -106,7 +106,7 @@ package struct BridgePlacement: Sendable {
         return shouldRetry && !self.hasRetried ? .retry : nil
     }
 
-    /// The turns of the standbys that rank higher: first those that store the session, then by name.
+    /// How long this node waits for the standbys that rank higher: first those that store the session, then by name.
     private func delay(own: PlacementReport, peers: [Peer]) -> TimeAmount {
         var delay: TimeAmount = .zero
         for peer in peers {

@@ -36,7 +36,7 @@ struct TopicPattern: Equatable, Sendable {
         FilterRelation.intersection(self.bytes, filter.bytes).map(TopicPattern.init(bytes:))
     }
 
-    /// The filter for what a rule from this pattern to `destination` makes of the topics that match `filter`.
+    /// The filter that matches the results of renaming the topics of `filter` from this pattern to `destination`.
     func rename(_ filter: TopicPattern, to destination: TopicPattern) -> TopicPattern? {
         var result: [UInt8] = []
         // The intersection has this pattern's levels, so its wildcards are copied like any other level.

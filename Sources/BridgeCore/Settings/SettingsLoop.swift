@@ -6,7 +6,7 @@ import Support
 /// A bridge never returns a message to its source, but a second bridge does not know where the message came from. Each
 /// overlap of an outgoing and an incoming rule gives a sample topic, which is followed through the actual rules.
 struct SettingsLoop {
-    /// A topic that the rules shorten leaves them sooner than this.
+    /// A topic that gets shorter with each round trip stops matching the rules within this many.
     private static let roundTripsMax: Int = 32
     /// Bounds the work for thousands of rules. Loops that it misses are found at run time.
     private static let stepsMax: Int = 20_000

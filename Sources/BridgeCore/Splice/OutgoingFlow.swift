@@ -216,7 +216,7 @@ struct OutgoingFlow {
         return true
     }
 
-    /// Why earlier connections speak against sending the message.
+    /// Why the message must not be sent, based on earlier connections; nil if it may be sent.
     private static func verdict(
         on message: PoisonSearch.Identity,
         topic: RawSpan,

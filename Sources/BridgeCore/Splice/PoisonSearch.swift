@@ -86,7 +86,7 @@ struct PoisonSearch: Sendable {
         return self.trialStart
     }
 
-    /// The remote broker has named the message, so only a witness is missing.
+    /// The remote broker refused this message before closing, so only a witness is still needed.
     mutating func onClose(afterRefusalOf message: Identity, now: NIODeadline) {
         if !self.isWitness(message) {
             self.setSuspect(message)

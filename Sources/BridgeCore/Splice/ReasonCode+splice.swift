@@ -6,7 +6,7 @@ extension ReasonCode {
         self == .receiveMaximumExceeded || self == .messageRateTooHigh || self == .quotaExceeded
     }
 
-    /// Whether an acknowledgement with this code concerns the message or the ACL, and will not pass by itself.
+    /// Whether an acknowledgement with this code concerns the message or the ACL, so that the refusal is not temporary.
     var refusesMessage: Bool {
         self == .notAuthorized || self == .topicNameInvalid || self == .payloadFormatInvalid || self == .packetTooLarge
     }

@@ -40,7 +40,8 @@ struct RefusedTopics: Sendable {
         self.entries[topic].map { payloadBytes >= $0.payloadBytesMin && now < $0.until } ?? false
     }
 
-    /// - Parameter isSearching: other messages are under suspicion, which this one may clear of a forbidden topic.
+    /// - Parameter isSearching: a search is in progress. The topic is then recorded as permitted, so that other
+    ///   messages on it do not get it withheld.
     mutating func onAccepted(topic: [UInt8], isSearching: Bool, now: NIODeadline) {
         self.entries[topic] = nil
         // Forgetting old entries takes the lookups off the path of other messages again.

@@ -2,7 +2,7 @@ import NIOCore
 
 /// Confirms with a ping that retained QoS 0 messages have reached the remote broker. Others are sent again later.
 struct RetainedConfirmation {
-    /// One ping covers the messages of this time.
+    /// One ping confirms all messages handled within this time.
     private static let delay: TimeAmount = .seconds(1)
 
     private(set) var deadline: NIODeadline = .distantFuture

@@ -23,7 +23,7 @@ struct SocketProgress {
     /// The position in the output up to which everything has arrived.
     private var delivered: Int64 = 0
 
-    /// The socket is sampled only while a timeout is running and output is under way.
+    /// The socket is sampled only while a timeout is running and output is in transit.
     mutating func schedule(isWaiting: Bool, outputEnd: Int64, now: NIODeadline) {
         if !isWaiting || self.delivered >= outputEnd {
             self.deadline = .distantFuture
@@ -32,7 +32,7 @@ struct SocketProgress {
         }
     }
 
-    /// If there was progress, returns the position from which output was under way during it.
+    /// If the other host has acknowledged more bytes, returns the output position delivered at the previous sample.
     mutating func onSample(_ state: SocketState, written: Int64) -> Int64? {
         self.deadline = .distantFuture
         let previous: Int64 = exchange(&self.delivered, with: written - Int64(state.queuedBytes))

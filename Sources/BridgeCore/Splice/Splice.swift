@@ -516,7 +516,7 @@ package struct Splice {
             self.phase = .closing
         }
         guard isOverdue || self.outgoing.reservedSlots == 0 else { return }
-        // DISCONNECT would discard the will, and leave a site that has stopped healthy.
+        // DISCONNECT would discard the will, so the stopped site would still appear healthy.
         if !self.hasHealthWill {
             ShortPackets.writeDisconnect(version: self.effects.version, into: &self.effects.remote.buffer)
         }

@@ -32,7 +32,7 @@ struct BridgeDefinition: Equatable, Sendable {
         }
     }
 
-    /// The error with the place to correct.
+    /// Formats the error with the location of the setting to correct.
     func describe(_ error: BridgeConfigurationError) -> String {
         var problem: String = error.problem
         for address in self.configuration.addresses {

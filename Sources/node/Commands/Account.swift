@@ -23,15 +23,15 @@ struct Account {
         self.groupID = entry.pw_gid
     }
 
-    /// Gives this process the user's rights, with all of the user's groups, until `resign`. Only root may do that.
+    /// Switches the process to this user and all of the user's groups, until `resign`. Only root may do that.
     func assume() throws(TextFile.Failure) {
         #if canImport(Glibc)
         let group = self.groupID
         #else
         let group = Int32(bitPattern: self.groupID)
         #endif
-        // Set the user last, as it may not change groups. Set the real user too, as `access` checks its rights. The
-        // saved one stays root.
+        // Set the user last, because only root may change groups. Set the real user too, because `access` checks that
+        // user's permissions. The saved user ID remains root.
         guard initgroups(self.name, group) == 0, setgid(self.groupID) == 0, setreuid(self.userID, 0) == 0,
             seteuid(self.userID) == 0
         else { throw .last }
@@ -44,7 +44,7 @@ struct Account {
         return try await body()
     }
 
-    /// Takes root's rights again.
+    /// Restores root as the effective user.
     func resign() throws(TextFile.Failure) {
         guard seteuid(0) == 0 else { throw .last }
     }

@@ -11,7 +11,7 @@ import Glibc
 import Darwin
 #endif
 
-/// `node backup`: a copy of a node's data directory.
+/// `node backup`: backs up a node's data directory.
 struct BackupCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
@@ -47,7 +47,7 @@ struct BackupCommand: ParsableCommand {
 
     @OptionGroup var options: NodeCommandOptions
 
-    /// Needed as the program also has the flag `--data`, and takes it wherever it stands.
+    /// The root command also has a `--data` flag, and consumes it even after the subcommand.
     @ParentCommand var program: Node
 
     private var source: String? { self.data ?? self.program.options.storage.data?.path }

@@ -10,7 +10,7 @@ import Glibc
 import Darwin
 #endif
 
-/// `node config`: which settings a node started like this would have.
+/// `node config`: prints the settings that a node started with the same arguments would have.
 struct ConfigCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "config",
@@ -83,13 +83,13 @@ struct ConfigCommand: AsyncParsableCommand {
         guard self.check else { return }
         let log = settings.options.output.beginLogging(format: .text)
         defer { log.finish() }
-        // If the node ends during a request, this process must not end too.
+        // A node that exits during a request must not kill this process with SIGPIPE.
         signal(SIGPIPE, SIG_IGN)
         let process = NodeProcess(settings, stopping: StopSignals(log: log), log: log)
         try await Node.reporting(log) {
             if settings.lacksListeners { throw NodeError.noListeners }
             try await process.check()
-            // The unit of a service lets its user open ports below 1024, so check them as root.
+            // The systemd unit lets the service's user open ports below 1024, so check the ports as root.
             try account?.resign()
             try await process.checkListeners()
         }
@@ -99,7 +99,7 @@ struct ConfigCommand: AsyncParsableCommand {
 
     /// Continues as the user that the node runs as.
     ///
-    /// - Returns: that user, if it is another one than before.
+    /// - Returns: that user; nil if the process has not switched users.
     private func takeUser() throws -> Account? {
         let isRoot = geteuid() == 0
         guard let name = self.user ?? (isRoot ? Account.serviceName : nil) else { return nil }

@@ -21,7 +21,7 @@ extension ConfigCommand {
         let translation = try MosquittoTranslation(reading: path, isImported: false)
         var said: [String] = []
         if let target = self.write?.path {
-            // It may have been edited since.
+            // Never overwrite an existing file, which the operator may have edited.
             guard access(target, F_OK) != 0 else {
                 try NodeCommandOptions.fail("\(target) already exists; delete it or choose another file")
             }
@@ -61,7 +61,7 @@ extension MosquittoTranslation {
     }
 
     private static func names(in folder: String) throws -> [String] {
-        // Foundation's words for this are long.
+        // Check access first, because Foundation's error message is verbose.
         guard access(folder.appendingPath("."), R_OK) == 0 else { throw TextFile.Failure.last }
         return try FileManager.default.contentsOfDirectory(atPath: folder)
     }

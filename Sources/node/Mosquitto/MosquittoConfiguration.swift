@@ -1,10 +1,10 @@
-/// The lines of a configuration of mosquitto, by what they are about.
+/// The lines of a mosquitto configuration, grouped by broker, listener and bridge.
 struct MosquittoConfiguration {
     /// The lines of the broker, of one listener or of one bridge.
     struct Section {
         var lines: [MosquittoLine] = []
 
-        /// Of several lines the last one counts.
+        /// The last line with this option, which overrides earlier ones.
         subscript(option: String) -> MosquittoLine? { self.lines.last { $0.option == option } }
 
         func all(_ option: String) -> [MosquittoLine] { self.lines.filter { $0.option == option } }
@@ -15,19 +15,19 @@ struct MosquittoConfiguration {
     }
 
     private(set) var broker = Section()
-    /// Each begins with the broker's lines, as some of them are for all listeners.
+    /// Each begins with the broker's lines, because some of those apply to all listeners.
     private(set) var listeners: [Section] = []
     /// Each begins with its `connection` line.
     private(set) var bridges: [Section] = []
     /// No line opens a listener, so mosquitto serves its own host only.
     let isLocalOnly: Bool
-    /// Nil if no listener uses one that can be converted.
+    /// Nil if no listener uses a plugin that can be converted.
     private(set) var accessPlugin: MosquittoAccessPlugin?
     /// Lines that have no counterpart, with the reason.
     private(set) var notes: [(line: MosquittoLine, text: String)] = []
 
     init(_ lines: [MosquittoLine]) {
-        // The first is the default listener. Each file begins with it.
+        // The first section is the default listener, to which each file's lines apply until a `listener` line.
         var listeners = [Section()]
         var current: [String: Int] = [:]
         var currentBridge: [String: Int] = [:]
@@ -81,7 +81,7 @@ struct MosquittoConfiguration {
         return self.listeners.compactMap { $0[option] }.filter { seen.insert($0.value).inserted }
     }
 
-    /// - Returns: what the line is about if it counts, and what there is to say of it.
+    /// - Returns: the line's scope, or nil if the line is ignored, and a note for the operator.
     private static func judge(_ line: MosquittoLine, _ option: MosquittoOption?) -> (MosquittoOption.Scope?, String?) {
         guard let option else { return (nil, "not an option of mosquitto 2.1; check the spelling") }
         guard !line.value.isEmpty else { return (nil, "ignored: the value is missing") }

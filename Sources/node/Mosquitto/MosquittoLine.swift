@@ -1,7 +1,7 @@
 import Dunlin
 import Support
 
-/// An option in a configuration of mosquitto.
+/// One option in a mosquitto configuration.
 struct MosquittoLine: Equatable {
     var path: String
     var number: Int
@@ -24,7 +24,7 @@ struct MosquittoLine: Equatable {
     var source: SettingEntry.Source { .file(self.path, line: self.number) }
 }
 
-/// Where a configuration and the files that it names are read from.
+/// Reads a configuration and the files that it names.
 struct MosquittoFiles {
     struct Failure: Error, CustomStringConvertible {
         var description: String
@@ -48,7 +48,7 @@ struct MosquittoFiles {
 
     /// The options of a configuration in the order in which mosquitto reads them.
     ///
-    /// - Throws: if a part cannot be read. It may be the one that asks for passwords.
+    /// - Throws: if any part is unreadable, because that part might be the one that requires passwords.
     func lines(of path: String) throws(Failure) -> [MosquittoLine] {
         var lines: [MosquittoLine] = []
         var budget: Budget = Budget()
@@ -76,7 +76,7 @@ struct MosquittoFiles {
         return lines
     }
 
-    /// By the alphabet, each capital letter just before its small one.
+    /// Alphabetical order, with each uppercase letter just before its lowercase form.
     private static func precedes(_ left: String, _ right: String) -> Bool {
         left.lexicographicallyPrecedes(right) { ($0.uppercased(), $0) < ($1.uppercased(), $1) }
     }

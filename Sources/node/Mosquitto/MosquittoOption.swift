@@ -1,8 +1,9 @@
 import Support
 
-/// What is known of an option of mosquitto 1.6 to 2.1. `docs/reference/mosquitto-options.md` has a row for each; a test compares the two.
+/// How an option of mosquitto 1.6 to 2.1 is converted. `docs/reference/mosquitto-options.md` has a row for each, and a
+/// test compares the two.
 enum MosquittoOption {
-    /// What a line is about.
+    /// What an option applies to.
     enum Scope {
         case broker
         /// The listener above it.
@@ -18,11 +19,12 @@ enum MosquittoOption {
     }
 
     case translated(Scope, Form)
-    /// It has no counterpart: why, and what to do.
+    /// The option has no equivalent. The text gives the reason and advice.
     case dropped(String)
-    /// The same where only `true` has none.
+    /// Like `dropped`, but only if the value is `true`.
     case droppedIfOn(String)
-    /// The same for one that keeps clients out. Without it a listener would be open to more of them, so it stays closed.
+    /// The option restricts access and has no equivalent. Its listeners are disabled, because they would otherwise
+    /// admit more clients.
     case guarding(Scope, String)
     /// It belongs to the plugin above it.
     case detail(of: String)

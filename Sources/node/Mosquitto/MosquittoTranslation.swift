@@ -2,7 +2,7 @@ import ArgumentParser
 import Dunlin
 import Support
 
-/// A configuration of mosquitto as a settings file, with a comment for each line that has no counterpart.
+/// Converts a mosquitto configuration to a settings file, with a comment for each line that has no equivalent.
 ///
 /// Comments never quote the values of unknown options or credentials, which may be passwords.
 struct MosquittoTranslation {
@@ -15,7 +15,7 @@ struct MosquittoTranslation {
     private var node: TranslatedSettings
     private var listeners: [TranslatedListener] = []
     private(set) var bridges: [TranslatedBridge] = []
-    /// What somebody has to read, in the order of the lines.
+    /// The notes for the operator, in the order of the lines.
     private(set) var notes: [String] = []
     /// The command that imports a plugin's users.
     let importCommand: String?
@@ -26,7 +26,7 @@ struct MosquittoTranslation {
     private(set) var bridgeNames: [String: String] = [:]
 
     /// - Parameter isImported: the caller imports the data, so no note asks for that.
-    /// - Throws: `MosquittoFiles.Failure` if the configuration cannot be read or is none.
+    /// - Throws: `MosquittoFiles.Failure` if the file is unreadable or is not a mosquitto configuration.
     init(_ path: String, _ files: MosquittoFiles, hostName: String, isImported: Bool = false) throws {
         let lines = try files.lines(of: path)
         guard
@@ -124,7 +124,7 @@ struct MosquittoTranslation {
 
     // MARK: Files
 
-    /// Notes what there is to say of the file that a line names.
+    /// Adds notes about any problems with the file that a line names.
     private mutating func check(
         _ line: MosquittoLine?,
         _ files: MosquittoFiles,
@@ -163,7 +163,7 @@ struct MosquittoTranslation {
             return self.node.note(source, "not needed without an ACL file")
         }
         self.node.set("acl-file", from: nodeWide, \.value)
-        // Its manual says that it is on by default, but it is not.
+        // mosquitto's manual says that this option is on by default, but it is off.
         self.node.setToggle("check-retain-source", from: source)
         for line in configuration.distinctFiles("acl_file") {
             let hasOpenListener: Bool = self.listeners.contains { $0.aclPath == line.value && !$0.authenticates }
@@ -212,7 +212,8 @@ struct MosquittoTranslation {
             }
             return
         }
-        // Debian's folder belongs to the user mosquitto. Any other one may be the only place that outlives a container.
+        // Debian's default folder belongs to the mosquitto user. Any other folder is kept, because it may be a
+        // container's only persistent volume.
         let folder = location.flatMap { $0.value.hasPrefix("/var/lib/mosquitto") ? nil : $0.value }
         self.node.set("data", from: location ?? persistence) { _ in folder?.appendingPath("dunlin") ?? "/var/lib/dunlin"
         }

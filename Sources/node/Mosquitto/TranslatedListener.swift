@@ -1,13 +1,14 @@
 import Support
 
-/// A listener of mosquitto in the form of an item of `listeners:`.
+/// A mosquitto listener, converted to an item of `listeners:`.
 struct TranslatedListener {
     private(set) var settings: TranslatedSettings
-    /// Why it is written as a comment: it would not work, or be open to clients that mosquitto keeps out. Empty if it is not.
+    /// Why the listener is commented out: it would not work, or would admit clients that mosquitto refuses. Empty if it
+    /// is enabled.
     private(set) var obstacles: [String] = []
     private let section: MosquittoConfiguration.Section
 
-    /// - Parameter files: the lines with the password file and the rules that the node gets.
+    /// - Parameter files: the lines that name the node-wide password file and ACL file.
     init(
         _ section: MosquittoConfiguration.Section,
         isLocalOnly: Bool,
@@ -33,7 +34,7 @@ struct TranslatedListener {
 
     private var isSecure: Bool { self.section["certfile"] != nil && self.section["keyfile"] != nil }
 
-    /// The line by which a client's certificate gives its user name.
+    /// The line that takes the user name from the client's certificate.
     private var naming: MosquittoLine? {
         ["use_identity_as_username", "use_subject_as_username"].compactMap { self.section[$0] }.first {
             $0.isOn == true

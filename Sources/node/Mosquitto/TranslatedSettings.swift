@@ -1,4 +1,4 @@
-/// Settings of the node or of one listener that come from lines of mosquitto, and their YAML.
+/// The settings of the node or of one listener that were converted from mosquitto lines, and their YAML.
 struct TranslatedSettings {
     private static let valuesMax: Int = 100
 
@@ -6,7 +6,7 @@ struct TranslatedSettings {
     private var rows: [(key: String, text: String)] = []
     /// Lines that could not be carried over as they are, with the reason.
     private(set) var notes: [(line: MosquittoLine, text: String)] = []
-    /// A value was left out, as its setting does not take it.
+    /// Whether a value was omitted because its setting does not accept it.
     private(set) var hasGap = false
 
     init(_ catalogue: SettingCatalogue) {
@@ -17,12 +17,12 @@ struct TranslatedSettings {
 
     func has(_ key: String) -> Bool { self.rows.contains { $0.key == key } }
 
-    /// Sets what no line says.
+    /// Sets a value that does not come from a line.
     mutating func set(_ key: String, _ value: String, because reason: String? = nil) {
         self.rows.append((key, Self.scalar(value) + (reason.map { "  # \($0)" } ?? "")))
     }
 
-    /// Sets what a line says, if there is such a line and the setting takes it.
+    /// Sets a value from a line, if the line exists and the setting accepts the value.
     mutating func set(_ key: String, from line: MosquittoLine?, _ value: (MosquittoLine) -> String?) {
         if let line, let value = value(line) { self.set(key, [value], from: line) }
     }

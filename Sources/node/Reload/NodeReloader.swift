@@ -89,7 +89,7 @@ actor NodeReloader {
     }
 
     private func apply(_ settings: Settings, from path: String, _ answer: inout ReloadQuestion.Answer) async throws {
-        // First, because this can still refuse the settings.
+        // Update the bridges first, because this can still reject the settings.
         try await self.node.updateBridges(settings.bridges.configurations)
         await self.node.broker.applyLimits(of: settings.options.brokerConfiguration)
         let change = SettingsChange(settings, current: self.items, currentSecrets: self.secrets)

@@ -4,7 +4,7 @@ import DunlinAdminCommands
 import DunlinClientCommands
 import DunlinHTTPAccess
 
-/// Who may connect, and what they may do.
+/// The authentication and authorization settings.
 struct AccessOptions: ParsableArguments {
     @Flag(inversion: .prefixedNo, help: "Enable the cluster's users and roles; see the user and role commands.")
     var users: Bool = false

@@ -2,7 +2,7 @@ import ArgumentParser
 import Dunlin
 import DunlinClientCommands
 
-/// What clients are served, and how they are named. A listener of the settings file may have other values.
+/// Which clients are accepted, and how they are identified. A listener in the settings file can override these.
 struct ClientOptions: ParsableArguments {
     private static let standard = BrokerConfiguration.Listener(host: "", port: 0)
 

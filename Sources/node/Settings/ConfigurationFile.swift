@@ -34,7 +34,7 @@ struct ConfigurationFile {
     private var listItems: Int = 0
     /// For a listener, the number of errors that precede it in the file.
     private var earlierProblems: Int = 0
-    /// Whose settings are read, for messages; empty for the node.
+    /// Tells error messages which listener is being read; empty for the node's own settings.
     private var owner = ""
 
     private init(path: String, catalogue: SettingCatalogue) {
@@ -42,7 +42,7 @@ struct ConfigurationFile {
         self.catalogue = catalogue
     }
 
-    /// The text of a file. Damage is reported when the file is parsed, as it may be in a comment.
+    /// Reads a file's text. Corrupt characters are reported only during parsing, because they may be in a comment.
     static func text(_ path: String) throws(AccessFileError) -> String {
         FileText.decode(try FileContents.read(path, bytesMax: Self.bytesMax))
     }
@@ -88,7 +88,7 @@ struct ConfigurationFile {
                 self.report(keyNode, FileText.advice)
                 continue
             }
-            // Accept gossip.port too, which is easily written from memory.
+            // Also accept gossip.port, which is a likely spelling.
             let key = prefix + name.map { $0 == "." ? "-" : String($0) }.joined()
             if let setting = self.catalogue[key] {
                 self.read(setting, keyNode, value)
@@ -103,7 +103,7 @@ struct ConfigurationFile {
             } else if self.isSection(key), let text = value.scalar?.string, self.isGlued(text) {
                 self.report(value, "a space is missing after the colon in \(Self.redacted(text))")
             } else if !Self.isNull(value) || !self.isSection(key) {
-                // No setting is near to so long a key, and it would take seconds to find that out.
+                // No setting resembles a key this long, and searching for one would take seconds.
                 let problemCount: Int = self.earlierProblems + self.layer.problems.count
                 let suggests: Bool = key.utf8.count <= 64 && problemCount < Self.suggestionsMax
                 let nearest = suggests ? self.catalogue.nearest(to: key) : nil
@@ -152,7 +152,8 @@ struct ConfigurationFile {
             return self.report(keyNode, "\(ListedListener.key) takes \(form)")
         }
         self.layer.listeners = []
-        // Each listener has its own count of nodes, and all may be aliases of one that is full of mistakes.
+        // Each listener has its own node limit, and all may be aliases of one with many errors, so limit the errors
+        // too.
         for node in items where self.layer.problems.count <= Self.nodesMax {
             var item = ConfigurationFile(path: self.path, catalogue: catalogue)
             item.owner = " for a listener"
@@ -202,7 +203,7 @@ struct ConfigurationFile {
         self.layer.problems.append("\(SettingEntry.Source.file(self.path, line: node.mark.line)): \(problem)")
     }
 
-    /// Whether other keys begin with this one. Then it may have nothing under it.
+    /// Whether this key is a prefix of other keys. Such a section may be empty.
     private func isSection(_ key: String) -> Bool {
         let prefix: String = key + "-"
         return self.catalogue.settings.contains { $0.key.utf8.starts(with: prefix.utf8) }
@@ -268,8 +269,8 @@ struct ConfigurationFile {
         return lines.dropFirst(number - 1).first ?? ""
     }
 
-    /// Finds the second place of a duplicate key, as the error tells only the first: the next line with the same key
-    /// and indentation.
+    /// Describes a duplicate key. The error has only the first location, so the second is taken to be the next line
+    /// with the same key and indentation.
     private static func words(_ key: String, firstAt first: YAMLNode.Mark, _ yaml: String) -> String {
         let lines = yaml.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         let second = lines.indices.dropFirst(first.line).first { index in

@@ -6,9 +6,9 @@ import Logging
 import NIOCore
 import Support
 
-/// How programs ask the node by HTTP.
+/// The settings of the HTTP port.
 struct ConsoleOptions: ParsableArguments {
-    /// The port unless one is set. Then nothing else of the node must have it.
+    /// The default port. It is used only if no other listener of the node has it.
     static let standardPort = 7948
 
     @Option(
@@ -90,7 +90,7 @@ extension NodeOptions {
         return users.filter { !$0.1.isEmpty }.map { "\($0.0) needs password-file or users" }
     }
 
-    /// A node whose port is taken does not start. Else it goes on without one.
+    /// Whether startup fails if the console's port is in use. Otherwise the node continues without a console.
     var needsConsole: Bool { self.console.consolePort != nil || self.console.consoleTokenFile != nil }
 
     var consoleHost: String {
@@ -101,7 +101,7 @@ extension NodeOptions {
         return host
     }
 
-    /// Who need not log in to MQTT may see all of it, so the console tells nothing new.
+    /// By default, the console allows anonymous local access only if MQTT does, so that it reveals nothing more.
     var consoleAnonymous: ConsoleConfiguration.Anonymous {
         if let anonymous = self.console.consoleAnonymous { return anonymous }
         guard self.access.service.authUrl == nil else { return .nobody }
@@ -112,7 +112,7 @@ extension NodeOptions {
         return isOpen && broker.isOpenToLocalUsers ? .loopback : .nobody
     }
 
-    /// Earlier releases had no such port, so another one that is set must not collide with it.
+    /// Earlier releases had no console port, so the default gives way to any other port that is set to the same number.
     var consolePort: Port {
         if let port = self.console.consolePort { return port }
         let standard = Port.number(ConsoleOptions.standardPort)

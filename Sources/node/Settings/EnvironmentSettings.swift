@@ -14,8 +14,8 @@ enum EnvironmentSettings {
         let keys = Dictionary(uniqueKeysWithValues: catalogue.settings.map { (Self.variable($0.key), $0.key) })
         // Sorted, so that errors always come in the same order.
         for (variable, value) in environment.sorted(by: { $0.key < $1.key }) {
-            // Env files from Windows: some programs leave the byte order mark in the first name, and Docker the line
-            // ends in the values.
+            // In environment files from Windows, some programs leave the byte order mark in the first name, and Docker
+            // leaves carriage returns in the values.
             let name = variable.first == "\u{FEFF}" ? String(variable.dropFirst()) : variable
             guard name.hasPrefix(Self.prefix) else { continue }
             let text = value.last == "\r" ? String(value.dropLast()) : value

@@ -2,7 +2,7 @@ import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
 
-/// A number of things, or no limit.
+/// A positive count, or no limit.
 enum Maximum: SettingValue, Equatable {
     case count(Int)
     case unlimited
@@ -110,7 +110,7 @@ struct MemoryLimit: SettingValue, Equatable {
 
     static let valid = "a size of at least 16M, a percentage from 1% to 100%, or off, such as 2G or 80%"
 
-    /// A node has more than this right after its start, and would refuse every client. Such a number just lacks its
+    /// A node uses more than this right after startup, and would refuse every client. A lower number probably lacks its
     /// unit.
     private static let bytesMin = 16 * 1024 * 1024
 

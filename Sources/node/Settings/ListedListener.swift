@@ -80,7 +80,7 @@ struct ListedListener: ParsableArguments {
 
     private static func checkName(_ text: String) throws -> String {
         let isPlain = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
-        // These are fields of the line that says that a node is ready.
+        // The reserved names are fields of the `ready` line.
         guard (1...16).contains(text.count), isPlain, !["name", "gossip", "link", "console"].contains(text) else {
             throw WrongValue(
                 valid: "up to 16 letters, digits, - and _, but not name, gossip, link or console, such as hall2"

@@ -3,7 +3,7 @@ import DunlinControl
 
 /// The listeners of the settings file, completed by the settings of the node.
 struct ListenerList {
-    /// One of them as it stands in the file.
+    /// A listener as it appears in the file.
     struct Item: Equatable {
         var source: SettingEntry.Source
         var entries: [SettingEntry]
@@ -51,7 +51,7 @@ struct ListenerList {
 
     private static func isInherited(_ key: String, by item: Item) -> Bool {
         switch key {
-        // For the node these mean something else.
+        // The node's settings with these names have a different meaning.
         case "name", "max-connections": false
         // The broker applies the node's files to listeners that have none of their own.
         case "password-file", "acl-file": false

@@ -11,10 +11,10 @@ struct ListenerSettings {
     var anonymous: AnonymousClients?
     var maxConnections: Maximum
     var proxyProtocol: Bool
-    /// Nil for the four that have flags.
+    /// Nil for the four listeners that have flags.
     var listed: ListedListener?
 
-    /// What messages call one of its settings.
+    /// The name of one of the listener's settings in error messages.
     func title(of key: String) -> String {
         self.listed == nil ? "\(self.name)-\(key)" : "listeners.\(self.name).\(key)"
     }

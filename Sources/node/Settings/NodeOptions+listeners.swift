@@ -10,7 +10,7 @@ extension NodeOptions {
     /// The listeners for MQTT clients, in the order of the `ready` line.
     var listenerSettings: [ListenerSettings] { self.flagListeners + self.listed.map(\.settings) }
 
-    /// The same for the broker's configuration, without those that are off.
+    /// The enabled listeners, for the broker's configuration.
     ///
     /// - Parameter anyAddress: the host's wildcard address.
     func brokerListeners(anyAddress: String) -> [BrokerConfiguration.Listener] {
@@ -74,7 +74,7 @@ extension NodeOptions {
         }
     }
 
-    /// Names and sockets that several listeners have.
+    /// Names and sockets that more than one listener uses.
     var nameConflicts: [String] {
         var seen: Set<String> = []
         return self.listenerSettings.filter { self.port($0) != .off }

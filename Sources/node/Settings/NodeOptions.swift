@@ -69,7 +69,7 @@ struct NodeOptions: ParsableArguments {
         return conflicts
     }
 
-    /// Settings that need other nodes, on a node that can have none.
+    /// Settings that require a cluster, on a node whose gossip or links are off.
     private var aloneConflicts: [String] {
         let keys = (self.cluster.join.isEmpty ? [] : ["join"]) + (self.replicas.replicas ?? 0 == 0 ? [] : ["replicas"])
         if self.addresses.gossipPort == .off {
@@ -81,7 +81,7 @@ struct NodeOptions: ParsableArguments {
         }
     }
 
-    /// Values of settings that follow from others.
+    /// The effective values of settings whose defaults depend on other settings.
     var standing: [String: String] {
         var anonymous = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates)
         if self.access.anonymous == nil, self.hasPasswordFiles { anonymous = .nobody }
@@ -260,7 +260,7 @@ struct ClusterOptions: ParsableArguments {
     }
 }
 
-/// What a node writes.
+/// The settings for logs, `$SYS` topics and client events.
 struct OutputOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Minimum severity to log.", valueName: "level"))
     var logLevel = LogLevel.info

@@ -1,8 +1,8 @@
-/// Blanks that people do not see and YAML does not accept as spaces: tabs in empty lines, and no-break spaces from web
-/// pages and chats. With these, YAML would misread the structure of the file, or take a value for a part of its key.
+/// Replaces invisible whitespace that YAML does not accept as spaces: tabs in empty lines, and no-break spaces pasted
+/// from web pages and chats. YAML would otherwise misread the file's structure, or take a value for part of its key.
 enum PlainSpaces {
-    /// Replaces them in YAML where it needs spaces: at the beginning of a line, and after a key or a dash. All others
-    /// stay. Tabs before a text stay too, as nobody knows how far they indent it.
+    /// Replaces such whitespace only where YAML needs spaces: at the start of a line, and after a key or a dash. Tabs
+    /// that indent text are kept, because their width is unknown.
     static func replaced(in yaml: String) -> String {
         guard yaml.unicodeScalars.contains(where: { $0 == "\t" || ($0 != " " && Self.isSpace($0)) }) else {
             return yaml
@@ -23,7 +23,7 @@ enum PlainSpaces {
         return String(blanks.map { $0 == "\t" ? $0 : " " } + text)
     }
 
-    /// A text without any blanks at its ends, unless it is in quotes.
+    /// The scalar's text, trimmed of whitespace unless it is quoted.
     static func text(of scalar: YAMLNode.Scalar) -> String {
         guard scalar.isPlain else { return scalar.string }
         var text = scalar.string.drop(while: \.isWhitespace)

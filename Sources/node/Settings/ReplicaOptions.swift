@@ -4,7 +4,7 @@ import DunlinAdminCommands
 import DunlinClientCommands
 import LocalBroker
 
-/// Copies of what a node stores for its clients, at other nodes.
+/// The settings for replicating a node's sessions to other nodes.
 struct ReplicaOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

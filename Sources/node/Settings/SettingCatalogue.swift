@@ -18,7 +18,7 @@ struct SettingCatalogue {
         var text: String?
         /// Describes valid values; nil if that is only known after an error.
         var valid: String?
-        /// What declares the setting, and so reads its values.
+        /// The type that declares the setting and parses its values.
         var parser: any ParsableArguments.Type = NodeOptions.self
     }
 
@@ -40,7 +40,7 @@ struct SettingCatalogue {
 
     subscript(key: String) -> Setting? { self.indices[key].map { self.settings[$0] } }
 
-    /// The command line that says the same as these entries, by key.
+    /// The command line that is equivalent to these entries.
     func arguments(of entries: [String: SettingEntry]) -> [String] {
         self.settings.flatMap { entries[$0.key]?.arguments($0.kind) ?? [] }
     }

@@ -53,7 +53,7 @@ struct SettingEntry: Equatable {
         return nil
     }
 
-    /// The unit that would make a number valid: for 80 or 0.8 perhaps 80%, for 64 perhaps 64K or 64M.
+    /// Suggests a unit that would make the number valid, such as 80% for 80 or 0.8, and 64K or 64M for 64.
     private func withUnit(_ value: String, _ setting: SettingCatalogue.Setting) -> String? {
         guard let number = Double(value), number > 0, number < 1_000_000 else { return nil }
         func isValid(_ candidate: String) -> Bool {
@@ -90,7 +90,7 @@ struct SettingEntry: Equatable {
 struct SettingLayer: Equatable {
     var entries: [SettingEntry] = []
     var problems: [String] = []
-    /// Nil unless it is a file with such a list.
+    /// Nil unless the source is a file with a `listeners` list.
     var listeners: [ListenerList.Item]?
     var bridges: [BridgeDefinition] = []
 
@@ -109,8 +109,8 @@ struct SettingLayer: Equatable {
         self.entries.append(SettingEntry(key: setting.key, values: values, source: source))
     }
 
-    /// Lets the argument parser check all entries together; if that fails, each alone. Removes wrong ones, and notes
-    /// the errors.
+    /// Validates all entries together with the argument parser, and one by one if that fails. Removes the invalid
+    /// entries and records their errors.
     mutating func judge(_ catalogue: SettingCatalogue) {
         guard !self.entries.isEmpty else { return }
         let settings = self.entries.map { catalogue[$0.key] ?? SettingCatalogue.Setting(key: $0.key, kind: .value) }

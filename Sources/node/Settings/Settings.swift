@@ -51,7 +51,7 @@ struct Settings {
         var merged = catalogue.arguments(of: winners)
         let list = try file.listeners.map { try ListenerList($0, node: winners) }
         if list != nil {
-            // Who lists listeners expects no others to be open.
+            // A `listeners` list turns off the default listeners, unless their ports are set explicitly.
             let ports = ListedListener.Transport.allCases.map { "\($0)-port" }
             merged += ports.filter { winners[$0] == nil }.map { "--\($0)=off" }
         }
@@ -80,7 +80,7 @@ struct Settings {
         } + self.listenerItems + self.bridges.rows
     }
 
-    /// The same in columns.
+    /// `items` as a table.
     var table: String {
         let rows: [[String]] = self.items.map { [$0.setting, $0.value?.escaped ?? "-", $0.from ?? "default"] }
         return TextTable.render([["setting", "value", "from"]] + rows)

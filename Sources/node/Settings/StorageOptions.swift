@@ -3,7 +3,7 @@ import Dunlin
 import DunlinAdminCommands
 import DunlinClientCommands
 
-/// What a node keeps after it has stopped.
+/// The settings for persistent storage.
 struct StorageOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

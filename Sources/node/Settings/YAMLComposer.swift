@@ -1,8 +1,9 @@
 import CDunlinYAML
 
-/// Makes nodes of libyaml's events. The library's own loader takes aliases that contain themselves, and any depth.
+/// Builds nodes from libyaml's events. libyaml's own loader is not used, because it accepts recursive aliases and
+/// unlimited nesting.
 ///
-/// All scalars stay texts, and `<<` is a key like any other.
+/// All scalars remain strings, and `<<` is a key like any other.
 struct YAMLComposer {
     /// Nodes are freed by recursion, and libyaml's time for each token grows with the depth.
     private static let depthMax = 128
@@ -11,7 +12,7 @@ struct YAMLComposer {
     private static let directiveBytesMax: Int = 4096
     private static let noMemory = YAMLError.reader(problem: "out of memory", offset: nil)
 
-    /// A sequence or mapping whose end has yet to come.
+    /// A sequence or mapping that is still being parsed.
     private struct Open {
         let anchor: String?
         let mark: YAMLNode.Mark
@@ -19,7 +20,7 @@ struct YAMLComposer {
     }
 
     private struct TaggedText: Hashable {
-        /// Only its end: a directive can make it long for each of many scalars.
+        /// Only the end of the tag is kept, because one directive can make the tags of many scalars long.
         let tag: [UInt8]
         let text: String
     }
@@ -34,7 +35,7 @@ struct YAMLComposer {
     /// The only document of a text; nil if it has none.
     static func compose(_ yaml: String) throws(YAMLError) -> YAMLNode? {
         try Self.checkDirectives(yaml)
-        // Between calls the parser keeps pointers to its input and to itself, so both need addresses that last.
+        // The parser keeps pointers to its input and to itself between calls, so both need stable addresses.
         let input = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: yaml.utf8.count)
         defer { input.deallocate() }
         _ = input.initialize(fromContentsOf: yaml.utf8)
@@ -94,7 +95,7 @@ struct YAMLComposer {
 
     private mutating func scalar(of event: yaml_event_t) -> YAMLNode.Scalar {
         let scalar = event.data.scalar
-        // Copied, as the bytes are freed with the event, and by their length, as an escape may have made a NUL.
+        // Copy the bytes, because they are freed with the event. Use their length, because an escape can produce a NUL.
         var text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
         // A value that was pasted from another file may have brought its byte order mark.
         if text.unicodeScalars.first == "\u{FEFF}" { text.unicodeScalars.removeFirst() }
@@ -126,7 +127,8 @@ struct YAMLComposer {
         if let last = self.open.indices.last { self.open[last].children.append(node) } else { self.root = node }
     }
 
-    /// Only keys that are scalars are compared: others may be of any size by aliases, and name no setting.
+    /// Only scalar keys are checked for duplicates. Other keys name no setting, and aliases can make them arbitrarily
+    /// large.
     private static func pairs(_ children: [YAMLNode]) throws(YAMLError) -> YAMLNode.Mapping {
         let pairs = stride(from: 1, to: children.count, by: 2).map { (key: children[$0 - 1], value: children[$0]) }
         var marks: [Int: YAMLNode.Mark] = [:]

@@ -1,4 +1,4 @@
-/// A part of a YAML document. An alias is the node that it names, with that node's place.
+/// A node of a YAML document. An alias resolves to the node that it names, with that node's location.
 struct YAMLNode {
     /// A place in the text, counted from 1.
     struct Mark {
@@ -24,7 +24,7 @@ struct YAMLNode {
 
     let content: Content
     let mark: Mark
-    /// How many levels are below it, also by aliases.
+    /// The number of levels below this node, including those reached through aliases.
     var height = 0
     /// The length of a scalar, or of the scalars that are the items of a sequence.
     var textBytes = 0
@@ -34,7 +34,7 @@ struct YAMLNode {
     var mapping: Mapping? { if case .mapping(let pairs) = self.content { pairs } else { nil } }
 }
 
-/// Why a text is no YAML document.
+/// Why a text is not a valid YAML document.
 enum YAMLError: Error {
     /// The offset counts characters.
     case reader(problem: String, offset: Int?)

@@ -32,7 +32,7 @@ extension Invitation {
             address: hosts.isEmpty ? nil : hosts.first(where: network.has) ?? network.addresses.first,
             environment: try Self.environment(of: invocation, layout, SettingCatalogue(settings.options))
         )
-        // An address can have had several members, of which a living one counts.
+        // Several members can have had the same address. A live one takes precedence.
         for member in (members?.members ?? []).sorted(by: { $0.state > $1.state }) {
             if let host: String = HostPort(argument: member.address)?.host { invitation.members[host] = member.name }
         }

@@ -25,7 +25,7 @@ struct MosquittoMigration {
     }
 
     private var controlsServices: Bool { self.layout.hasSystemd && !self.setup.noStart }
-    /// It has the fingerprint of the last database that was imported completely.
+    /// The file with the fingerprint of the last database that was imported completely.
     private var receiptFile: String { "\(self.layout.dataDirectory)/imported-from-mosquitto" }
 
     private var wayBack: String {

@@ -37,7 +37,7 @@ struct SiteServices {
         if hasKeepalived { report("Then start keepalived, as root:\n  keepalived -f \(self.layout.keepalivedFile)") }
     }
 
-    /// A node that is running is left alone if it could not start again.
+    /// Restarts the node, unless its settings fail the check. A running node is then left running.
     func startNode() throws(SetupError) {
         guard
             ExternalCommand.succeeds([ExternalCommand.ownPath, "config", "--check", "--service", "--log-level=error"])

@@ -1,15 +1,15 @@
 import NIOCore
 
-/// What a request to stop does, depending on the node's state. A value without IO.
+/// Decides what a stop request does in the node's current state. A value without I/O.
 struct StopRequests: Sendable {
     enum Action: Equatable {
-        /// End the process: no other node knows this one yet, and stored data are safe at any time.
+        /// Exit the process. No other node knows this one yet, and stored data is safe at any time.
         case exit
-        /// Stop the node in order, its clients first.
+        /// Stop the node gracefully, beginning with its clients.
         case stop
-        /// Stop waiting for the remaining clients. The node continues to stop in order.
+        /// Stop waiting for the remaining clients. The graceful shutdown continues.
         case endDrain
-        /// End the process at once.
+        /// Exit the process immediately.
         case abandon
     }
 
@@ -22,12 +22,12 @@ struct StopRequests: Sendable {
     private var signals = 0
     private var last: NIODeadline?
 
-    /// Other nodes know this one now, so they must hear when it leaves.
+    /// Other nodes now know this one, so it must announce when it leaves.
     mutating func onKnown() {
         self.isKnown = true
     }
 
-    /// SIGTERM or SIGINT has come. Nil if nothing more is to be done.
+    /// Handles SIGTERM or SIGINT. Returns nil if there is nothing more to do.
     mutating func onSignal(now: NIODeadline) -> Action? {
         if let last = self.last, now - last < Self.distance { return nil }
         self.last = now

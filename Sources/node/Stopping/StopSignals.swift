@@ -9,12 +9,12 @@ import Glibc
 import Darwin
 #endif
 
-/// Makes SIGTERM and SIGINT stop the node, from its first moment on. They are handled on a thread of their own,
-/// whatever the node waits for.
+/// Makes SIGTERM and SIGINT stop the node at any point after launch. They are handled on a separate thread, so they
+/// work even while the node is blocked.
 final class StopSignals: Sendable {
     private struct State {
         var requests = StopRequests()
-        /// Stops the node in order; nil until that is possible.
+        /// Stops the node gracefully; nil until that is possible.
         var stop: (@Sendable () -> Void)?
         var isStopWanted = false
         var drain: Task<Void, Never>?
@@ -105,7 +105,7 @@ final class StopSignals: Sendable {
 
     // MARK: The node
 
-    /// Other nodes know this one: from now on it is stopped in order.
+    /// Other nodes now know this one, so it must stop gracefully from here on.
     func onKnown() {
         self.state.withLock { $0.requests.onKnown() }
     }
@@ -119,7 +119,7 @@ final class StopSignals: Sendable {
         if isWanted { stop() }
     }
 
-    /// Sends clients away, in a task that is cancelled when nobody should wait for it any more.
+    /// Drains the clients in a task that a second stop signal cancels.
     func drain(_ body: @escaping @Sendable () async -> Void) async {
         let task = Task { await body() }
         let isOver = self.state.withLock { state in
