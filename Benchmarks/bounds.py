@@ -77,7 +77,7 @@ BOUNDS = [
     Bound(
         "replication.puback_during_stall_seconds",
         1,
-        "failover/test_failover_second.py::test_a_backup_whose_disk_stalls_does_not_hold_up_its_neighbour",
+        "failover/test_failover_second.py::test_a_replica_node_with_a_stalled_disk_does_not_block_its_primary",
     ),
     Bound("slow_consumers.latency_p99_ratio", 3, "queues/test_slow_consumers.py"),
     Bound("will.delay_lateness_seconds", 4, "protocol/test_black_box.py::test_a_will_waits_for_its_delay"),

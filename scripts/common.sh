@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034
-# Shared by the scripts beside it; sourced, not run. Leaves the shell in the repository's root.
+# Functions shared by the scripts in this folder. Sourced, not run. Changes to the repository's root.
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 
@@ -10,7 +10,7 @@ fail() {
     exit 1
 }
 
-# as_root COMMAND...: directly for root, by sudo for others.
+# as_root COMMAND...: runs the command as root, with sudo if necessary.
 as_root() {
     if [ "$(id -u)" -eq 0 ]; then
         "$@"
@@ -24,7 +24,7 @@ as_root() {
 # is_older A B: version A comes before version B.
 is_older() { [ "$1" != "$2" ] && [ "$(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1)" = "$1" ]; }
 
-# The manifest's first line says which Swift it needs: there is no second place to keep up to date.
+# Checks for the Swift version on the first line of Package.swift, so that the version is stated only once.
 require_swift() {
     local needed found
     needed=$(sed -n '1s/^.*swift-tools-version: *//p' Package.swift)
@@ -39,7 +39,7 @@ require_swift() {
 
 is_installed() { dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q 'ok installed'; }
 
-# require_packages PACKAGE...: installs what is missing and touches nothing when all is there.
+# require_packages PACKAGE...: installs the missing packages, and changes nothing if all are installed.
 require_packages() {
     local missing=() package
     command -v dpkg-query >/dev/null ||
@@ -51,7 +51,8 @@ require_packages() {
     say "Installing ${missing[*]}"
     as_root apt-get update -qq
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "${missing[@]}" >/dev/null
-    # Brokers and agents come as peers of the tests: the service that a package starts would hold the ports of one.
+    # These servers are installed only for tests to run. Their packages start services that would occupy the tests'
+    # ports.
     for package in "${missing[@]}"; do
         case $package in
         haproxy | mosquitto | serf | prometheus | nginx)
@@ -65,7 +66,7 @@ require_packages() {
     done
 }
 
-# offered PACKAGE: this release of the distribution has it.
+# offered PACKAGE: succeeds if this release of the distribution has the package.
 offered() {
     apt-cache show "$1" >/dev/null 2>&1 && return
     as_root apt-get update -qq
@@ -102,7 +103,7 @@ home_assistant_environment() {
     cp "$requirements" "$folder/requirements.txt"
 }
 
-# What building needs beyond Swift itself. pkg-config tells the package manager where libzstd and libyaml are.
+# Build dependencies other than Swift. pkg-config tells the package manager where libzstd and libyaml are.
 build_packages=(libzstd-dev libsqlite3-dev libyaml-dev pkg-config)
 
 # precompile_headers DIRECTORY LEVEL: sets `header_options`, which shorten a build of C++ at an optimization level such

@@ -36,7 +36,7 @@ def allow(**members):
     return 200, json.dumps({"result": "allow", **members})
 
 
-def test_emqx_requests_and_decisions(cluster, service):
+def test_the_service_gets_emqx_requests_and_its_decisions_apply(cluster, service):
     node = cluster.node(flags=[*flags(service), "--auth-cache", "3600"])
     service.respond = lambda request: DENY if "no" in request.fields.values() else ALLOW
     with log_in(node, ODD_NAME, client_id="c") as client:
@@ -98,7 +98,7 @@ def test_the_first_matching_rule_of_an_acl_list_decides(cluster, service, has_to
     assert [fields["topic"] for fields in service.fields("/acl")] == ["other"] * has_topic_service
 
 
-def test_go_auth_with_superusers(cluster, service):
+def test_the_go_auth_format_works_with_superusers(cluster, service):
     superusers = ["--auth-superuser-url", f"{service.url}/superuser"]
     node = cluster.node(flags=[*flags(service), "--auth-format", "go-auth", *superusers])
     service.respond = lambda request: (403 if request.fields == {"username": "ann"} else 200, "")
@@ -109,7 +109,7 @@ def test_go_auth_with_superusers(cluster, service):
     assert asked == [("ann", "a", 4), ("ann", "a", 1), ("ann", "b", 2)]
 
 
-def test_rabbitmq_form(cluster, service):
+def test_the_rabbitmq_format_sends_logins_as_a_form(cluster, service):
     node = cluster.node(flags=[*flags(service, topics=False), "--auth-format", "rabbitmq"])
     service.always((201, "allow management"))
     assert login_code(node, ODD_NAME, client_id="c") == ACCEPTED
@@ -224,7 +224,7 @@ def test_a_host_name_needs_a_certificate_for_the_name(cluster, tmp_path, names, 
 
 
 @pytest.mark.full
-def test_expire_at_disconnects(cluster, service):
+def test_a_client_is_disconnected_at_its_expire_at_time(cluster, service):
     node = cluster.node(flags=flags(service))
     service.respond = lambda _request: allow(expire_at=int(time.time()) + 5)
     with log_in(node, "ann") as client:

@@ -36,7 +36,7 @@ def connect(client_id, user):
     return wire.connect(client_id, version=4, flags=0xC2, rest=wire.text(user) + wire.text(PASSWORD))
 
 
-def test_a_withdrawn_right_filters_the_queue_until_it_returns(cluster, service):
+def test_a_revoked_permission_filters_the_queue_until_it_is_restored(cluster, service):
     node = cluster.node(flags=[*flags(service), "--auth-cache", "0"])
     with log_in(node, "tenant", **SESSION) as tenant:
         assert tenant.subscribe("flat/#", 1) == tenant.subscribe("news", 1) == 1

@@ -156,7 +156,7 @@ def test_a_doubtful_list_applies_with_a_warning(cluster, pki, authorities, optio
     ids=["teletex", "utf8-in-teletex", "bmp"],
 )
 @pytest.mark.matrix(every=3)
-def test_user_names_in_older_string_types(cluster, pki, tmp_path, mask, utf8, name, whole_subject):
+def test_user_names_are_read_from_older_asn1_string_types(cluster, pki, tmp_path, mask, utf8, name, whole_subject):
     pki.issue("meter", "root", subject=f"/C=DE/O=Müller, Inc./dnQualifier=a/CN={name}", mask=mask, utf8=utf8)
     flags = ["--tls-user-name", "--acl-file", str(tmp_path / "acl")]
     if whole_subject:

@@ -136,7 +136,7 @@ def test_a_retained_message_is_checked_against_the_acl_of_its_publishers_listene
 @node_only
 @pytest.mark.parametrize("option", ["plugin", "global_plugin"])
 @pytest.mark.matrix(every=2)
-def test_the_file_plugins_of_mosquitto_2_1(site, option):
+def test_the_file_plugins_of_mosquitto_2_1_apply_per_listener(site, option):
     site.serve(
         "plugin_load rules /usr/lib/mosquitto_acl_file.so",
         "plugin_opt_" + acl(site, "acl", "user anna", "topic a"),
@@ -152,7 +152,7 @@ def test_the_file_plugins_of_mosquitto_2_1(site, option):
 
 
 @pytest.mark.parametrize("key", ["password-file", "acl-file"])
-def test_the_check_reads_a_listeners_file_and_the_console_is_closed_by_it(tmp_path, key):
+def test_a_listeners_access_file_is_checked_and_disables_anonymous_console_access(tmp_path, key):
     (tmp_path / "n.yaml").write_text(f"gossip-port: off\nlisteners: [{{port: 0, {key}: {tmp_path}/missing}}]")
     done = run(*CHECK, "--bind", HOST, "--config", tmp_path / "n.yaml")
     assert done.returncode == 1 and f"{tmp_path}/missing" in done.stderr

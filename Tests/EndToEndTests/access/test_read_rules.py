@@ -1,4 +1,4 @@
-"""Clients get only what they may read, also when rules change, nodes restart and sessions move."""
+"""Clients receive only messages that they may read, even when ACLs change, nodes restart and sessions migrate."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def kept(node):
     return Client(node, "reader", clean=False, expiry=600)
 
 
-def test_what_is_forbidden_fills_no_queue_after_a_restart_and_does_not_move_along(cluster, rules, tmp_path):
+def test_forbidden_messages_are_neither_queued_after_a_restart_nor_migrated(cluster, rules, tmp_path):
     flags = ["--acl-file", str(rules), "--max-queued-messages", "2", "--shards", "2"]
     first = cluster.node(flags=[*flags, "--data", str(tmp_path / "data")])
     with kept(first) as reader:
@@ -43,7 +43,7 @@ def test_what_is_forbidden_fills_no_queue_after_a_restart_and_does_not_move_alon
         assert reader.payloads(1) == ["plant/3"]
 
 
-def test_new_rights_hold_for_a_client_that_is_away(cluster, rules):
+def test_new_permissions_apply_to_an_offline_client(cluster, rules):
     node = cluster.node(flags=["--acl-file", str(rules)])
     with kept(node) as reader:
         reader.subscribe("#", 1)
@@ -54,7 +54,7 @@ def test_new_rights_hold_for_a_client_that_is_away(cluster, rules):
         assert reader.payloads(1) == ["office/2"]
 
 
-def test_what_waits_for_a_connected_client_is_judged_when_the_rules_change(cluster, rules):
+def test_a_connected_clients_queue_is_authorized_again_when_the_acl_changes(cluster, rules):
     node = cluster.node(flags=["--acl-file", str(rules), "--max-inflight", "1"])
     with Raw(node.mqtt) as reader:
         reader.connect("reader")
@@ -83,7 +83,7 @@ def test_the_identifier_of_a_forbidden_qos_2_message_is_released(cluster, rules)
         reader.expect_ping()
 
 
-def test_every_node_judges_a_retained_message_by_its_publisher(cluster, rules):
+def test_every_node_authorizes_a_retained_message_by_its_publisher(cluster, rules):
     flags = ["--acl-file", str(rules), "--check-retain-source", "--shards", "2"]
     first = cluster.node(flags=flags)
     early = cluster.node(join=[first], flags=flags)

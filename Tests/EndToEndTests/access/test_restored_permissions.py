@@ -16,7 +16,7 @@ def node(cluster, tmp_path):
     return node
 
 
-def test_a_revoked_and_granted_role(node):
+def test_subscriptions_work_again_when_a_revoked_role_is_granted_again(node):
     with log_in(node, "boss") as boss, log_in(node, "valve", will=("state", b"kept")) as valve:
         assert boss.subscribe("state") == valve.subscribe("commands") == ACCEPTED
         with log_in(node, "valve", client_id="leaving", will=("state", b"denied")):

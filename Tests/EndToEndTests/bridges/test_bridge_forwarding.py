@@ -153,7 +153,7 @@ def test_uplink_flags_set_credentials_certificates_and_prefix(cluster, tmp_path,
         ]
     ],
 )
-def test_transports_and_versions_with_dunlin(cluster, gateway, authority, scheme, version):
+def test_a_bridge_forwards_to_dunlin_over_each_transport_and_version(cluster, gateway, authority, scheme, version):
     remote = secure_remote(cluster, authority)
     tls = client_tls(authority) if scheme in ["mqtts", "wss"] else {}
     url = f"{scheme}://{REMOTE_ADDRESS}:{remote.ports[scheme]}"

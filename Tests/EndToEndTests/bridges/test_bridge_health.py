@@ -66,7 +66,7 @@ def start_pair(cluster, hq, directory, data=None, environment=None, more=()):
     return first, second
 
 
-def test_a_dead_partner_and_a_silent_site(cluster, tmp_path, hq):
+def test_headquarters_sees_a_dead_partner_and_an_unresponsive_site(cluster, tmp_path, hq):
     first, second = start_pair(cluster, hq, tmp_path)
     assert all(member["state"] == "alive" and member["version"] for member in hq.health()["members"])
     first.kill()
@@ -124,7 +124,7 @@ def test_a_full_disk_is_reported_ahead_of_the_backlog(cluster, tmp_path, hq):
         disk.unmount()
 
 
-def test_a_filling_queue_and_dropped_messages(cluster, tmp_path, hq):
+def test_a_filling_queue_and_dropped_messages_are_reported(cluster, tmp_path, hq):
     node = cluster.node(flags=[*hq.flags(), "--data", str(tmp_path / "data"), "--max-queued-messages", "10"])
     with Client(node, "historian", version=4, clean=False) as client:
         client.subscribe("plant/a", 1)
@@ -184,7 +184,7 @@ def test_the_loss_of_a_dead_node_is_still_reported_after_its_partner_restarts(cl
     assert ("messages_dropped", "gw1") in [(alert["kind"], alert["node"]) for alert in alerts]
 
 
-def test_expiring_certificates(cluster, tmp_path, hq):
+def test_expiring_certificates_are_reported(cluster, tmp_path, hq):
     authority = make_authority(tmp_path, ["127.0.0.1"])
     cluster.node(
         ports={"mqtts": 0, "wss": "off"}, flags=[*hq.flags(), *authority.flags, "--tls-ca", authority.certificate]
@@ -197,7 +197,7 @@ def test_expiring_certificates(cluster, tmp_path, hq):
     hq.sees_end("certificate_expiring")
 
 
-def test_the_certificates_of_a_bridge_that_cannot_connect(cluster, tmp_path, hq):
+def test_expiring_certificates_are_reported_for_a_bridge_that_cannot_connect(cluster, tmp_path, hq):
     authority = make_authority(tmp_path, ["127.0.0.1"])
     flags = ["--uplink-to", hq.uplink.url.replace("mqtt:", "mqtts:"), "--uplink-client-id", "site7"]
     flags += ["--uplink-health-topic", "site7/health", "--uplink-tls-ca", authority.certificate]

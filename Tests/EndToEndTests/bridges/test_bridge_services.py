@@ -72,7 +72,7 @@ class Service:
         self.connection.connack()
 
     def collect(self, silence=0.001):
-        """Returns the messages before END. They are acknowledged whenever the bridge is silent for so many seconds."""
+        """Returns the messages before END. They are acknowledged whenever the bridge is silent for the given time."""
         messages, inflight, total = [], [], 0
         while inflight or not messages or messages[-1].payload != END:
             kind, body = self.connection.packet_within(silence if inflight else PATIENCE)

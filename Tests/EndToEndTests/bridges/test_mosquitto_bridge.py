@@ -11,7 +11,7 @@ from support.wire import PUBLISH, SUBACK, Raw, publish, subscribe, text, u16
 
 
 def payloads_after_an_outage(client, count):
-    """Mosquitto takes some seconds to connect again, whatever its settings are."""
+    """Mosquitto takes several seconds to reconnect, regardless of its settings."""
     first = client.receive(3 * PATIENCE).payload.decode()
     return [first, *client.payloads(count - 1)]
 
@@ -19,7 +19,7 @@ def payloads_after_an_outage(client, count):
 def exchange(*brokers):
     """Clients publish in turn, one at each broker, and each receives each message once.
 
-    A second copy would have come round before what is published next at another broker.
+    A duplicate would arrive before the message that is published next at another broker.
     """
     topic = unique("exchanged")
     with contextlib.ExitStack() as stack:
@@ -51,7 +51,7 @@ def test_two_clusters_are_joined_by_one_mosquitto_without_a_loop(cluster, tmp_pa
         exchange(first, mosquitto, second)
 
 
-def test_what_is_retained_on_one_side_is_retained_on_the_other(cluster, tmp_path):
+def test_retained_messages_are_retained_on_both_sides(cluster, tmp_path):
     node = cluster.node()
     with Mosquitto(tmp_path, node) as mosquitto:
         wait_for_bridge(node, mosquitto)
@@ -67,7 +67,7 @@ def test_what_is_retained_on_one_side_is_retained_on_the_other(cluster, tmp_path
                 assert (message.payload, message.retain) == (b"value", True)
 
 
-def test_messages_wait_while_mosquitto_is_away(cluster, tmp_path):
+def test_messages_are_queued_while_mosquitto_is_down(cluster, tmp_path):
     node = cluster.node()
     topic, name = unique("waiting"), unique("kept")
     with Mosquitto(tmp_path, node) as mosquitto:
@@ -86,7 +86,7 @@ def test_messages_wait_while_mosquitto_is_away(cluster, tmp_path):
 
 
 @pytest.mark.full
-def test_messages_wait_while_the_node_is_away(cluster, tmp_path):
+def test_messages_are_queued_while_the_node_is_down(cluster, tmp_path):
     node = cluster.node(flags=["--data", str(tmp_path / "data")])
     topic, name = unique("waiting"), unique("kept")
     with Mosquitto(tmp_path, node) as mosquitto:
@@ -105,7 +105,7 @@ def test_messages_wait_while_the_node_is_away(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("end", [Mosquitto.stop, Mosquitto.kill])
-def test_whether_the_bridge_is_there_is_retained_at_every_node(cluster, tmp_path, end):
+def test_the_bridges_connection_state_is_retained_on_every_node(cluster, tmp_path, end):
     first = cluster.node()
     second = cluster.node(join=[first])
     with Mosquitto(tmp_path, first) as mosquitto:
@@ -125,7 +125,7 @@ def test_whether_the_bridge_is_there_is_retained_at_every_node(cluster, tmp_path
                 assert (message.topic, message.payload, message.retain) == (state, b"0", True)
 
 
-def test_a_bridge_that_comes_back_to_another_node_is_one_there_without_subscribing_again(cluster):
+def test_a_bridge_that_reconnects_to_another_node_stays_a_bridge_without_resubscribing(cluster):
     first, second = cluster.grow(2)
     wait_for_links(first, second)
     topic, name = unique("moved"), unique("bridge")
@@ -144,7 +144,7 @@ def test_a_bridge_that_comes_back_to_another_node_is_one_there_without_subscribi
         assert (kind, body[: 2 + len(topic)], body[-4:]) == (PUBLISH | 1 << 1 | 1, text(topic), b"kept")
 
 
-def test_a_bridge_whose_rules_say_nothing_of_its_state_is_served(cluster, tmp_path):
+def test_a_bridge_is_served_even_if_the_acl_omits_its_state_topic(cluster, tmp_path):
     rules = tmp_path / "rules"
     rules.write_text("topic readwrite #\n")
     node = cluster.node(flags=["--acl-file", str(rules)])

@@ -1,4 +1,4 @@
-"""The client library at Debian's mosquitto: all that both offer."""
+"""The client library against Debian's mosquitto, with the features that both support."""
 
 import random
 import subprocess
@@ -59,7 +59,7 @@ def node(*arguments):
 @pytest.mark.parametrize("version", [full_only("31"), "311", "5"])
 @pytest.mark.parametrize("place", ["tcp", "unix", "tls", "ws", "wss"])
 @pytest.mark.matrix(every=4)
-def test_messages_go_there_and_come_back(broker, place, version):
+def test_published_messages_are_received_through_mosquitto(broker, place, version):
     common = [*broker.places[place], "-V", version, "-t", f"{place}/{version}", "-u", "anna", "-P", "secret"]
     for qos in "012":
         sent = node("pub", *common, "-q", qos, "-m", f"at {qos}", "-r", "-i", "writer")
@@ -68,7 +68,7 @@ def test_messages_go_there_and_come_back(broker, place, version):
         assert (read.returncode, read.stdout) == (0, f"{qos} at {qos}\n")
 
 
-def test_a_wrong_password_is_told(broker):
+def test_a_wrong_password_is_reported(broker):
     for version, status in (("311", 5), ("5", 135)):
         refused = node("pub", *broker.places["tcp"], "-V", version, "-t", "a", "-m", "x", "-u", "anna", "-P", "wrong")
         assert refused.returncode == status
@@ -76,8 +76,8 @@ def test_a_wrong_password_is_told(broker):
 
 @pytest.mark.full
 @pytest.mark.parametrize("name", ["mosquitto", "Dunlin"])
-def test_a_sensor_that_is_killed_again_and_again_loses_nothing(request, broker, tmp_path, seed, name):
-    """It is an example, and keeps its values on disk."""
+def test_a_sensor_that_is_killed_repeatedly_loses_nothing(request, broker, tmp_path, seed, name):
+    """The sensor is an example program that stores its values on disk."""
     chance = random.Random(seed)
     if name == "Dunlin":
         broker = request.getfixturevalue("cluster").node()
@@ -99,7 +99,7 @@ def test_a_sensor_that_is_killed_again_and_again_loses_nothing(request, broker, 
             last = sensor.line()
             until(lambda: last in receive(), "the last value")
     assert set(written) <= set(received)
-    # One that is on the disk may not be printed. All come once, in order.
+    # A value may be stored without having been printed. All values arrive once and in order.
     assert received == sorted(set(received))
 
 

@@ -1,4 +1,4 @@
-"""`node pub` and `node sub`, which are the client library, at a cluster whose nodes are killed one after the other."""
+"""`node pub` and `node sub`, which use the client library, against a cluster whose nodes are killed in turn."""
 
 import os
 import subprocess
@@ -12,8 +12,8 @@ from support.failover import cluster_with_copies, wait_for_copies
 from support.measurements import record
 from support.message_commands import knows, place, reading
 
-# By hand more, and with a build as people have it. Then a node lives for longer than ten seconds: after shorter
-# connections clients wait before they come back.
+# For a manual run, use more kills and a production build. Each node then runs for more than ten seconds, because
+# clients delay reconnecting after shorter connections.
 KILLS = int(os.environ.get("DUNLIN_CLIENT_KILLS", scaled("2", "3")))
 LIFE = 0 if KILLS <= 3 else 10.5
 
@@ -52,7 +52,7 @@ class Writer:
         self._process.stdin.close()
 
     def finish(self):
-        """- Returns: its exit status, when the server has all it was given."""
+        """Waits until the server has every message, and returns the command's exit status."""
         self._ended.set()
         self._thread.join()
         return self._process.wait(2 * PATIENCE)
@@ -66,7 +66,7 @@ class Writer:
         self._process.wait()
 
 
-def test_no_message_is_lost_or_doubled_and_service_is_back_soon(cluster, tmp_path):
+def test_failovers_lose_and_duplicate_no_message_and_service_resumes_soon(cluster, tmp_path):
     nodes = cluster_with_copies(cluster, tmp_path, False, [None] * 3, flags=["--sys-interval", "1"])
     for node in nodes:
         until(lambda node=node: knows(node, *nodes), "the nodes know each other")

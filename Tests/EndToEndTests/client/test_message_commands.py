@@ -1,4 +1,4 @@
-"""`node pub`, `node sub` and `node rr` beside mosquitto's commands, with the same arguments at the same broker."""
+"""Compares `node pub`, `node sub` and `node rr` with mosquitto's commands, using the same arguments and broker."""
 
 import json
 import select
@@ -20,8 +20,8 @@ from support.control_socket import query
 from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, require, scaled, unique, until
 from support.message_commands import dunlin, knows, mosquitto, place, reading
 
-# {t} is a topic of each run's own. Below it there are the retained messages of `RETAINED`, "live" comes again and again
-# on {t}/live, and a request to {t}/ask is answered.
+# {t} is a topic that is unique to each run. The messages of `RETAINED` are retained below it, "live" is published
+# repeatedly on {t}/live, and requests to {t}/ask get a response.
 PUBLISHED = r"""
 pub -t {t}/p -m hello
 pub -t {t}/p -m hello -q 1
@@ -139,7 +139,7 @@ def lines(text):
     return [line for line in text.splitlines() if line]
 
 
-def test_there_are_a_hundred_lines():
+def test_at_least_a_hundred_command_lines_are_compared():
     assert len(lines(PUBLISHED + PRINTED + REFUSED)) >= 100
 
 
@@ -151,7 +151,7 @@ def file(tmp_path_factory):
 
 
 class Surroundings:
-    """What a command finds at the broker, and what it leaves there."""
+    """Prepares the broker for a command, and records the messages that the command publishes."""
 
     def __init__(self, node, file):
         self.topic = unique("commands")
@@ -202,7 +202,7 @@ class Surroundings:
         self._client.publish(topic, b"to " + message.payload, qos=2, properties=properties)
 
     def run(self, program, line):
-        """- Returns: the exit status, what was printed, and what was published."""
+        """Returns the command's exit status, its output and the messages that it published."""
         line, _, typed = line.partition(" < ")
         values = {"t": self.topic, "i": unique("id"), "host": self._host, "file": self._file}
         command, *words = (word.format(**values) for word in shlex.split(line))
@@ -232,14 +232,14 @@ class Surroundings:
         # mosquitto_rr 2.0.11 sends nothing.
         ("rr -t {t}/ask -e {t}/answer -s < x", "to x\n"),
         ("rr -t {t}/ask -e {t}/answer -f {file}", "to of a\0file\n\n"),
-        # mosquitto_sub 2.0.11 does not end.
+        # mosquitto_sub 2.0.11 does not exit.
         ("sub -t {t}/a -C 1 --remove-retained", "first\n"),
         # It does not know this flag.
         ("sub -t {t}/a -t {t}/live -C 1 -V 5 --retain-handling never", "live\n"),
         ("sub -t {t}/a -t {t}/live -C 1 -V 5 --retain-handling new", "first\n"),
     ],
 )
-def test_what_mosquittos_commands_do_not_do(one, file, line, output):
+def test_commands_handle_cases_that_mosquittos_commands_do_not(one, file, line, output):
     with Surroundings(one, file) as surroundings:
         found = surroundings.run(dunlin, line)
         assert found[:2] == (0, output), found[3]
@@ -258,7 +258,7 @@ def both(node, file, line):
 
 @pytest.mark.parametrize("line", lines(PUBLISHED))
 @pytest.mark.matrix(every=6)
-def test_what_is_published_is_the_same(one, file, line):
+def test_commands_publish_the_same_messages_as_mosquittos(one, file, line):
     model, own = both(one, file, line)
     assert own[:3] == model[:3], own[3]
     assert own[2], "something was published"
@@ -266,14 +266,14 @@ def test_what_is_published_is_the_same(one, file, line):
 
 @pytest.mark.parametrize("line", lines(PRINTED))
 @pytest.mark.matrix(every=6)
-def test_what_is_printed_is_the_same(one, file, line):
+def test_commands_print_the_same_output_as_mosquittos(one, file, line):
     model, own = both(one, file, line)
     assert own[:3] == model[:3], own[3]
 
 
 @pytest.mark.parametrize("line", lines(REFUSED))
 @pytest.mark.matrix(every=4)
-def test_mistakes_end_with_the_same_status_and_say_why(one, file, line):
+def test_invalid_arguments_exit_with_mosquittos_status_and_an_explanation(one, file, line):
     model, own = both(one, file, line)
     # mosquitto prints its manual to standard output.
     assert own[0] == model[0] == 1
@@ -282,7 +282,7 @@ def test_mistakes_end_with_the_same_status_and_say_why(one, file, line):
     assert not own[2]
 
 
-def test_a_server_that_refuses_a_client_gives_the_exit_status(cluster, tmp_path):
+def test_a_refused_connection_exits_with_mosquittos_status(cluster, tmp_path):
     passwords = tmp_path / "passwords"
     subprocess.run([BINARY, "passwd", passwords, "anna"], input=b"secret\n", check=True, env=ENVIRONMENT)
     node = cluster.node(flags=["--password-file", str(passwords)])
@@ -318,7 +318,7 @@ def test_certificates_are_checked(cluster, tmp_path):
 
 @pytest.mark.parametrize("qos", "012")
 def test_a_hundred_thousand_lines_all_arrive(one, qos):
-    """mosquitto_pub 2.0.11 ends after a third of them at QoS 1, with status 0."""
+    """mosquitto_pub 2.0.11 exits after a third of them at QoS 1, with status 0."""
     count = scaled(2_000, 100_000)
     lines = "".join(f"{number}\n" for number in range(count))
     words = [*place(one), "-t", unique("lines"), "-q", qos]
@@ -329,10 +329,10 @@ def test_a_hundred_thousand_lines_all_arrive(one, qos):
         assert reader.wait(PATIENCE) == 0
 
 
-def test_a_reader_goes_on_at_another_node_until_it_is_interrupted(cluster):
+def test_a_subscriber_continues_on_another_node_until_it_is_interrupted(cluster):
     first = cluster.node(flags=["--sys-interval", "1"])
     second = cluster.node(join=[first])
-    # It is told of the other node at the next interval.
+    # The client learns of the other node at the next interval.
     until(lambda: knows(first, second), "the first node tells of the second one")
     with reading(*place(first), "-V", "5", "-t", "numbers") as reader:
         # The list of servers may follow the first message, but precedes this one.

@@ -1,4 +1,4 @@
-"""Wall clocks that are wrong, differ between nodes, or are set: nothing is lost by it, and nothing lives on."""
+"""Wall clocks that are wrong, differ between nodes or are changed make nothing expire early or late."""
 
 import json
 import subprocess
@@ -19,7 +19,7 @@ def kept(node, name):
 
 
 def fill(node, expiry=HOUR):
-    """Leaves a kept session with a message that waits, and a retained message. Both expire."""
+    """Leaves a persistent session with a queued message, and a retained message. Both have an expiry."""
     with kept(node, "away") as away:
         away.subscribe("queue", 1)
     with Peer(Endpoint(node)) as publisher:
@@ -28,7 +28,7 @@ def fill(node, expiry=HOUR):
 
 
 def retained(node):
-    """What a new subscriber gets of `state` and `end`, of which one is always there."""
+    """The retained messages that a new subscriber gets on `state` and `end`. The one on `end` always exists."""
     with Client(node) as client:
         client.publish("end", "end", 1, retain=True)
         client.subscribe("state", 1)
@@ -47,18 +47,18 @@ def expect_all(node):
 
 
 @pytest.mark.parametrize("step", [DAY, -DAY, 400 * DAY], ids=["forward", "back", "a year"])
-def test_setting_the_clock_of_a_running_node_ends_nothing(cluster, tmp_path, step):
+def test_setting_the_clock_of_a_running_node_expires_nothing(cluster, tmp_path, step):
     clock = WallClock(tmp_path, "n")
     node = cluster.node("n", environment=clock.environment)
     fill(node)
     clock.set(step)
-    # It looks at its clock each second, and lets go then what has expired.
+    # The node checks its clock once a second, and then removes expired state.
     node.wait_for_log("system clock changed")
     expect_all(node)
 
 
 @pytest.mark.parametrize("ahead", [DAY, -DAY, -20_000 * DAY], ids=["ahead", "behind", "in 1970"])
-def test_a_wrong_clock_at_the_start_ends_nothing(cluster, tmp_path, ahead):
+def test_a_wrong_clock_at_startup_expires_nothing(cluster, tmp_path, ahead):
     clock = WallClock(tmp_path, "n")
     node = cluster.node("n", flags=["--data", str(tmp_path / "data")], environment=clock.environment)
     fill(node)
@@ -68,7 +68,7 @@ def test_a_wrong_clock_at_the_start_ends_nothing(cluster, tmp_path, ahead):
     expect_all(node)
 
 
-def test_what_has_expired_while_a_node_was_away_stays_so_though_its_clock_is_behind(cluster, tmp_path):
+def test_state_that_expired_while_a_node_was_down_stays_expired_if_its_clock_is_behind(cluster, tmp_path):
     clock = WallClock(tmp_path, "n")
     node = cluster.node("n", flags=["--data", str(tmp_path / "data")], environment=clock.environment)
     fill(node, expiry=1)
@@ -83,7 +83,7 @@ def test_what_has_expired_while_a_node_was_away_stays_so_though_its_clock_is_beh
 
 
 @pytest.mark.parametrize("ahead", [DAY, 900, -DAY], ids=["a day ahead", "15 min ahead", "a day behind"])
-def test_messages_that_expire_reach_nodes_with_another_clock(cluster, tmp_path, ahead):
+def test_messages_with_an_expiry_reach_nodes_with_a_different_clock(cluster, tmp_path, ahead):
     first = cluster.node()
     second = cluster.node(join=[first], environment=WallClock(tmp_path, "second", ahead).environment)
     for publishing, subscribing in [(first, second), (second, first)]:
@@ -94,14 +94,14 @@ def test_messages_that_expire_reach_nodes_with_another_clock(cluster, tmp_path, 
             message = subscriber.receive()
             assert message.payload == b"on"
             assert 1 <= message.properties.MessageExpiryInterval <= 600
-            # Who joins later takes it from the store.
+            # A later subscriber gets the message from the retained store.
             with Peer(Endpoint(subscribing)) as late:
                 late.subscribe("command", 1)
                 assert late.receive().payload == b"on"
             publisher.publish("command", "", 1, retain=True)
 
 
-def test_the_last_of_two_retained_messages_counts_also_where_the_clock_is_behind(cluster, tmp_path):
+def test_the_later_retained_message_wins_even_on_a_node_whose_clock_is_behind(cluster, tmp_path):
     first = cluster.node()
     second = cluster.node(join=[first], environment=WallClock(tmp_path, "second", -DAY).environment)
     for publishing in [first, second, first, second]:
@@ -111,7 +111,7 @@ def test_the_last_of_two_retained_messages_counts_also_where_the_clock_is_behind
             assert retained(node) == [publishing.name.encode()]
 
 
-def test_a_wrong_clock_is_named(cluster, tmp_path):
+def test_status_reports_the_node_with_a_wrong_clock(cluster, tmp_path):
     first = cluster.node()
     second = cluster.node(join=[first])
     wrong = cluster.node(join=[first], environment=WallClock(tmp_path, "wrong", 2 * DAY).environment)

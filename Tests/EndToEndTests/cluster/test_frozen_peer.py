@@ -10,7 +10,7 @@ pytestmark = pytest.mark.alone
 
 
 def start_nodes(cluster, *flags):
-    """Three linked nodes that take twenty seconds to declare a silent one dead."""
+    """Three linked nodes that take twenty seconds to declare an unresponsive one dead."""
     flags = ("--gossip-profile", "wan", *flags)
     first = cluster.node(flags=flags)
     nodes = [first] + [cluster.node(join=[first], flags=flags) for _ in range(2)]

@@ -1,6 +1,6 @@
-"""The nodes of a cluster are restarted, the first one too, while clients publish at each of them from its first moment.
+"""Nodes, including the seed, are restarted while clients publish to each of them as soon as it starts.
 
-What was acknowledged reaches a kept session at another node.
+Every acknowledged message reaches a persistent session on another node.
 """
 
 import threading
@@ -12,12 +12,12 @@ from support.durable import Flow, Refused
 from support.node_status import routed, wait_for_links
 from support.tiers import full_only
 
-# Messages that each publisher sends in a life of its node before something else happens.
+# The number of messages that each publisher sends between two restarts.
 COUNT = 30
 
 
 class Publisher(threading.Thread):
-    """Publishes numbers at one node at QoS 1, each when the one before is acknowledged, whenever the node is there."""
+    """Publishes numbers to one node at QoS 1, one at a time, whenever the node is running."""
 
     def __init__(self, node, topic):
         super().__init__(daemon=True)
@@ -36,7 +36,7 @@ class Publisher(threading.Thread):
                         flow.publish(self.topic, str(self.acknowledged).encode())
                         self.acknowledged += 1
             except (OSError, Refused):
-                # The node is away, or about to go.
+                # The node is down or about to stop.
                 self.ends.wait(0.01)
             except AssertionError as error:  # the test reports it
                 self.failure = error
@@ -44,7 +44,7 @@ class Publisher(threading.Thread):
 
 
 class Load:
-    """A publisher at each node, and a client that is away with a session that is kept at the last one."""
+    """A publisher on each node, and an offline client with a persistent session on the last node."""
 
     def __init__(self, nodes):
         self.nodes = nodes
@@ -67,7 +67,7 @@ class Load:
             publisher.join(2 * PATIENCE)
 
     def go_on(self):
-        """Until some more is acknowledged at each node."""
+        """Waits until each node has acknowledged `COUNT` more messages."""
         counts = {publisher: publisher.acknowledged + COUNT for publisher in self._publishers}
         until(
             lambda: all(publisher.acknowledged >= count or publisher.failure for publisher, count in counts.items()),
@@ -77,7 +77,7 @@ class Load:
         assert [publisher.failure for publisher in self._publishers if publisher.failure] == []
 
     def check(self):
-        """The client is back, and receives all that was acknowledged."""
+        """Reconnects the client, and checks that it receives every acknowledged message."""
         missing = {f"{publisher.topic}": set(range(publisher.acknowledged)) for publisher in self._publishers}
         with Flow(self.nodes[-1], self.name) as flow:
             assert flow.session_present
@@ -93,7 +93,7 @@ class Load:
 
 
 def three_nodes(cluster, tmp_path, knows):
-    """As in the README, but that ports are free ones. What nodes know of the others when they start again differs."""
+    """The README's cluster, on free ports. `knows` selects how a restarted node finds the others."""
     nodes = []
     for number in range(3):
         flags = ["--drain-time", "1"] + (["--data", str(tmp_path / f"data{number}")] if knows == "data" else [])
@@ -106,7 +106,7 @@ def three_nodes(cluster, tmp_path, knows):
 
 @pytest.mark.parametrize("knows", [full_only("list"), "data", full_only("nothing")])
 @pytest.mark.full
-def test_each_node_is_stopped_and_started_again(cluster, tmp_path, knows):
+def test_stopping_and_restarting_each_node_loses_no_acknowledged_message(cluster, tmp_path, knows):
     nodes = three_nodes(cluster, tmp_path, knows)
     with Load(nodes) as load:
         for node in nodes:
@@ -120,10 +120,10 @@ def test_each_node_is_stopped_and_started_again(cluster, tmp_path, knows):
 
 @pytest.mark.parametrize("knows", ["list", full_only("data"), "nothing"])
 @pytest.mark.matrix(every=2)
-def test_nodes_are_killed_and_started_again(cluster, tmp_path, knows):
+def test_killing_and_restarting_nodes_loses_no_acknowledged_message(cluster, tmp_path, knows):
     nodes = three_nodes(cluster, tmp_path, knows)
     with Load(nodes) as load:
-        # Without storage a session dies with its node, which is the last one.
+        # Without storage, killing the last node would lose the session that it holds.
         for node in nodes if knows == "data" else nodes[:-1]:
             load.go_on()
             node.kill()
@@ -147,7 +147,7 @@ def test_a_node_that_remembers_members_finds_them_from_another_address(cluster, 
     ):
         with routed(first, second):
             subscriber.subscribe(topic, 1)
-        # At once: it was in the cluster before it served anybody.
+        # No wait is needed, because the node joined the cluster before it accepted clients.
         publisher.publish(topic, b"here")
         assert subscriber.message(*subscriber.packet()).payload == b"here"
 

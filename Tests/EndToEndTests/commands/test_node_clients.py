@@ -1,4 +1,4 @@
-"""`node clients`: who is connected to a running node, and whose sessions it keeps."""
+"""`node clients` lists the connected clients and the offline sessions of a running node."""
 
 import datetime
 import re
@@ -33,7 +33,7 @@ def pages(node, limit, *flags):
 
 
 def keep(node, client_id):
-    """A client that is away and whose session is kept."""
+    """Leaves an offline client with a persistent session."""
     Client(node, client_id, clean=False, expiry=1000).close()
     until(lambda: client_id in ids(node, "--state", "disconnected"), f"{client_id} is away")
 
@@ -43,7 +43,7 @@ def time_of(text):
     return datetime.datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
-def test_connected_and_kept_clients_as_json(cluster, tmp_path):
+def test_connected_and_offline_clients_are_listed_as_json(cluster, tmp_path):
     file = tmp_path / "passwords"
     passwd(file, "anna", typed="open\n")
     start = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0)
@@ -76,7 +76,7 @@ def test_the_schema_is_documented():
     assert documented == {"items", "next"} | {f"items[].{field}" for field in FIELDS}
 
 
-def test_clients_as_a_table(cluster):
+def test_clients_are_listed_as_a_table(cluster):
     node = cluster.node()
     keep(node, "kept")
     with Client(node, "here\u202e", version=4):
@@ -85,18 +85,18 @@ def test_clients_as_a_table(cluster):
         heading, *rows = [re.split(r"  +", line) for line in done.stdout.splitlines()]
         assert heading[:8] == ["id", "user", "address", "listener", "version", "state", "since", "queued"]
         assert heading[8:] == ["keep alive", "failover"]
-        # What a client calls itself does not steer the terminal.
+        # Control characters in a client ID are escaped, so that they cannot affect the terminal.
         assert rows[0][0] == "here\\u{202e}" and rows[0][3:6] == ["mqtt", "3.1.1", "connected"]
         assert rows[1][:6] == ["kept", "-", "-", "-", "-", "disconnected"]
         short = command("clients", "--limit", "1", folder=node.control)
         assert len(short.stdout.splitlines()) == 2
-        # A table in a pipe may be cut: it is said where it is seen.
+        # The notice about further pages goes to standard error, so that it is visible when the table is piped.
         cursor = re.search(r"--after (\S+) ", short.stderr)[1]
         rest = command("clients", "--after", cursor, folder=node.control)
         assert rest.stdout.splitlines()[1].startswith("kept ") and rest.stderr == ""
 
 
-def test_those_that_are_looked_for_are_found(cluster):
+def test_filters_select_the_matching_clients(cluster):
     node = cluster.node()
     for name in ("press-1", "press-2", "my-press-3"):
         keep(node, name)
@@ -110,7 +110,7 @@ def test_those_that_are_looked_for_are_found(cluster):
 
 
 @pytest.mark.full
-def test_pages_have_each_client_once_while_others_come_and_go(cluster):
+def test_pages_list_each_client_once_while_others_connect_and_disconnect(cluster):
     node = cluster.node(flags=["--shards", "3"])
     kept = [f"c{number}" for number in range(10, 30)]
     for name in kept:
@@ -140,7 +140,7 @@ def test_pages_have_each_client_once_while_others_come_and_go(cluster):
 
 
 @pytest.mark.full
-def test_the_longest_identifiers_neither_end_the_list_nor_fill_it(cluster):
+def test_maximum_length_client_ids_break_neither_pagination_nor_the_table(cluster):
     node = cluster.node()
     names = [f"{letter}{'é' * 32_767}" for letter in "abc"]
     raws = [Raw(node.mqtt) for _ in names]
@@ -164,13 +164,13 @@ def test_the_longest_identifiers_neither_end_the_list_nor_fill_it(cluster):
         (["--search", "x" * 2000], "'--search' must be at most"),
     ],
 )
-def test_what_makes_no_sense_is_refused(flags, culprit):
+def test_invalid_arguments_are_refused(flags, culprit):
     done = command("clients", *flags)
     assert (done.returncode, done.stdout) == (64, "")
     assert culprit in done.stderr
 
 
-def test_without_a_node_it_says_so(tmp_path):
+def test_a_missing_node_is_reported(tmp_path):
     done = command("clients", folder=tmp_path)
     assert (done.returncode, done.stdout) == (1, "")
     assert "no running node found for this user" in done.stderr

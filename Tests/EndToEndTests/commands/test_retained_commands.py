@@ -82,7 +82,7 @@ def test_export_delete_and_import_restore_everything(pair, tmp_path, prefix, sou
         assert 3600 - (time.time() - began) - 3 <= dict(restored[1].properties)[EXPIRY] <= 3600 + 3
 
 
-def test_list_and_export_formats(pair, prefix):
+def test_list_and_export_use_the_expected_formats(pair, prefix):
     assert succeed(pair[0], "retained", "list", f"{prefix}/#") == "No retained messages.\n"
     assert export(pair[0], f"{prefix}/#") == b""
     publish(pair[0], value(f"{prefix}/a", b"\xff\x00"), Message(f"{prefix}/b", b"text", 2, True, PROPERTIES))
@@ -111,7 +111,7 @@ def test_list_and_export_formats(pair, prefix):
 
 @pytest.mark.full
 @pytest.mark.parametrize(("count", "size"), [(5_100, 4), (5, 800_000)])
-def test_more_than_one_page(pair, prefix, seed, count, size):
+def test_import_and_export_handle_more_than_one_page(pair, prefix, seed, count, size):
     generator = random.Random(seed)
     payloads = {
         f"{prefix}/{n:04}": base64.b64encode(b"\xff" + generator.randbytes(size)).decode() for n in range(count)

@@ -1,6 +1,6 @@
-"""What earlier releases have stored is there when this one opens their data directories.
+"""This release reads the data directories of earlier releases.
 
-`released_data.py` has written them, and says why they can be read at any time: nothing here depends on the date.
+`released_data.py` wrote the samples, and explains why these tests do not depend on the date.
 """
 
 import os
@@ -55,7 +55,7 @@ NOT_AUTHORIZED = 0x87
 
 
 class Successor(Node):
-    """A node that is not told its name: its data directory has it."""
+    """A node that takes its name from its data directory instead of from `--name`."""
 
     def command(self):
         command = super().command()
@@ -64,7 +64,7 @@ class Successor(Node):
 
 
 def successor(sample, cluster, folder, *left_out, **options):
-    """A node that is started with what the release has left behind."""
+    """Starts a node on a copy of a release's data directory."""
     shutil.copytree(sample, folder / "data", ignore=shutil.ignore_patterns(*left_out))
     node = Successor(folder, sample.name, flags=flags(folder), **options)
     cluster.nodes.append(node)
@@ -95,15 +95,15 @@ def returning(node, client_id, **options):
     return session
 
 
-def test_nothing_was_damaged(node):
+def test_no_corruption_is_reported(node):
     assert "corrupt" not in node.log()
 
 
-def test_the_node_has_its_name(node):
+def test_the_node_takes_its_name_from_the_data_directory(node):
     assert node.ready["name"] == NAME
 
 
-def test_what_waited_for_a_client_comes_whole_and_in_order(node):
+def test_queued_messages_arrive_complete_and_in_order(node):
     with returning(node, "queue") as session:
         deliveries = session.take(len(QUEUED))
         session.expect_ping()
@@ -119,7 +119,7 @@ def test_what_waited_for_a_client_comes_whole_and_in_order(node):
     ]
 
 
-def test_a_client_of_mqtt_3_gets_what_waited(node):
+def test_an_mqtt_3_client_gets_its_queued_messages(node):
     with returning(node, "old", version=4) as session:
         taken = session.take(len(QUEUED))
         session.expect_ping()
@@ -128,18 +128,18 @@ def test_a_client_of_mqtt_3_gets_what_waited(node):
     ]
 
 
-def test_what_was_not_acknowledged_is_sent_again(node):
+def test_unacknowledged_messages_are_retransmitted(node):
     with returning(node, "flight") as session:
         session.releases.assume_received(UNACKNOWLEDGED_IDENTIFIERS)
         deliveries = zip(UNACKNOWLEDGED, UNACKNOWLEDGED_IDENTIFIERS, strict=True)
         *again, received = [Delivery(message, identifier, dup=True) for message, identifier in deliveries]
         assert [session.receive() for _ in again] == again
-        # The last one the client has: only its release is repeated.
+        # The client has already received the last message, so only its PUBREL is repeated.
         session.expect(PUBREL, u16(received.identifier))
         session.expect_ping()
 
 
-def test_a_message_that_was_taken_is_not_taken_twice(node):
+def test_a_received_qos_2_message_is_not_accepted_twice(node):
     with returning(node, "queue") as subscriber, returning(node, "publisher") as publisher:
         # Empty the queue first, unless an earlier test has done so.
         publisher.publish(Message("queue/end", b""))
@@ -153,7 +153,7 @@ def test_a_message_that_was_taken_is_not_taken_twice(node):
         assert subscriber.take_one().payload == b"next"
 
 
-def test_retained_messages_are_there_and_a_cleared_one_is_not(node):
+def test_retained_messages_are_restored_except_a_cleared_one(node):
     with Session(node, unique("reader")) as session:
         session.subscribe("retained/#", 2)
         taken = {message.topic: message for message in (one.message for one in session.take(len(RETAINED)))}
@@ -164,13 +164,13 @@ def test_retained_messages_are_there_and_a_cleared_one_is_not(node):
     }
 
 
-def test_retained_messages_that_a_subscriber_has_not_got_yet_follow(node):
+def test_pending_retained_messages_are_delivered_to_their_subscriber(node):
     with returning(node, "slow") as session:
         assert sorted(one.message.topic for one in session.take(len(OWED))) == [message.topic for message in OWED]
         session.expect_ping()
 
 
-def test_a_shared_subscription_goes_on(node):
+def test_a_shared_subscription_is_restored(node):
     with returning(node, "group") as session, Session(node, unique("publisher")) as publisher:
         assert session.take_one() == JOB
         publisher.publish(replace(JOB, payload=b"new"))
@@ -186,11 +186,11 @@ def test_subscriptions_keep_their_options(node):
         assert session.take_one() == Message("state/1", b"on", retain=True)
 
 
-def test_a_session_that_ends_in_a_hundred_years_is_there(node):
+def test_a_session_that_expires_in_a_hundred_years_is_restored(node):
     returning(node, "limited").vanish()
 
 
-def test_a_session_is_still_its_users(node):
+def test_a_restored_session_still_belongs_to_its_user(node):
     returning(node, "owned", user=USER).vanish()
     with Raw(node.mqtt) as stranger:
         stranger.send(connect("owned", flags=0))
@@ -199,8 +199,8 @@ def test_a_session_is_still_its_users(node):
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_what_a_node_left_that_was_stopped_is_read_too(release, cluster, tmp_path):
-    # Before it was killed the node had been stopped once, and has written to the log only since.
+def test_the_data_of_a_gracefully_stopped_node_is_read(release, cluster, tmp_path):
+    # The node was stopped once before it was killed, and wrote only to its logs in between.
     node = successor(FOLDER / release, cluster, tmp_path, "*-wal", CHANGE_LOG)
     with returning(node, "queue") as session:
         taken = [delivery.message for delivery in session.take(len(EARLY))]
@@ -283,6 +283,6 @@ def test_wills_are_published_when_they_are_due(node):
             WILL_OVERDUE,
         ]
         session.expect_ping()
-        # A client that begins anew ends its session, and the will of that one waits no longer.
+        # A clean start ends the previous session, which publishes its delayed will at once.
         Session(node, "waiting", clean=True).vanish()
         assert session.take_one() == WILL_WAITING

@@ -46,7 +46,7 @@ def pair(cluster, network, tmp_path):
 
 
 def wait_for_pair(gateways):
-    """Waits until the two are whole; returns the one that has the address, and the other one."""
+    """Waits until both replicas are complete. Returns the gateway that has the address, and the other one."""
     until(lambda: all(gateway.is_whole() for gateway in gateways), "each has a copy of the other's sessions")
     for gateway in gateways:
         gateway.wait_for_priority(100)
@@ -55,7 +55,7 @@ def wait_for_pair(gateways):
 
 
 def connect(host, **options):
-    """A client that has tried until somebody answered at the address."""
+    """Connects a client to the virtual address, retrying until a gateway accepts it."""
 
     def attempt():
         with contextlib.suppress(OSError), host.inside():
@@ -92,7 +92,7 @@ def silence_host(network, gateway):
 @pytest.mark.parametrize("fault", [end_process, silence_host])
 def test_clients_of_a_gateway_that_dies_find_their_sessions_at_the_same_address(network, pair, fault):
     lose(network, *pair, fault)
-    # The one that was back is as good as the other one.
+    # The restarted gateway can take over too.
     lose(network, *reversed(pair), fault)
 
 
@@ -129,7 +129,7 @@ def lose(network, owner, other, fault):
 def test_the_address_leaves_a_node_that_is_not_ready_if_the_other_one_is(network, pair):
     owner, other = pair
     client = connect(network.hosts[2])
-    # Neither answers: the address stays where it is.
+    # If neither node responds, the address does not move.
     for gateway in (other, owner):
         gateway.node.pause()
         gateway.wait_for_priority(50)
@@ -143,7 +143,7 @@ def test_the_address_leaves_a_node_that_is_not_ready_if_the_other_one_is(network
 
 
 @pytest.mark.parametrize("network", [4], indirect=True)
-def test_both_have_the_address_while_they_are_apart_and_one_when_they_are_not(network, pair):
+def test_both_gateways_have_the_address_during_a_partition_and_one_afterwards(network, pair):
     clients = dict(zip(pair, network.hosts[2:], strict=True))
     network.partition(*([gateway.host, host] for gateway, host in clients.items()))
     until(lambda: all(gateway.has_address() for gateway in pair), "both have the address")
@@ -151,7 +151,7 @@ def test_both_have_the_address_while_they_are_apart_and_one_when_they_are_not(ne
     network.heal()
     _, other = wait_for_pair(pair)
     until(connections[other].ended.is_set, "a connection to the one that has given up the address ends")
-    # Its clients know where the address is now.
+    # The other gateway's clients have learned the address's new location.
     connect(clients[other]).close()
 
 

@@ -63,7 +63,7 @@ def wait_for_broker(gateway):
     until(lambda: gateway.attempt("mosquitto_pub -q 1 -t probe -n").returncode == 0, "a broker is listening")
 
 
-def test_a_gateway_moves_in_after_a_rehearsal(new_host, headquarters):
+def test_a_gateway_migrates_from_mosquitto_after_a_dry_run(new_host, headquarters):
     gateway = new_host(1)
     gateway.run("cat >/etc/mosquitto/conf.d/plant.conf", SETTINGS)
     gateway.run("""

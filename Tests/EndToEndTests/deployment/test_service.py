@@ -1,6 +1,7 @@
-"""The steps by which a node becomes a service, word by word as docs/operations/installation.md has them.
+"""Runs the steps in docs/operations/installation.md that install a node as a service, exactly as written.
 
-They change this machine as the processes of one test see it, and no other."""
+Their changes to the machine are visible only to the processes of one test.
+"""
 
 import re
 import select
@@ -22,7 +23,7 @@ AS_SERVICE = ["setpriv", "--reuid=dunlin", "--regid=dunlin", "--init-groups"]
 AS_SERVICE += ["sh", "-c", 'shift; exec /usr/local/bin/node "$@"', "sh"]
 
 
-def test_the_documented_steps_make_a_service_that_reads_what_root_makes(machine, cluster):
+def test_the_documented_steps_create_a_service_that_can_read_files_created_by_root(machine, cluster):
     install, settings, check = documented_steps()
     machine.run(install)
     assert machine.run("systemd-analyze verify /etc/systemd/system/dunlin.service 2>&1") == ""
@@ -39,7 +40,7 @@ def test_the_documented_steps_make_a_service_that_reads_what_root_makes(machine,
         assert alice.reason == 0
     assert not re.search(r" (warning|error|critical) ", node.log()), node.log()
 
-    # The node writes the file of keys anew.
+    # The node rewrites the key file.
     machine.run(f"node key generate | node key add - --node '{control}/{node.gossip}.sock'")
     assert (
         machine.run("stat -c '%a %U' /var/lib/dunlin/cluster.keys; wc -l </var/lib/dunlin/cluster.keys")
@@ -50,7 +51,7 @@ def test_the_documented_steps_make_a_service_that_reads_what_root_makes(machine,
     assert node.terminate() == 0
 
 
-def test_a_check_by_root_says_what_the_user_of_the_service_cannot_read(machine):
+def test_a_check_by_root_reports_files_that_the_service_user_cannot_read(machine):
     machine.run(documented_steps()[0])
     machine.run("umask 077; node key generate >/etc/dunlin/cluster.keys")
     check = "node config --check --cluster-key-file /etc/dunlin/cluster.keys"

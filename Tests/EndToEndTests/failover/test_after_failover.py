@@ -110,7 +110,7 @@ def test_a_client_that_outlives_its_will_is_disconnected_without_a_second_one(cl
 
 
 @pytest.mark.parametrize("winner", [1, full_only(0)])
-def test_subscribers_end_on_the_retained_value_that_won(cluster, network, tmp_path, winner):
+def test_subscribers_end_on_the_winning_retained_value_after_a_partition(cluster, network, tmp_path, winner):
     def retain(node, values):
         with Flow(node, unique("publisher"), clean=True) as publisher:
             publisher.send(publish("state/qos0", values["qos0"].encode(), retain=True, version=4))
@@ -192,7 +192,7 @@ def test_a_merge_continues_the_other_copys_unfinished_deliveries_exactly_once(cl
 
 
 @pytest.mark.full
-def test_subscribers_get_more_repaired_values_than_a_shard_records(cluster, network, tmp_path):
+def test_subscribers_get_all_repaired_values_even_beyond_a_shards_record_limit(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path, ["--shards", "1"])
     primary, other = nodes = hosts.start(2)
     names = [str(number) for number in range(1100)]

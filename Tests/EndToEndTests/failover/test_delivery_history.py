@@ -64,7 +64,7 @@ def test_the_history_survives_orderly_restarts(pair):
 
 @pytest.mark.parametrize("stop", [full_only("terminate"), "kill"])
 @pytest.mark.full
-def test_the_survivor_restarts_before_a_frozen_node_resumes(pair, stop):
+def test_acknowledged_messages_are_not_repeated_if_the_survivor_restarts_before_a_frozen_node_resumes(pair, stop):
     primary, survivor = pair
     primary.pause()
     wait_for_state(survivor, primary.name, "dead")
@@ -79,7 +79,7 @@ def test_the_survivor_restarts_before_a_frozen_node_resumes(pair, stop):
 
 @pytest.mark.parametrize("network", [2], indirect=True)
 @pytest.mark.full
-def test_acknowledgements_count_before_a_partition_is_detected(cluster, network, tmp_path):
+def test_messages_acknowledged_before_a_partition_is_detected_are_not_repeated(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path)
     primary, other = nodes = hosts.start(2)
     with Consumer(primary, "meter", is_new=True) as consumer:

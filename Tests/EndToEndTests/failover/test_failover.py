@@ -1,4 +1,4 @@
-"""A node dies, and its clients find their sessions at another one."""
+"""When a node dies, its clients resume their sessions on another node."""
 
 import contextlib
 import threading
@@ -33,7 +33,7 @@ def flags(tmp_path, name, has_data):
 
 @pytest.fixture(params=[full_only(2), 3])
 def nodes(request, cluster, tmp_path, has_data):
-    """Nodes of which each has a backup."""
+    """Nodes that each have a replica node."""
     first = cluster.node("n0", flags=flags(tmp_path, "n0", has_data))
     others = [
         cluster.node(f"n{number}", join=[first], flags=flags(tmp_path, f"n{number}", has_data))
@@ -68,7 +68,7 @@ def test_a_client_of_a_killed_node_finds_its_session_at_any_other(nodes):
 
 
 @pytest.mark.matrix(every=2)
-def test_what_others_publish_while_the_node_dies_reaches_its_sessions_once_and_in_order(nodes):
+def test_test_messages_published_while_a_node_dies_reach_its_sessions_once_and_in_order(nodes):
     first, *others = nodes
     topic = unique("flow")
     with Client(first, "away", clean=False, expiry=3600) as subscriber:
@@ -90,14 +90,14 @@ def test_what_others_publish_while_the_node_dies_reaches_its_sessions_once_and_i
         assert subscriber.session_present
         thread.join()
         received = [int(payload) for payload in subscriber.payloads(count)]
-        # The client hands out a QoS 2 message later than a QoS 1 message: when it is released.
+        # The client delivers a QoS 2 message only when it is released, so order is checked for each QoS separately.
         for qos in (1, 2):
             assert [number for number in received if 1 + number % 2 == qos] == list(range(qos - 1, count, 2))
         assert subscriber.messages.empty()
 
 
 @pytest.mark.matrix(every=2)
-def test_a_node_that_is_back_has_nothing_old_and_loses_nothing_new(nodes):
+def test_a_restarted_node_repeats_no_old_messages_and_loses_no_new_ones(nodes):
     first, *others = nodes
     topic = unique("back")
     with Client(first, "away", clean=False, expiry=3600) as subscriber:
@@ -143,14 +143,14 @@ def test_wills_of_a_killed_nodes_clients_are_published_once(nodes):
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 @pytest.mark.matrix(every=2)
-def test_the_will_of_a_client_without_a_session_comes_before_it_says_that_it_is_back(cluster, tmp_path, fault):
+def test_the_will_of_a_clean_session_precedes_its_next_birth_message(cluster, tmp_path, fault):
     first = cluster.node("n0", flags=["--data", str(tmp_path / "n0")])
     topic = unique("status")
 
     def device(node, name):
         return Client(node, name, will={"topic": f"{topic}/{name}", "payload": "offline", "qos": 1, "retain": True})
 
-    # One is connected before there are copies.
+    # One client connects before replication starts.
     old = [device(first, "early")]
     second = cluster.node("n1", join=[first], flags=["--data", str(tmp_path / "n1")])
     until(lambda: in_step(first), f"{first.name} has a backup")

@@ -1,4 +1,4 @@
-"""Nodes with copies do not reach each other for a while, under load: clients that stay where they are do not notice.
+"""Replicating nodes are partitioned under load. Clients that stay on their node are not affected.
 
 `loaded.py` says exactly what is checked.
 """
@@ -16,13 +16,14 @@ from support.replicas import in_step
 from support.tiers import full_only
 from support.wire import CONNACK, connect, packet
 
-# For how many seconds the network is broken each time: by hand 1,60,900.
+# The duration of each partition, in seconds. For a longer manual run, use 1,60,900.
 CUTS = [float(seconds) for seconds in os.environ.get("DUNLIN_CUTS", "2").split(",")]
 
-# After a longer cut, in seconds, nodes do not wait for each other's sessions until they have met again.
+# After a partition of more than this many seconds, nodes stop waiting for each other's sessions until they reconnect.
 SHORT_CUT = 4
 
-# Messages of each publisher that may wait: a node keeps 100,000 for a client, and who changes sides may have all twice.
+# The maximum backlog of each publisher. A node queues 100,000 messages for a client, and a client that changes sides
+# may have every message queued twice.
 WAITING = 10_000
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + sum(60 + 3 * seconds for seconds in CUTS))]
@@ -34,7 +35,7 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + sum(60 + 3 * seconds 
     indirect=["network"],
     ids=["2 with data", "3 with memory", "2 with memory, one way", "3 with data, one way"],
 )
-def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, seed, where, is_one_way):
+def test_a_partition_under_load_loses_no_messages(cluster, network, tmp_path, seed, where, is_one_way):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", network.hosts)
     crowd = Crowd(nodes, seed, has_movers=True)
     for seconds in CUTS:
@@ -63,7 +64,7 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
             crowd.settle(2 * PATIENCE + seconds)
             crowd.during(lambda: wait_for_copies(nodes))
     with told("the end", seed):
-        # What is doubled or late would come now.
+        # Allow duplicated or late messages to show up.
         crowd.go_home()
         crowd.go_on(500)
         crowd.settle()
@@ -72,7 +73,9 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [3], indirect=True)
-def test_a_client_finds_its_session_just_after_its_node_and_the_backup_were_given_up(cluster, network, tmp_path):
+def test_a_client_resumes_its_session_just_after_its_primary_and_replica_node_were_declared_dead(
+    cluster, network, tmp_path
+):
     owner, *others = nodes = cluster_with_copies(cluster, tmp_path, False, network.hosts)
     far, backup = sorted(others, key=lambda node: node.name in in_step(owner))
     hello = connect("sensor", version=4, flags=0)

@@ -1,6 +1,6 @@
-"""A backup was cut off while its owner got another one and died: its old copy brings nothing back.
+"""A replica node is isolated while its primary chooses another and then dies. The stale replica restores no old state.
 
-`loaded.py` says exactly what is checked of the load.
+`loaded.py` says exactly what is checked under load.
 """
 
 import pytest
@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.full, pytest.mark.alone]
 
 
 def connect(node):
-    """A client with a kept session, on the node's own host."""
+    """Connects a client with a persistent session from the node's own host."""
     with within_namespace(node.prefix):
         return Client(node, "changes", clean=False, expiry=3600)
 
@@ -33,11 +33,11 @@ def expect_new_only(node):
 
 @pytest.mark.parametrize("network", [3], indirect=True)
 @pytest.mark.parametrize("where", ["data", "memory"])
-def test_an_old_copy_brings_nothing_back(cluster, network, tmp_path, seed, where):
+def test_a_stale_replica_restores_no_old_state(cluster, network, tmp_path, seed, where):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", network.hosts)
     owner = nodes[0]
     former, other = sorted(nodes[1:], key=lambda node: node.name not in in_step(owner))
-    # What the owner keeps for a node that is cut off dies with it, so no client is there.
+    # The primary's backlog for an isolated node is lost when the primary dies, so that node has no clients.
     crowd = Crowd([owner, other], seed)
     with told("under load", seed):
         crowd.go_home()

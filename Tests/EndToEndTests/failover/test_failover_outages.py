@@ -1,4 +1,4 @@
-"""Nodes with copies under load: a host falls silent, or all nodes are killed at once and have older copies.
+"""Replicating nodes under load: a host becomes unreachable, or all nodes are killed at once and have stale replicas.
 
 `loaded.py` says exactly what is checked.
 """
@@ -23,7 +23,9 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + 30 * OUTAGES)]
     ("network", "where"), [(2, "data"), (3, "memory")], indirect=["network"], ids=["2 with data", "3 with memory"]
 )
 @pytest.mark.full
-def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, network, tmp_path, seed, where):
+def test_nothing_is_lost_when_a_host_becomes_unreachable_under_load_and_its_node_restarts(
+    cluster, network, tmp_path, seed, where
+):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", network.hosts)
     crowd = Crowd(nodes, seed)
     # An isolated node acknowledges its last messages without a replica, so it must keep them when it restarts.
@@ -40,7 +42,7 @@ def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, netwo
             crowd.lose(silent)
             crowd.call(0.5)
             crowd.go_on(crowd.random.randrange(1, 3000))
-            # Nobody has heard of its end when its network is back.
+            # Kill the node before the network heals, so that no peer sees its connections close.
             crowd.kill(silent)
             network.heal()
             crowd.start(silent)
@@ -48,7 +50,7 @@ def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, netwo
             crowd.settle()
             crowd.during(lambda: wait_for_copies(nodes))
     with told("the end", seed):
-        # What is doubled or late would come now.
+        # Allow duplicated or late messages to show up.
         crowd.go_home()
         crowd.go_on(500)
         crowd.settle()
@@ -57,7 +59,7 @@ def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, netwo
 
 @contextlib.contextmanager
 def stopped(nodes):
-    """What is on the disks now is what a kill would leave."""
+    """Pauses the nodes, so that their disks hold exactly what a kill would leave."""
     for node in nodes:
         node.pause()
     try:
@@ -69,7 +71,7 @@ def stopped(nodes):
 
 @pytest.mark.full
 @pytest.mark.parametrize("count", [2, 3])
-def test_all_nodes_are_killed_under_load_and_their_copies_are_old(cluster, tmp_path, seed, count):
+def test_nothing_is_lost_when_all_nodes_are_killed_under_load_with_stale_replicas(cluster, tmp_path, seed, count):
     nodes = cluster_with_copies(cluster, tmp_path, True, [None] * count)
     folders = [tmp_path / f"data{number}" / "copies" for number in range(count)]
     crowd = Crowd(nodes, seed)
@@ -77,7 +79,7 @@ def test_all_nodes_are_killed_under_load_and_their_copies_are_old(cluster, tmp_p
         with told(f"outage {number + 1}", seed):
             crowd.go_home()
             crowd.go_on(crowd.random.randrange(500, 3000))
-            # A backup does not wait until a copy is on its disk.
+            # A replica node acknowledges changes before they are on its disk.
             with stopped(nodes):
                 for folder in folders:
                     folder.mkdir(exist_ok=True)
@@ -89,7 +91,7 @@ def test_all_nodes_are_killed_under_load_and_their_copies_are_old(cluster, tmp_p
                 folder.with_name("old").rename(folder)
             for node in crowd.random.sample(nodes, count):
                 crowd.start(node)
-                # The first ones find sessions as they were when the copies ended.
+                # The first clients to connect find their sessions in the state of the stale replicas.
                 crowd.call(0.5, crowd.subscribers)
             crowd.during(lambda: wait_for_links(*nodes))
             crowd.call(1)
@@ -104,7 +106,7 @@ def test_all_nodes_are_killed_under_load_and_their_copies_are_old(cluster, tmp_p
 
 
 @pytest.mark.full
-def test_a_node_that_starts_first_keeps_messages_for_the_sessions_of_others_that_it_has_copies_of(cluster, tmp_path):
+def test_the_first_node_to_start_queues_messages_for_the_sessions_in_its_replicas(cluster, tmp_path):
     first, second = cluster_with_copies(cluster, tmp_path, True, [None] * 2)
     with Client(first, "away", clean=False, expiry=3600, manual_ack=True) as subscriber:
         subscriber.subscribe("kept", 1)
@@ -112,7 +114,7 @@ def test_a_node_that_starts_first_keeps_messages_for_the_sessions_of_others_that
         message = subscriber.receive()
         assert message.payload == b"before"
         subscriber.acknowledge(message)
-        # Its answer waits for the disks, and so the acknowledgement is stored too.
+        # The SUBACK waits for the disks, so the preceding acknowledgement is stored too.
         subscriber.subscribe("other", 1)
         wait_for_replica_writes(first, second)
     for node in (first, second):
@@ -133,7 +135,7 @@ def test_a_node_that_starts_first_keeps_messages_for_the_sessions_of_others_that
         assert subscriber.payloads(1) == ["end"]
 
 
-def test_what_was_acknowledged_last_is_not_lost_with_an_old_copy(cluster, tmp_path):
+def test_the_last_acknowledged_message_survives_a_stale_replica(cluster, tmp_path):
     first, second = cluster_with_copies(cluster, tmp_path, True, [None] * 2)
     copies = tmp_path / "data1" / "copies"
     with Client(first, "away", clean=False, expiry=3600) as subscriber:
@@ -154,5 +156,5 @@ def test_what_was_acknowledged_last_is_not_lost_with_an_old_copy(cluster, tmp_pa
         assert subscriber.payloads(1) == ["before"]
         first.start()
         wait_for_links(first, second)
-        # What the old copy had may come twice.
+        # Messages in the stale replica may be duplicated.
         until(lambda: subscriber.payloads(1) == ["last"], "the last message is there")

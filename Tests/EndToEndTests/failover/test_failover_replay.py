@@ -112,7 +112,7 @@ def counting(node, qos):
 
 @pytest.mark.sanitize
 @pytest.mark.parametrize(("end", "qos"), [(stop, 0), (crash, 1), full_only(stop, 1), full_only(crash, 0)])
-def test_the_messages_of_three_nodes_join_the_live_ones_without_a_gap_or_a_repetition(start, end, qos):
+def test_replayed_messages_from_three_nodes_join_live_ones_without_gaps_or_duplicates(start, end, qos):
     a, b, c = start(3)
 
     def numbers(client, node):
@@ -174,7 +174,7 @@ def test_retained_values_take_their_places_in_a_replay(start):
     }
 
 
-def test_permissions_expiry_and_no_local_apply(start, tmp_path):
+def test_a_replay_respects_permissions_expiry_and_no_local(start, tmp_path):
     acl = tmp_path / "acl"
     acl.write_text("topic write #\ntopic read plant/open/#\ntopic read marker/#\n")
     a, b = start(2, "--acl-file", str(acl))

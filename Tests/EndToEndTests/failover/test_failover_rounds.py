@@ -1,5 +1,5 @@
-"""Nodes with copies are killed under load, one after the other: nothing acknowledged is lost, order is kept, and QoS 2
-messages and wills come once.
+"""Replicating nodes are killed in turn under load. No acknowledged message is lost, order is preserved, and QoS 2
+messages and wills arrive once.
 
 `loaded.py` says exactly what is checked.
 """
@@ -15,7 +15,7 @@ from support.power import SYNC_DELAY, Disk
 from support.replicas import in_step
 from support.tiers import full_only
 
-# How often a node is killed, spread over four kinds of cluster: a hundred times by hand.
+# The number of kills, spread over four kinds of cluster. For a longer manual run, use 100.
 FAILOVERS = int(os.environ.get("DUNLIN_FAILOVERS", scaled("4", "10")))
 KINDS = [(2, "data"), (2, "memory"), (3, "data"), (3, "memory")]
 
@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + 15 * FAILOVERS)]
     "kind", [full_only(0), full_only(1), 2, full_only(3)], ids=[f"{count} with {where}" for count, where in KINDS]
 )
 @pytest.mark.full
-def test_a_node_dies_under_load_again_and_again(cluster, tmp_path, seed, kind):
+def test_repeated_failovers_under_load_lose_no_messages(cluster, tmp_path, seed, kind):
     count, where = KINDS[kind]
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", [None] * count)
     crowd = Crowd(nodes, seed)
@@ -43,7 +43,7 @@ def test_a_node_dies_under_load_again_and_again(cluster, tmp_path, seed, kind):
             crowd.settle()
             crowd.during(lambda: wait_for_copies(nodes))
     with told("the end", seed):
-        # What is doubled or late would come now.
+        # Allow duplicated or late messages to show up.
         crowd.go_home()
         crowd.go_on(500)
         crowd.settle()
@@ -51,7 +51,7 @@ def test_a_node_dies_under_load_again_and_again(cluster, tmp_path, seed, kind):
 
 
 @pytest.mark.full
-def test_a_backup_gets_a_whole_copy_while_load_goes_on_and_the_disk_is_slow(cluster, tmp_path, seed):
+def test_a_replica_node_with_a_slow_disk_gets_a_complete_replica_under_load(cluster, tmp_path, seed):
     disk = Disk(tmp_path / "slow")
     flags = ["--replicas", "1", "--data"]
     first = cluster.node("n0", flags=[*flags, disk.data], environment=disk.environment)
@@ -59,7 +59,7 @@ def test_a_backup_gets_a_whole_copy_while_load_goes_on_and_the_disk_is_slow(clus
     wait_for_copies([first, second])
     crowd = Crowd([first, second], seed)
     crowd.go_home()
-    # All clients are there, so that what is stored does not grow.
+    # Connect all clients, so that the stored data does not grow.
     crowd.call(1)
     crowd.go_on(500)
     crowd.kill(second)

@@ -1,4 +1,4 @@
-"""A second failure comes before the first one is over: nothing acknowledged is lost.
+"""A second failure occurs before the first failover has finished. No acknowledged message is lost.
 
 `loaded.py` says exactly what is checked.
 """
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + 30 * OUTAGES)]
 @pytest.mark.full
 @pytest.mark.parametrize("where", ["data", "memory"])
 @pytest.mark.parametrize("deaths", [1, 2])
-def test_nodes_with_two_backups_die_under_load(cluster, tmp_path, seed, where, deaths):
+def test_with_two_replicas_a_second_failure_under_load_loses_nothing(cluster, tmp_path, seed, where, deaths):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", [None] * 3, replicas=2)
     crowd = Crowd(nodes, seed)
     for number in range(OUTAGES):
@@ -37,11 +37,11 @@ def test_nodes_with_two_backups_die_under_load(cluster, tmp_path, seed, where, d
                 crowd.go_on_for(crowd.random.choice([0, 0.01, 0.03, 0.1, 0.3]))
             crowd.go_on(500)
             if deaths > 1:
-                # One node's wills may be published before the other one's sessions are open.
+                # One node's wills may be published before the other one's sessions are adopted.
                 for client in crowd.clients:
                     client.doubtful.update(connection for connection, _ in client.deaths)
                     client.deaths.clear()
-            # The dead nodes' disks are not needed for it.
+            # The messages must arrive without the dead nodes' disks.
             crowd.settle()
             for node in killed:
                 crowd.start(node)
@@ -53,7 +53,7 @@ def test_nodes_with_two_backups_die_under_load(cluster, tmp_path, seed, where, d
 
 
 @pytest.mark.full
-def test_with_three_backups_the_last_node_has_everything(cluster, tmp_path):
+def test_with_three_replicas_the_last_surviving_node_has_everything(cluster, tmp_path):
     *killed, last = cluster_with_copies(cluster, tmp_path, False, [None] * 4, replicas=3)
     keep_session(killed[0])
     with RawSession(killed[0], "publisher") as publisher:
@@ -68,7 +68,9 @@ def test_with_three_backups_the_last_node_has_everything(cluster, tmp_path):
     ("network", "where", "alone"), [(2, "data", "degrade"), (3, "memory", "wait")], indirect=["network"]
 )
 @pytest.mark.full
-def test_a_node_is_cut_off_with_its_clients_and_then_dies(cluster, network, tmp_path, seed, where, alone):
+def test_replicated_messages_survive_when_a_node_is_isolated_with_its_clients_and_then_dies(
+    cluster, network, tmp_path, seed, where, alone
+):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", network.hosts, ["--without-replica", alone])
     crowd = Crowd(nodes, seed)
     for number in range(OUTAGES):
@@ -77,7 +79,7 @@ def test_a_node_is_cut_off_with_its_clients_and_then_dies(cluster, network, tmp_
             crowd.go_on(500)
             far, host, publisher = crowd.random.choice([*zip(nodes, network.hosts, crowd.publishers, strict=True)])
             if alone == "degrade":
-                # What a node acknowledges alone dies with it.
+                # Messages that a node acknowledges without a replica are lost when it dies.
                 publisher.is_quiet = True
                 crowd.until(lambda publisher=publisher: publisher.is_done, "its publisher has all answers")
             network.isolate(host)
@@ -111,7 +113,7 @@ def fill_until_sync(primary, disk, delay):
 
 
 @pytest.mark.full
-def test_a_backup_whose_disk_stalls_does_not_hold_up_its_neighbour(cluster, tmp_path):
+def test_a_replica_node_with_a_stalled_disk_does_not_block_its_primary(cluster, tmp_path):
     disk = Disk(tmp_path / "card")
     first = cluster.node("n0", flags=["--data", str(tmp_path / "data"), "--sync", "os"])
     second = cluster.node("n1", join=[first], flags=["--data", disk.data, "--sync", "os"], environment=disk.environment)
@@ -133,7 +135,7 @@ def test_a_backup_whose_disk_stalls_does_not_hold_up_its_neighbour(cluster, tmp_
 
 
 @pytest.mark.full
-def test_a_session_that_a_stalled_disk_has_not_taken_is_found_while_its_copy_is_opened(cluster, tmp_path):
+def test_a_session_not_yet_written_to_a_stalled_disk_is_found_during_promotion(cluster, tmp_path):
     disk = Disk(tmp_path / "card")
     first = cluster.node("n0", flags=["--data", str(tmp_path / "data"), "--sync", "os"])
     flags = ["--data", disk.data, "--sync", "os"]
@@ -141,7 +143,7 @@ def test_a_session_that_a_stalled_disk_has_not_taken_is_found_while_its_copy_is_
     wait_for_copies([first, second])
     with RawSession(first, "publisher") as publisher:
         fill_until_sync(first, disk, 1500)
-        # The call that has begun goes on stalling.
+        # The sync that is already in progress remains stalled.
         disk.set(SYNC_DELAY, 0)
         keep_session(first)
         publish(publisher, 1)

@@ -32,7 +32,7 @@ def sockets():
 
 
 def connect_all(sockets, nodes, first_packet=lambda _: b"", numbers=range(CLIENTS)):
-    """Clients with kept sessions and wills. None waits for its CONNACK."""
+    """Clients with persistent sessions and wills. None waits for its CONNACK."""
     clients = []
     for number in numbers:
         client = sockets.enter_context(wire.Raw(nodes[number % len(nodes)].mqtt))
@@ -101,7 +101,7 @@ def test_all_clients_find_their_sessions_and_their_wills_come_first(cluster, tmp
         states.setdefault(topic, []).append(state)
     assert sum(seen == [b"offline", b"online"] for seen in states.values()) == CLIENTS
 
-    # If the node is back, each client has two sessions, which must become one.
+    # If the node resumes, each client has two sessions, which must be merged.
     if failure == "silent":
         failing.process.send_signal(signal.SIGCONT)
         until(lambda: status(failing)["links"]["own_table"]["entries"] == 0, "its sessions have left", PATIENCE)
@@ -111,18 +111,18 @@ def test_all_clients_find_their_sessions_and_their_wills_come_first(cluster, tmp
         assert receive(client)[1] == b"after"
 
 
-def test_clients_that_give_up_waiting_keep_the_connections_that_they_make_elsewhere(cluster, tmp_path, sockets):
+def test_clients_that_time_out_keep_their_new_connections_on_another_node(cluster, tmp_path, sockets):
     failing, first, second = cluster_with_copies(cluster, tmp_path, True, [None] * 3)
     clients = subscribe_all(sockets, failing)
     failing.pause()
     for client in clients:
         client.reset()
     impatient = connect_all(sockets, [first])
-    # The node has read them all, so their next connections are the newer ones.
+    # The node has read every CONNECT, so the clients' next connections count as newer.
     until(lambda: status(first)["broker"]["connects_received"] == CLIENTS, "all have connected", PATIENCE)
     for client in impatient:
         client.reset()
-    # The last ones at the first node are the first ones here.
+    # The clients reconnect in reverse order.
     clients = connect_all(sockets, [second], numbers=reversed(range(CLIENTS)))
     expect_sessions(clients)
     until(lambda: status(first)["broker"]["clients_disconnected"] == 0, "all sessions have left", PATIENCE)

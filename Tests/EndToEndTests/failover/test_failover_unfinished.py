@@ -1,4 +1,4 @@
-"""A node dies while a message is at some of the nodes that should have it, and not yet at all of them."""
+"""A node dies when a message has reached only some of the nodes that should have it."""
 
 import signal
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.alone
 
 
 def roles(nodes):
-    """A node, its backup, and the third one."""
+    """Returns the primary, its replica node and the third node."""
     owner, *others = nodes
     third, backup = sorted(others, key=lambda node: node.name in in_step(owner))
     return owner, backup, third
@@ -23,7 +23,7 @@ def roles(nodes):
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [3], indirect=True)
-def test_without_disks_the_publishers_node_keeps_what_the_backup_lacks(cluster, network, tmp_path):
+def test_without_disks_the_publishers_node_keeps_messages_that_the_replica_lacks(cluster, network, tmp_path):
     nodes = cluster_with_copies(cluster, tmp_path, False, network.hosts)
     owner, backup, third = roles(nodes)
     with Flow(owner, "away") as subscriber:
@@ -40,17 +40,17 @@ def test_without_disks_the_publishers_node_keeps_what_the_backup_lacks(cluster, 
 
 
 @pytest.mark.full
-def test_a_message_that_is_sent_again_is_not_for_sessions_whose_copies_have_it(cluster, tmp_path):
+def test_a_retransmitted_message_skips_sessions_whose_replicas_already_have_it(cluster, tmp_path):
     owner, backup, third = roles(cluster_with_copies(cluster, tmp_path, False, [None] * 3))
     with Flow(third, "far") as far:
         with routed(owner, backup, third):
             far.subscribe("kept/#", 2)
     with Flow(owner, "near") as near, Flow(owner, "publisher") as publisher:
         near.subscribe("kept/#", 2)
-        # The publisher's answer waits for this node.
+        # The publisher's acknowledgement waits for this node.
         third.pause()
         publisher.send(publish("kept/once", b"", 2, version=4))
-        # At QoS 2 it is delivered only when the backup has it.
+        # A QoS 2 message is delivered only once the replica node has it.
         near.packet()
         owner.kill()
         third.process.send_signal(signal.SIGCONT)
@@ -62,7 +62,7 @@ def test_a_message_that_is_sent_again_is_not_for_sessions_whose_copies_have_it(c
             assert [message.topic for message in subscriber.messages_until("kept/end")] == ["kept/once"]
 
 
-def test_a_session_from_a_copy_uses_no_identifier_that_the_dead_node_may_have_given(cluster, tmp_path):
+def test_an_adopted_session_uses_no_packet_identifier_that_the_dead_node_may_have_assigned(cluster, tmp_path):
     owner, backup = cluster_with_copies(cluster, tmp_path, False, [None] * 2)
 
     def next_identifier(node):
@@ -75,5 +75,5 @@ def test_a_session_from_a_copy_uses_no_identifier_that_the_dead_node_may_have_gi
 
     last = next_identifier(owner)
     owner.kill()
-    # So many messages may be in flight to a client.
+    # This many messages may be in flight to a client.
     assert next_identifier(backup) > last + 1000

@@ -1,4 +1,4 @@
-"""A node that was cut off has published the wills of clients that are still connected."""
+"""An isolated node has published the wills of clients that are still connected."""
 
 import contextlib
 

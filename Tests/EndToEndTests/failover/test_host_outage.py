@@ -37,7 +37,7 @@ def test_messages_survive_a_restart_of_the_node_that_acknowledged_them(cluster, 
     send(partner, "meter", range(10, 50))
     hosts.restart(partner, how, seed)
     send(partner, "meter", range(50, 90))
-    # A node that hands its adopted sessions to another one keeps remnants, which are merged with them later.
+    # A node that hands its adopted sessions to another one keeps residual queues, which are merged with them later.
     has_remnants = (role, how) == ("replica", "sigterm") and len(survivors) > 1
     expected = Merged(range(90), direct_from=50) if has_remnants else range(90)
     # One client reconnects during the outage, and the other after it.
@@ -80,7 +80,7 @@ def test_sessions_survive_a_drain_of_their_replica_node(cluster, network, tmp_pa
     assert command("drain", "--node", replica.name, folder=replica.control).returncode == 0
     replica.expect_exit()
     send(survivors[0], "after", range(10))
-    # The drained node's replica has remnants of the sessions, which are being merged with them.
+    # The drained node's replica has residual queues, which are being merged with the sessions.
     after = Merged(range(10), direct_from=0)
     for number, client in enumerate(clients):
         expect_queued(survivors[number % 2], client, survivors, before=range(10), after=after)
@@ -113,7 +113,7 @@ def test_restoring_an_older_backup_loses_nothing_that_the_replica_has(cluster, n
 
 @pytest.mark.full
 @pytest.mark.parametrize("network", [3 + REPLACEMENTS], indirect=True)
-def test_replaced_hosts_leave_no_stand_ins_descriptors_or_replica_folders(cluster, network, tmp_path):
+def test_test_replaced_hosts_leave_no_promoted_replicas_descriptors_or_replica_folders(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path, ["--shards", "1"])
     current, *permanent = nodes = hosts.start(3)
     clients = [f"meter{number}" for number in range(5)]

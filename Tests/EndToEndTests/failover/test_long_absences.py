@@ -130,7 +130,7 @@ def test_a_spare_with_an_old_date_is_not_taken_for_its_predecessor(site, absence
 
 @pytest.mark.parametrize("is_plugged", [False, full_only(True)])
 @pytest.mark.parametrize("failure", ["site", full_only("node")])
-def test_nothing_that_was_deleted_returns_with_a_node_after_a_month(site, failure, is_plugged):
+def test_deleted_state_does_not_return_with_a_node_after_a_month(site, failure, is_plugged):
     a, b = site.start()
     for box in (a, b):
         leave_session(box, f"tool-{box.name}", "command")

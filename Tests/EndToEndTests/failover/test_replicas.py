@@ -1,4 +1,4 @@
-"""Copies of a node's sessions at another node, its backup: what the two say of them, and what clients notice."""
+"""Replication of a node's sessions: what the primary and the replica node report, and what clients observe."""
 
 import signal
 
@@ -27,7 +27,7 @@ QUOTA_EXCEEDED = b"\x97"
 
 @pytest.fixture(params=["data", full_only("memory")])
 def pair(request, cluster, tmp_path):
-    """Two nodes that are each other's backup, and whether they have data directories."""
+    """Two nodes that replicate to each other, and whether they have data directories."""
     has_data = request.param == "data"
 
     def flags(name):
@@ -41,7 +41,7 @@ def pair(request, cluster, tmp_path):
     return first, second, has_data
 
 
-def test_two_nodes_have_copies_of_each_other_and_say_so(pair):
+def test_two_nodes_replicate_to_each_other_and_report_it(pair):
     first, second, has_data = pair
     keep_session(first)
 
@@ -55,7 +55,7 @@ def test_two_nodes_have_copies_of_each_other_and_say_so(pair):
     assert f"\n  replicated to  {second.name} in sync\n" in text
     text = command("status", "--node", second.name, folder=second.control).stdout
     assert f"\n  replicas held  {first.name} complete, sessions 1, " in text
-    # The memory from which a node without data is copied is no storage to its users.
+    # A node without a data directory replicates from an in-memory store, which it does not report as storage.
     assert ("storage" in status(first)) == has_data
     tags = by_name(second)[first.name]["tags"]
     assert (tags["replicas"], "storage" in tags) == ("1", has_data)
@@ -81,7 +81,7 @@ def test_messages_with_only_some_of_their_replicas_are_counted(cluster):
     assert (replicas["under_replicated"], replicas["unsafe"]) == (3, 0)
 
 
-def test_what_is_published_is_acknowledged_with_a_backup_and_soon_after_it_is_killed(pair):
+def test_publishes_are_acknowledged_with_a_replica_node_and_soon_after_it_is_killed(pair):
     first, second, _ = pair
     keep_session(first)
     with RawSession(first, "publisher") as publisher:
@@ -90,7 +90,7 @@ def test_what_is_published_is_acknowledged_with_a_backup_and_soon_after_it_is_ki
         assert status(first)["replicas"]["unsafe"] == 0
         start = first.log_length()
         second.kill()
-        # The socket's patience bounds how long each answer may take.
+        # The socket's timeout limits how long each acknowledgement may take.
         publish(publisher, 11)
         until(lambda: in_step(first) == [], "the node knows that it is alone")
         publish(publisher, 12)
@@ -104,7 +104,7 @@ def test_what_is_published_is_acknowledged_with_a_backup_and_soon_after_it_is_ki
 
 
 @pytest.mark.parametrize("what", ["wait", "reject"])
-def test_without_a_backup_nothing_that_must_be_kept_is_acknowledged(cluster, tmp_path, what):
+def test_without_a_replica_persistent_messages_are_not_acknowledged(cluster, tmp_path, what):
     flags = ["--replicas", "1", "--without-replica", what, "--data"]
     first = cluster.node("first", flags=[*flags, str(tmp_path / "first")])
     second = cluster.node("second", join=[first], flags=[*flags, str(tmp_path / "second")])
@@ -125,7 +125,7 @@ def test_without_a_backup_nothing_that_must_be_kept_is_acknowledged(cluster, tmp
             assert (kind, body[:3]) == (PUBACK, b"\x00\x02" + QUOTA_EXCEEDED)
         publisher.send(PINGREQ, b"")
         assert publisher.packet() == (PINGRESP, b"")
-        # What needs not be kept does not wait.
+        # A message that need not be stored is acknowledged at once.
         publisher.send(PUBLISH | 2, b"\x00\x05other\x00\x03\x00x")
         if what == "reject":
             assert publisher.packet()[1][:2] == b"\x00\x03"
@@ -138,18 +138,18 @@ def test_without_a_backup_nothing_that_must_be_kept_is_acknowledged(cluster, tmp
         assert publisher.packet() == (PUBACK, b"\x00\x04")
     assert status(first)["replicas"]["unsafe"] == 0
     second.kill()
-    # A stop does not wait for a backup.
+    # Stopping does not wait for a replica node.
     first.stop()
 
 
 @pytest.mark.full
-def test_a_node_that_wants_a_backup_and_has_none_serves_clients_and_any_node_says_so(cluster):
+def test_a_node_that_lacks_its_replica_serves_clients_and_every_node_reports_it(cluster):
     first = cluster.node(flags=["--replicas", "1"])
     keep_session(first)
     with RawSession(first, "publisher") as publisher:
         publish(publisher, 1)
     expect_messages(first, 1)
-    # One that has no copies itself keeps none for others.
+    # A node without replication hosts no replicas for other nodes.
     second = cluster.node(join=[first])
     wait_for_links(first, second)
     assert "replicas" not in status(second)
@@ -160,14 +160,14 @@ def test_a_node_that_wants_a_backup_and_has_none_serves_clients_and_any_node_say
     assert f"\n{first.name} has no in-sync replica; " in text
 
 
-def test_a_node_with_data_is_not_copied_to_one_without(cluster, tmp_path):
+def test_a_node_with_a_data_directory_does_not_replicate_to_one_without(cluster, tmp_path):
     first = cluster.node(flags=["--replicas", "1", "--data", str(tmp_path / "data")])
     second = cluster.node(join=[first], flags=["--replicas", "1"])
     wait_for_backup(second, first)
     assert status(first)["replicas"]["backups"] == []
 
 
-def test_a_node_with_data_has_a_backup_as_soon_as_there_is_a_second_one(cluster, tmp_path):
+def test_a_node_with_a_data_directory_replicates_as_soon_as_a_second_one_joins(cluster, tmp_path):
     first = cluster.node(flags=["--data", str(tmp_path / "first")])
     keep_session(first)
     with RawSession(first, "publisher") as publisher:
@@ -179,19 +179,19 @@ def test_a_node_with_data_has_a_backup_as_soon_as_there_is_a_second_one(cluster,
     wait_for_backup(first, second)
     first.kill()
     expect_messages(second, 1)
-    # It has stored nothing since it had a backup, and knows all the same that the copy was complete.
+    # The node has stored nothing since replication began, but still knows that its replica was complete.
     first.start()
     first.wait_for_log("another node has taken over sessions stored here")
 
 
-def test_nodes_with_data_have_no_copies_if_they_are_told_so(cluster, tmp_path):
+def test_replication_can_be_disabled_on_nodes_with_data_directories(cluster, tmp_path):
     first = cluster.node(flags=["--data", str(tmp_path / "first"), "--replicas", "0"])
     second = cluster.node(join=[first], flags=["--data", str(tmp_path / "second"), "--replicas", "0"])
     wait_for_links(first, second)
     assert "replicas" not in by_name(second)[first.name]["tags"]
 
 
-def test_without_data_the_publishers_node_counts_as_the_second_one(cluster):
+def test_without_data_directories_the_publishers_node_counts_as_the_second_copy(cluster):
     owner = cluster.node(flags=["--replicas", "1"])
     others = [cluster.node(join=[owner], flags=["--replicas", "1"]) for _ in range(2)]
     wait_for_links(owner, *others)
@@ -203,7 +203,7 @@ def test_without_data_the_publishers_node_counts_as_the_second_one(cluster):
         start = owner.log_length()
         backup.pause()
         publish(publisher, 1)
-        # The answer has not waited until the backup was given up.
+        # The acknowledgement did not wait for the replica node to time out.
         assert "no in-sync replica;" not in owner.log(start)
         owner.kill()
         backup.process.send_signal(signal.SIGCONT)

@@ -53,7 +53,7 @@ def wait_for_retirement(site):
 
 
 @pytest.mark.parametrize("reboots", [False, full_only(True)])
-def test_what_a_forgotten_node_has_accepted_since_reaches_the_cluster(site, reboots):
+def test_messages_that_a_forgotten_node_accepts_later_reach_the_cluster(site, reboots):
     a, b = site.boxes
     leave_session(b, "panel", "data")
     site.power_off(b)
@@ -77,7 +77,7 @@ def test_what_a_forgotten_node_has_accepted_since_reaches_the_cluster(site, rebo
 
 
 @pytest.mark.full
-def test_messages_that_it_has_delivered_are_not_repeated(site):
+def test_messages_that_a_forgotten_node_has_delivered_are_not_repeated(site):
     a, b = site.boxes
     site.power_off(b)
     site.boot(a)

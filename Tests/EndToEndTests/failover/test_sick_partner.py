@@ -1,4 +1,4 @@
-"""A standby that is alive but unwell does no more harm than a dead one."""
+"""A standby that is running but unhealthy does no more harm than a dead one."""
 
 import contextlib
 import errno
