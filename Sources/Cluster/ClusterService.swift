@@ -37,7 +37,7 @@ package final class ClusterService: Sendable {
         let hub: LinkHub
         let failover: FailoverCoordinator
         let requests: PeerRequests
-        /// Set once `makeLinks` has returned.
+        /// Set by `makeLinks`.
         var takeover: TakeoverShell?
         /// Nil without replicas.
         var backups: BackupShell?

@@ -7,7 +7,8 @@ package import NIOCore
 package protocol NodeLifecycleDelegate: Sendable {
     /// The node has to stop, so it skips the remaining steps of its startup.
     var isEnding: Bool { get }
-    /// The node's event loops no longer run, so no step may schedule anything. A simulated task can outlive its process.
+    /// The node's event loops no longer run, so no step may schedule anything. A simulated task can outlive its
+    /// process.
     var isTerminated: Bool { get }
 
     /// The node must stop.

@@ -1,6 +1,7 @@
 import Synchronization
 
-/// The recovery branches that only rare sequences of faults reach. The full test suite fails if its simulations miss one.
+/// The recovery branches that only rare sequences of faults reach. The full test suite fails if its simulations miss
+/// one.
 package enum RecoveryBranch: CaseIterable, Sendable {
     case claimRestartsAfterRollback
     case claimMissedAdoption

@@ -1,5 +1,5 @@
-/// The prefixes of the stored settings that belong to sessions, and that replicas therefore receive. All other settings,
-/// such as a node's identity, clock and members, are its own.
+/// The prefixes of the stored settings that belong to sessions, and that replicas therefore receive. All other
+/// settings, such as a node's identity, clock and members, are its own.
 package enum ReplicatedSettings {
     package static let linkPosition: String = "link/"
     package static let provisionalSession: String = "provisional/"

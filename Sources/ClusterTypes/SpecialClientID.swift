@@ -2,7 +2,8 @@
 package enum SpecialClientID {
     /// Begins the client IDs of bridges, and the filters that they use as markers.
     package static let bridgePrefix: String = "$bridge/"
-    /// An assigned client ID is the listener's prefix, one of these numbers (13 digits in base 36), a hyphen and a counter.
+    /// An assigned client ID is the listener's prefix, one of these numbers (13 digits in base 36), a hyphen and a
+    /// counter.
     package static let assignedPrefixes: ClosedRange<UInt64> = (1 << 63)...UInt64.max
 
     /// Whether the client ID has the form of those that nodes assign.

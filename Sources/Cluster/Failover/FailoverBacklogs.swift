@@ -11,13 +11,14 @@ import NIOCore
 ///
 /// Normally the member's promoted replica *inherits* the backlog (`FailoverCoordinator+standIns.swift`). Without proof
 /// of death, this node also keeps a copy. After the adoption that copy is *redundant*. It keeps growing, so that a
-/// member that was only partitioned receives its messages in order, but no acknowledgement depends on it.
+/// member that was only partitioned receives its messages in order, but it excludes the adopted sessions' share groups,
+/// and no acknowledgement depends on it.
 ///
 /// This type handles the backlogs that no promoted replica has received. They are *redirected*: the outbox routes a
 /// copy to all nodes, where only the member's former sessions accept it. Sessions drop duplicates by message identity,
 /// so a needless redirection is harmless. Messages for share groups (*shares*) are different, because only one member
-/// of a group may receive each. They are removed from the backlog and *reassigned*, and only when no promoted replica
-/// is expected to take them.
+/// of a group may receive each. Most were *reassigned* to other group members when their node was declared dead. Those
+/// that are still in the backlog follow once no promoted replica is expected to take them.
 ///
 /// `onHeartbeat` looks for these cases, once all links are in sync:
 ///
@@ -266,8 +267,8 @@ final class FailoverBacklogs {
 extension FailoverBacklogs: Sendable {}
 
 extension GonePeer {
-    /// Routes for the groups whose members arrived too late to be replicated. They name no members, so that those on any
-    /// other node are preferred.
+    /// Routes for the groups whose members arrived too late to be replicated. They name no members, so that those on
+    /// any other node are preferred.
     var unreplicatedShares: [TableChange] {
         self.routes.filter { $0.isShared && self.replicatedGroups?.contains($0.filter) == false }.map {
             TableChange(filter: $0.filter, interest: $0.interest)

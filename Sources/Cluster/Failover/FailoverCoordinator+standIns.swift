@@ -105,8 +105,8 @@ extension FailoverCoordinator {
         if isDone { self.observer?.sessionsMoved(from: owner) } else { self.turnToRival(of: known) }
     }
 
-    /// A promoted replica has handed over all sessions. The last changes of its table may not have arrived, and messages
-    /// for share groups must not wait for it.
+    /// A promoted replica has handed over all sessions. The last changes of its table may not have arrived, and
+    /// messages for share groups must not wait for it.
     private func finish(_ name: String, of owner: NodeID, wasLinked: Bool) {
         self.hub.collect(forGone: name)
         guard var sender = self.hub.gone[name]?.sender else { return }

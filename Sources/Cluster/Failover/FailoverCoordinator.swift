@@ -2,8 +2,9 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Follows the cluster's failovers on behalf of one node's links: connects them to promoted replicas, and tells the broker
-/// when sessions may have second copies. `FailoverCore` decides, and `Succession` promotes this node's own replicas.
+/// Follows the cluster's failovers on behalf of one node's links: connects them to promoted replicas, and tells the
+/// broker when sessions may have second copies. `FailoverCore` decides, and `Succession` promotes this node's own
+/// replicas.
 ///
 /// Owned by the link loop.
 final class FailoverCoordinator {
@@ -142,8 +143,8 @@ final class FailoverCoordinator {
         return self.hasSeveralCopies(peer.outgoing.owner?.name ?? peer.name) ? now + Self.standInPatience : nil
     }
 
-    /// The process may have ended long ago behind a partition, and its clients may be connected again. Their provisional
-    /// sessions must therefore be merged before any postponed will is released.
+    /// The process may have ended long ago behind a partition, and its clients may be connected again. Their
+    /// provisional sessions must therefore be merged before any postponed will is released.
     func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
         guard !self.isStandIn(node.name) else { return }
         if hasLeft { self.core.onLeft(node.name, now: self.hub.loop.now) }

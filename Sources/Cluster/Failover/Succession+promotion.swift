@@ -13,8 +13,8 @@ extension Succession {
     func open(_ owner: NodeID, isOwnerDead: Bool) {
         let opened = Opened(clients: self.keeper.clients(of: owner.name), isOwnerDead: isOwnerDead)
         self.opened[owner] = opened
-        // A primary that returns before the promotion has finished must keep its sessions, because nothing else has their
-        // routes. No batch is claimed until then, so the two copies are merged.
+        // A primary that returns before the promotion has finished must keep its sessions, because nothing else has
+        // their routes. No batch is claimed until then, so the two copies are merged.
         self.failover.core.opening[owner] = LinkHello.Successor(
             epoch: owner.epoch,
             batch: 0,
@@ -158,8 +158,8 @@ extension Succession {
         }
     }
 
-    /// Records a completed failover, and then deletes its replica. If a crash left neither, the primary could return with
-    /// sessions that have ended since.
+    /// Records a completed failover, and then deletes its replica. If a crash left neither, the primary could return
+    /// with sessions that have ended since.
     private func complete(_ standIn: StandIn) {
         let owner: NodeID = standIn.notice.owner
         self.announceEnd(of: standIn.notice.node, isDone: true)
@@ -177,7 +177,8 @@ extension Succession {
         self.hub.loop.assumeIsolated().scheduleTask(in: Self.recordTimeMax, delete)
     }
 
-    /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere now.
+    /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere
+    /// now.
     func salvage(_ owner: NodeID) {
         guard self.opened[owner] == nil else { return }
         RecoveryBranch.promotedReplicaSalvaged.mark()

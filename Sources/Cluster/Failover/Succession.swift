@@ -8,8 +8,8 @@ import Support
 ///
 /// When a primary fails, its clients' sessions survive in a replica (see `BackupSet`). The replica node *promotes* that
 /// replica by starting a second broker from it, within its own process, and is then its *host*. The *promoted replica*
-/// (`StandIn`) has a name, a boot epoch and a link port like any node, but takes no part in gossip and accepts no
-/// connections from clients. Ordinary migrations move its sessions away. The host *adopts* those that no client claims.
+/// (`StandIn`) has a name, a boot epoch and a link port like any node, but takes no part in gossip, and no client
+/// connects to it. Ordinary migrations move its sessions away. The host *adopts* those that no client claims.
 ///
 /// ```text
 /// peers                    promoted replica               host
@@ -318,7 +318,8 @@ final class Succession {
         self.decide()
         self.announceReplicas()
         for opened in self.opened.values { opened.standIn?.follow(self.view) }
-        // An empty replica can stay promoted for long, to forward an unreachable node's backlog. This host may fail meanwhile.
+        // An empty replica can stay promoted for long, to forward an unreachable node's backlog. This host may fail
+        // meanwhile.
         for (owner, opened) in self.opened where opened.giving != nil && !opened.isClosing {
             if opened.standIn?.sessionCount == 0 { self.failover.members.onAdopted(owner) }
         }

@@ -6,8 +6,8 @@ import Protocol
 /// Reads the retained messages of some buckets of the store, a few at a time.
 ///
 /// A peer inserts messages much faster in topic order, in memory and on disk, so buckets are read in groups by one pass
-/// over all topics. Groups are small enough for a transfer to progress over a link that keeps breaking, because the next
-/// request omits the completed buckets.
+/// over all topics. Groups are small enough for a transfer to progress over a link that keeps breaking, because the
+/// next request omits the completed buckets.
 final class BucketSource: RetainedSource {
     /// How many entries are read at a time.
     private static let entriesMax = 64

@@ -34,7 +34,8 @@ extension ClusterService {
     ///
     /// - Parameters:
     ///   - peers: the names of the nodes that should receive them. Those without a link get none.
-    ///   - timeout: after this, the sessions that are left stay here, unless sessions or pages of queues are still moving.
+    ///   - timeout: after this, the sessions that are left stay here, unless sessions or pages of queues are still
+    ///     moving.
     /// - Returns: how many were offered, and how many sessions are left.
     package func giveSessionsAway(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
         // Sessions that stay here may outlive this process both on its disk and in its replica.

@@ -3,8 +3,8 @@ import NIOCore
 
 /// Repeats steps that wait for something else to finish, a limited number at a time.
 ///
-/// An event loop reads its sockets only when no task is ready. If each step had its own timer, enough of them would always
-/// leave one ready, and the message that they all wait for would never be read.
+/// An event loop reads its sockets only when no task is ready. If each step had its own timer, enough of them would
+/// always leave one ready, and the message that they all wait for would never be read.
 ///
 /// The pause between two passes over all steps grows with the time that the newest step has been waiting.
 ///

@@ -1,8 +1,9 @@
 import DunlinClusterCore
 import NIOCore
 
-/// Keeps collecting messages for a promoted replica whose host was lost during the adoption, after its primary has restarted.
-/// The primary has discarded those sessions and the host's own replica lacks them, so no other lane has their filters.
+/// Keeps collecting messages for a promoted replica whose host was lost during the adoption, after its primary has
+/// restarted. The primary has discarded those sessions and the host's own replica lacks them, so no other lane has
+/// their filters.
 ///
 /// Owned by the link loop.
 struct InterruptedAdoptions {

@@ -290,7 +290,8 @@ final class OutboxCoordinator {
         if self.isDurable { self.queue.storage.whenStored(body) } else { body() }
     }
 
-    /// Calls `send`, usually at once, when this node's marker for a session that leaves `member` may follow its messages.
+    /// Calls `send`, usually at once, when this node's marker for a session that leaves `member` may follow its
+    /// messages.
     func whenMarkerMayFollow(to member: String, mayBeForMerge: Bool, _ send: @escaping () -> Void) {
         guard self.failover.broker?.delaysForMerges == true, let lane: OutboxLane = self.lane(to: member) else {
             return send()

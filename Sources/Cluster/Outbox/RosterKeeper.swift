@@ -7,8 +7,8 @@ import NIOCore
 /// Owned by the link loop.
 final class RosterKeeper {
     private static let settingName: String = "members"
-    /// A member whose sessions were recovered from a replica that may have lacked some is awaited for this long, and then
-    /// for as long as the outbox is smaller than `recoveredBytesMax`.
+    /// A member whose sessions were recovered from a replica that may have lacked some is awaited for this long, and
+    /// then for as long as the outbox is smaller than `recoveredBytesMax`.
     private static let recoveredPatience: TimeAmount = .hours(24)
     private static let recoveredBytesMax: Int = 64 << 20
     /// How long gossip may take to bring back a member that a peer is in contact with.
@@ -23,8 +23,8 @@ final class RosterKeeper {
     private var recoveredAt: [NodeID: NIODeadline] = [:]
     private var lastReport: OutboxReport?
     private var peersWithMessages: Set<String> = []
-    /// By peer, the released members that it does not report as absent. They may only have been unreachable from here, and
-    /// have received sessions since.
+    /// By peer, the released members that it does not report as absent. They may only have been unreachable from here,
+    /// and have received sessions since.
     private var doubted: [String: (members: Set<String>, until: NIODeadline)] = [:]
 
     init(_ failover: FailoverCoordinator, storage: OutboxStorage) {

@@ -42,8 +42,8 @@ final class RouteExchange {
         self.request()
     }
 
-    /// - Parameter register: given at startup, when any member may have just failed. Gossip may still list such a member
-    ///   as alive, or omit it because it is suspected.
+    /// - Parameter register: given at startup, when any member may have just failed. Gossip may still list such a
+    ///   member as alive, or omit it because it is suspected.
     func request(forAllIn register: MemberRegister? = nil) {
         let hub = self.hub
         let members = hub.peers.values.filter { !$0.name.isPromotedReplicaName }

@@ -204,8 +204,8 @@ package struct FailoverCore: Sendable {
         return names.map { AbsentMember(name: $0, ageSeconds: AbsentMember.unknownAge, hasLeft: true) }
     }
 
-    /// Whether stored histories are still needed. A member that has left receives no new messages, so the cluster can be
-    /// healthy without it, but it may return with old ones.
+    /// Whether stored histories are still needed. A member that has left receives no new messages, so the cluster can
+    /// be healthy without it, but it may return with old ones.
     package var retainsHistory: Bool { !self.absences.isEmpty }
 
     /// The member will not return with copies of sessions.

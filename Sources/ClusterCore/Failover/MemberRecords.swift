@@ -82,8 +82,8 @@ package struct MemberRecords: Codable, Hashable, Sendable {
 
     /// Records the failovers, and retires the replaced directories whose sessions were recovered.
     ///
-    /// - Parameter isEstablished: whether a member's new directory has been in use for long. Until then, the previous one
-    ///   may merely have failed to mount, and may return with messages that an old replica lacked.
+    /// - Parameter isEstablished: whether a member's new directory has been in use for long. Until then, the previous
+    ///   one may merely have failed to mount, and may return with messages that an old replica lacked.
     package mutating func update(from core: FailoverCore, isEstablished: (String) -> Bool) {
         for (name, record) in self.members {
             self.members[name]?.successor = core.successors[name]

@@ -3,8 +3,9 @@ package import NIOCore
 /// Decides when this node promotes a replica. `Succession` describes the whole failover.
 ///
 /// The replica of a primary that is proven dead is promoted at once, unless another node may have a newer one. A
-/// primary that is merely unreachable may still serve its clients behind a network partition. In both of these
-/// uncertain cases, the replica is promoted after a short wait, and its sessions are adopted provisionally.
+/// primary that is merely unreachable may still serve its clients behind a network partition. In these two uncertain
+/// cases, the replica is promoted after a short wait, or as soon as one of its clients connects, and its sessions are
+/// adopted provisionally.
 ///
 /// A value without I/O or clock.
 package struct SuccessionCore: Sendable {

@@ -17,7 +17,8 @@ package struct OffloadLimits: Sendable {
 
 /// Decides whether bytes are compressed as an independent segment or as part of the connection's stream.
 ///
-/// Segments can be compressed in parallel, but cannot refer to earlier messages. Only a busy connection makes that trade.
+/// Segments can be compressed in parallel, but cannot refer to earlier messages. Only a busy connection makes that
+/// trade.
 package struct SegmentPolicy: Sendable {
     package static let period: TimeAmount = .milliseconds(100)
 

@@ -4,7 +4,8 @@ package struct MemberAbsence: Hashable, Sendable {
     package enum Sessions: Sendable {
         /// Other nodes have them, or it had none.
         case recovered
-        /// A failover is running, was interrupted after they had moved, or has used a replica that may have lacked some.
+        /// A failover is running, was interrupted after they had moved, or has used a replica that may have lacked
+        /// some.
         case unconfirmed
         case missing
     }
@@ -58,7 +59,8 @@ extension MemberRegister {
 }
 
 extension NodeID {
-    /// A replica has the name of its primary, with a suffix if its promotion was interrupted and the member has returned.
+    /// A replica has the name of its primary, with a suffix if its promotion was interrupted and the member has
+    /// returned.
     func namesReplica(of process: NodeID) -> Bool {
         self == process || self.epoch == process.epoch && self.name.hasPrefix(process.name + "~")
     }

@@ -3,7 +3,7 @@ package import DunlinClusterTypes
 /// The replicated part of the member records: who belongs to the cluster, and who has left, been replaced or been
 /// forgotten.
 ///
-/// Gossip soon forgets a dead member, and a new node never learns of it. A repair can take months, however, and the
+/// Gossip remembers a dead member only for a limited time. A repair can take months, however, and the
 /// operator must be alerted for all that time, whichever nodes restart or join. Each node therefore stores this
 /// register, and sends it to its peers: all of it on each new link, and then its changes (`RegisterKeeper`).
 ///

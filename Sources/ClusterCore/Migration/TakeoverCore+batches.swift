@@ -11,7 +11,8 @@ extension TakeoverCore {
 
     /// Replaces `onMessage` and `onFenced` if this node has no session. The caller sends the answer.
     ///
-    /// - Returns: false, without any effect, if this node is involved. A separate query would make the shell copy the core.
+    /// - Returns: false, without any effect, if this node is involved. A separate query would make the shell copy the
+    ///   core.
     package mutating func takeUnrelatedClaim(_ claim: TakeoverMessage.Claim, from peer: NodeID) -> Bool {
         guard self.isUninvolved(with: claim.clientID) else { return false }
         self.endings.onAskedAgain(ClaimKey(newOwner: peer.name, number: claim.number))

@@ -42,8 +42,8 @@ package import NIOCore
 ///   client's new one.
 /// - A third node cannot send its marker. The migration continues without it (`StragglerTracker`).
 /// - The destination cancels, stalls or is declared dead. The source has kept the session and its incoming messages
-///   until `taken`, so it resumes the session. A replicated destination may have stored it, so the source first waits
-///   for that replica (`TakeoverCore+standIns.swift`).
+///   until `taken`, so it resumes the session. If a destination with replicas dies after `state`, the source first
+///   waits for the promoted replica, which may have the session (`TakeoverCore+standIns.swift`).
 /// - The source stalls. The destination sends `cancelled` and refuses the client.
 /// - The source is declared dead. The destination continues with the subscriptions and the messages that it has
 ///   received, unless the source's promoted replica supplies the whole session.

@@ -5,7 +5,8 @@ import DunlinClusterTypes
 /// Its messages are sent *directly* to their member, and *redirected* to the sessions that may have left that member.
 package struct SegmentProgress: Hashable, Sendable {
     package enum Direct: Hashable, Sendable {
-        /// Only the outbox has the messages. They are *late* unless their member has been linked since they were published.
+        /// Only the outbox has the messages. They are *late* unless their member has been linked since they were
+        /// published.
         case queued(isLate: Bool)
         /// A link has them too, up to this position of its outlet.
         case sent(through: UInt64)

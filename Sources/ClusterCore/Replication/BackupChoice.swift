@@ -3,8 +3,8 @@ package import NIOCore
 
 /// Chooses a node's replica nodes among the other members.
 ///
-/// The members of each zone are ranked by a hash of their names. A node prefers those with its own rank in other zones, and
-/// then the next ones in its own zone. Zones of equal size therefore give every node the same number of replicas.
+/// The members of each zone are ranked by a hash of their names. A node prefers those with its own rank in other zones,
+/// and then the next ones in its own zone. Zones of equal size therefore give every node the same number of replicas.
 package struct BackupChoice: Sendable {
     /// Another member, as the primary knows it.
     package struct Member: Hashable, Sendable {

@@ -37,8 +37,8 @@ package struct ReplicaSender: Sendable {
         package var idleMax = TimeAmount.seconds(1)
         /// The time between two pages that are compared.
         package var comparisonDistance = TimeAmount.seconds(1)
-        /// The time between the last page of one pass and the first of the next. Each page wakes several threads on both
-        /// nodes, and a small database has only a few.
+        /// The time between the last page of one pass and the first of the next. Each page wakes several threads on
+        /// both nodes, and a small database has only a few.
         package var comparisonPause: TimeAmount = .seconds(30)
 
         package init() {}

@@ -2,7 +2,8 @@ import DunlinClusterCore
 import LocalBroker
 import NIOCore
 
-/// Compresses a connection's bytes: as segments on all loops while it is busy, and otherwise as a stream on the link loop.
+/// Compresses a connection's bytes: as segments on all loops while it is busy, and otherwise as a stream on the link
+/// loop.
 ///
 /// Owned by the link loop.
 final class ParallelCompressor {

@@ -7,8 +7,15 @@ import Support
 
 /// If a member is alive but unreachable, another member relays the link to it until a direct connection succeeds.
 ///
-/// The relayed link keeps its sequence numbers and its end-to-end encryption. The peer therefore recognizes the
-/// messages that are retransmitted when the direct connection takes over.
+/// The relayed link keeps its stream, its sequence numbers and its end-to-end encryption. Switching between it and a
+/// direct link is therefore an ordinary reconnection, and duplicates nothing.
+///
+/// When a connection attempt fails or takes longer than `relayDelay`, this node tries up to three relays, one at a time
+/// (`RelayChoice`). The next attempt continues after the last relay tried, and a relay that fails is replaced at once.
+/// Direct attempts continue meanwhile, every 250 to 500 ms.
+///
+/// Relays also help to detect failures. If a peer's link closes and its port refuses connections, either the peer is
+/// dead or a firewall is rejecting them. The peer is proven dead only if no relay reaches it within `doubtMax`.
 extension OutgoingLink {
     /// A direct connection to the peer has failed.
     func onUnreached(_ ending: LinkConnector.Ending, _ reason: String) {

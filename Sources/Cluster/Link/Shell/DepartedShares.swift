@@ -2,8 +2,9 @@ import DunlinClusterCore
 
 /// The share groups with persistent members that one peer has withdrawn while some subscription table was out of date.
 ///
-/// The members may have migrated to a node whose new routes are not known yet. Each group therefore keeps a route without
-/// members to the peer, which forwards what it receives. The broker uses that route only if the group has no other.
+/// The members may have migrated to a node whose new routes are not known yet. Each group therefore keeps a route
+/// without members to the peer, which forwards what it receives. The broker uses that route only if the group has no
+/// other, and never for records that it has received from other nodes.
 struct DepartedShares {
     private static let countMax: Int = 10_000
 

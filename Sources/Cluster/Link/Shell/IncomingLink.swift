@@ -262,7 +262,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func onControl(_ body: ByteBuffer, from peer: LinkPeer) throws(LinkError) {
-        // Nobody waits for the acknowledgement of claims and their answers, so the next heartbeat's is soon enough.
+        // Nothing waits for the acknowledgement of claims and their responses, so the next heartbeat's is soon enough.
         if !RecordBatch(control: body).isClaimBatch { self.unacknowledged += 1 }
         switch try peer.receiver.onBatch(sequenced: 1) {
         case .take:

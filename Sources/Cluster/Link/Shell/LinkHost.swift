@@ -101,8 +101,8 @@ package protocol LinkHost: AnyObject {
     /// Stores retained messages that this node may lack. Subscribers do not get them.
     func applyRetained(_ batch: RecordBatch, from peer: String)
 
-    /// Calls `done` when the retained messages so far are in this node's own storage. It is not called if the write fails,
-    /// or if the node has no replicas.
+    /// Calls `done` when the retained messages so far are in this node's own storage. It is not called if the write
+    /// fails, or if the node has no replicas.
     ///
     /// - Parameter done: may be released on another thread, so it must not retain objects of the link loop.
     func whenWrittenLocally(_ done: @escaping () -> Void)

@@ -42,7 +42,7 @@ package final class LinkHub {
     var onConnected: () -> Void = {}
     /// Whether peers are sent *held* for messages that are here and not yet replicated.
     var tellsHeld = false
-    /// The peer that has links to the most other members, according to its latest hello. It is used only at startup.
+    /// The peer that has links to the most other members, according to its latest hello. It matters only at startup.
     var mostLinked = (peer: "", count: 0)
     /// Members whose messages are paused until `release`.
     private(set) var held: Set<String> = []
@@ -198,7 +198,7 @@ package final class LinkHub {
         stopped.succeed()
     }
 
-    /// Changes this node's boot epoch. It is called before other nodes know of the new one, so a link that was opened
+    /// Changes this node's boot epoch. It is called before other nodes learn of this process, so a link that was opened
     /// with the old epoch is refused and reopened.
     package func renumber(epoch: UInt64) {
         self.configuration.epoch = epoch

@@ -12,8 +12,8 @@ import Darwin
 
 /// Connects a node with the promoted replicas in its own process.
 ///
-/// No other process can reach a socket pair, so these links need no credentials. A failover therefore does not depend on
-/// keys, certificates, the date or a firewall.
+/// No other process can reach a socket pair, so these links need no credentials. A failover therefore does not depend
+/// on keys, certificates, the date or a firewall.
 final class LocalLinks: Sendable {
     private let hubs: Mutex<[String: NIOLoopBound<LinkHub>]> = Mutex([:])
 

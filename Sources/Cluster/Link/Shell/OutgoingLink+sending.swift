@@ -107,7 +107,8 @@ extension OutgoingLink {
     func drain() {
         guard self.isSending, let feed = self.feed else { return }
         do throws(LinkError) {
-            // Reading retained messages takes long. Doing so for each completed write would keep the loop from its sockets.
+            // Reading retained messages takes long. Doing so for each completed write would keep the loop from its
+            // sockets.
             let hasMore: Bool = try feed.fill(
                 from: &self.sender,
                 table: self.hub.ownTable,

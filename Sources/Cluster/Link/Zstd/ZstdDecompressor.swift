@@ -28,8 +28,8 @@ package final class ZstdDecompressor {
         ZSTD_freeDCtx(self.context)
     }
 
-    /// Decompresses `input` into `output` until the input is used up, a zstd frame ends, or about `outputBytesMax` bytes
-    /// were made.
+    /// Decompresses `input` into `output` until the input is used up, a zstd frame ends, or about `outputBytesMax`
+    /// bytes were made.
     ///
     /// - Returns: whether there may be more. Then call again when this output has been dealt with.
     package func decompress(

@@ -198,7 +198,8 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
-    /// An idle primary sends no batch to refuse, so it is told of a full disk. Its replica is deleted when it reconnects.
+    /// An idle primary sends no batch to refuse, so it is told of a full disk. Its replica is deleted when it
+    /// reconnects.
     func onHeartbeat() {
         guard self.room.shortage == .diskShort else { return }
         for kept in self.owners.values where kept.receiver.isWhole {
@@ -248,8 +249,8 @@ final class ReplicaKeeper: CopyLaneReceiver {
         self.owners[owner].flatMap { $0.backlog.lastConfirmed ?? $0.store.wholeHead?.position.batch } ?? 0
     }
 
-    /// Whether the complete replica may lack acknowledged changes: it was found at startup, it was being rebuilt, or its
-    /// primary has continued without it.
+    /// Whether the complete replica may lack acknowledged changes: it was found at startup, it was being rebuilt, or
+    /// its primary has continued without it.
     func isOld(_ owner: String) -> Bool {
         guard let kept: Kept = self.owners[owner], let head: CopyHead = kept.store.wholeHead else { return false }
         guard !head.isOld, kept.receiver.isWhole else { return true }

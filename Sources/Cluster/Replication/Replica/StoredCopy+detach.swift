@@ -10,8 +10,8 @@ import Foundation
 #endif
 
 extension StoredCopy {
-    /// Turns a replica that was promoted into the replica of a node that does not exist, so that it can be promoted again
-    /// alongside its primary. It may hold the only copy of messages that it accepted. The storage must be closed.
+    /// Turns a replica that was promoted into the replica of a node that does not exist, so that it can be promoted
+    /// again alongside its primary. It may hold the only copy of messages that it accepted. The storage must be closed.
     ///
     /// - Parameters:
     ///   - root: the folder of all replicas; nil if they are in memory.

@@ -55,7 +55,8 @@ extension TakeoverCore {
 
     /// The epoch of a newer claim that bypassed the peer and crossed the peer's claim.
     ///
-    /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be closed.
+    /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be
+    /// closed.
     func bypassingEpoch(superseding claim: TakeoverMessage.Claim, from peer: String) -> UInt64? {
         guard !claim.isTransfer, let epoch = self.late.epoch(of: claim.clientID, bypassing: peer) else { return nil }
         return (epoch, self.name) > (claim.epoch, peer) ? epoch : nil

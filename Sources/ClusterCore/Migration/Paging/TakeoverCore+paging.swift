@@ -130,7 +130,7 @@ extension TakeoverCore {
 extension TakeoverMessage.Claim {
     /// Whether the client has given up on the connection for which its queue is being paged, and wants that queue here.
     ///
-    /// Such a claim is refused at once, so that the client soon tries the source, which serves it without a transfer. If it
-    /// waited at each node, the queue would follow it from one to the next.
+    /// Such a claim is refused at once, so that the client soon tries the source, which serves it without a transfer.
+    /// If it waited at each node, the queue would follow it from one to the next.
     func isRetry(of paged: TakeoverMessage.Claim) -> Bool { !paged.isTransfer && !self.isTransfer && !self.discards }
 }
