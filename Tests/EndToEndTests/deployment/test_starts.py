@@ -1,4 +1,4 @@
-"""A node that is to stop before it has started."""
+"""A node receives a stop signal during startup."""
 
 import errno
 import os
@@ -13,7 +13,7 @@ from support.power import STALLED, SYNC_DELAY, Disk
 
 
 class Starting:
-    """A node that waits for something in its start."""
+    """A node whose startup is blocked on reading its configuration."""
 
     def __init__(self, tmp_path, prefix=()):
         self.node = Node(tmp_path, "waiting", prefix=prefix)
@@ -21,7 +21,7 @@ class Starting:
         os.mkfifo(self.path)
         command = [*self.node.command(), "--config", str(self.path)]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=ENVIRONMENT)
-        # It reads now, and comes to no end.
+        # The node is now reading, and never reaches the end of the file.
         self._writer = until(self._open, "the node reads its configuration")
 
     def _open(self):
@@ -41,14 +41,14 @@ class Starting:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_ends_a_start(tmp_path, number):
+def test_a_signal_stops_a_starting_node(tmp_path, number):
     with Starting(tmp_path) as starting:
         starting.process.send_signal(number)
         output, _ = starting.process.communicate(timeout=PATIENCE)
         assert (starting.process.returncode, output) == (0, b"")
 
 
-def test_a_signal_ends_the_start_of_the_first_process_of_a_container(tmp_path):
+def test_a_signal_stops_a_starting_node_that_is_pid_1_of_a_container(tmp_path):
     require(os.geteuid() == 0, "namespaces of processes need root")
     with Starting(tmp_path, prefix=["unshare", "--pid", "--fork", "--mount-proc"]) as starting:
         outer = starting.process.pid
@@ -62,7 +62,7 @@ def test_a_signal_ends_the_start_of_the_first_process_of_a_container(tmp_path):
                 os.kill(int(inner), signal.SIGKILL)
 
 
-def test_a_signal_ends_a_start_that_waits_for_the_disk(tmp_path):
+def test_a_signal_stops_a_starting_node_that_waits_for_the_disk(tmp_path):
     disk = Disk(tmp_path / "power")
     disk.set(SYNC_DELAY, STALLED)
     node = Node(tmp_path, "waiting", flags=["--data", disk.data])

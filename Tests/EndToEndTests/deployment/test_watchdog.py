@@ -50,7 +50,7 @@ def suspended(thread):
         ptrace(PTRACE_DETACH, thread, None, None)
 
 
-def test_any_event_loop_that_hangs_stops_the_feeding(cluster, manager):
+def test_a_hang_of_any_event_loop_stops_the_watchdog_notifications(cluster, manager):
     def is_starved():
         return not (select.select([manager], [], [], TIMEOUT)[0] and manager.recv(100))
 
@@ -67,7 +67,7 @@ def test_any_event_loop_that_hangs_stops_the_feeding(cluster, manager):
     assert node.terminate() == 0
 
 
-def test_a_hung_disk_does_not_stop_the_feeding_during_or_after_the_start(cluster, tmp_path, manager):
+def test_a_hung_disk_does_not_stop_watchdog_notifications_during_or_after_startup(cluster, tmp_path, manager):
     disk = Disk(tmp_path / "power")
     disk.set(SYNC_DELAY, STALLED)
     with ThreadPoolExecutor(1) as pool:

@@ -41,7 +41,7 @@ def accepts(host, port):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_addresses(tmp_path, lines, expected):
+def test_a_listener_accepts_connections_on_the_expected_addresses(tmp_path, lines, expected):
     require(has_ipv6(), "the loopback interface has no IPv6 address")
     site = Installation(tmp_path, False)
     try:
@@ -68,7 +68,7 @@ def test_the_check_tries_every_address_of_a_name():
         ("{ip-version: 6}, {bind: '::1'}", "are both 1883"),
     ],
 )
-def test_a_contradiction_is_named(tmp_path, listeners, words):
+def test_contradictory_listener_settings_are_reported(tmp_path, listeners, words):
     (tmp_path / "n.yaml").write_text(f"listeners: [{listeners}]")
     done = run(BINARY, "config", "--config", tmp_path / "n.yaml")
     assert done.returncode == 64 and words in done.stderr

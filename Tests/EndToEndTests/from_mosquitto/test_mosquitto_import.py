@@ -250,7 +250,7 @@ def test_an_import_is_durable_when_the_command_exits(cluster, tmp_path, survivor
 
 
 @pytest.mark.parametrize("version", sorted(path.stem for path in SAMPLES.glob("*.db")))
-def test_samples_of_other_mosquitto_versions(pair, version):
+def test_databases_of_other_mosquitto_versions_are_imported(pair, version):
     result = report(pair[0], "import", SAMPLES / f"{version}.db")
     assert (counts(result), result["notes"]) == (Scenario.COUNTS, [])
     Scenario(version).verify(pair[0])
@@ -340,7 +340,7 @@ def test_imported_subscriptions_receive_messages_from_the_other_node(pair, tmp_p
     assert resume(pair[0], name) == [*numbered(f"{name}/queue", 3), later]
 
 
-def test_a_session_larger_than_one_upload_part(pair, tmp_path, name, seed):
+def test_a_session_larger_than_one_upload_part_is_imported(pair, tmp_path, name, seed):
     generator = random.Random(seed)
     messages = [Message(name, generator.randbytes(size)) for size in [800_000, *[30_000] * 25]]
     with mosquitto(tmp_path) as broker:
@@ -392,7 +392,7 @@ def test_users_of_a_password_file_resume_their_sessions(cluster, tmp_path):
     assert resume(node, "of-alice", user="alice") == numbered("orders", 3)
 
 
-def test_anonymous_sessions_that_are_saved_after_one_with_a_user(pair, tmp_path, name):
+def test_anonymous_sessions_saved_after_one_with_a_user_stay_anonymous(pair, tmp_path, name):
     """mosquitto 1.6.15 and 2.0.11 give such sessions the previous user name, in every other one followed by garbage."""
     clients = {f"{name}-{number}": user for number, user in enumerate([USER, None, None, None, "bob", None])}
     with mosquitto(tmp_path) as broker:

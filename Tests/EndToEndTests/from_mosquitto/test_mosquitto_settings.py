@@ -1,4 +1,4 @@
-"""What is translated behaves as in mosquitto: each test runs against both, from the same mosquitto.conf."""
+"""Translated settings behave as in mosquitto. Each test runs against both brokers, with the same mosquitto.conf."""
 
 import signal
 import ssl
@@ -11,7 +11,7 @@ from support.dunlin import until
 from support.installation import HOST, MOSQUITTO, Installation, run, succeed
 from support.wire import CONNACK, PUBLISH, SUBACK, Raw, connect, publish, subscribe, u16, u32
 
-# For options that Debian's mosquitto does not have yet, and for what it does not tell.
+# For options that Debian's mosquitto does not have yet, and for behavior that it does not report.
 node_only = pytest.mark.parametrize("site", ["node"], indirect=True)
 
 
@@ -30,7 +30,7 @@ def tls(tmp_path):
 
 
 def certificate(folder, name, subject=None):
-    """Makes one as the usual guides do, without extensions, and returns the flags of its client."""
+    """Creates a client certificate without extensions, as common guides do, and returns the client's flags."""
     key, request, path = (folder / f"{name}.{ending}" for ending in ("key", "csr", "pem"))
     new = ["-newkey", f"ec:{folder}/curve.pem", "-nodes", "-keyout", key, "-utf8", "-subj", subject or f"/CN={name}"]
     succeed("openssl", "req", *new, "-out", request)
@@ -51,7 +51,7 @@ def revoke(site, *names):
 
 
 def answer(site, *arguments, **options):
-    """The reason code of CONNACK, and what follows it."""
+    """The CONNACK's reason code, and the bytes after it."""
     with Raw(site.address) as client:
         client.send(connect(*arguments, **{"keep_alive": 10, **options}))
         kind, body = client.packet()
@@ -66,7 +66,7 @@ def retained(site, **who):
 
 
 def go_away(site, topic_filter, *flags, **who):
-    """Leaves a session, and returns what comes back to it."""
+    """Leaves an offline session, and returns a function that resumes it."""
     arguments = (topic_filter, "-c", "-i", "away", *flags)
     with site.subscribe(*arguments, "-E", **who) as reader:
         reader.finish()
@@ -74,7 +74,7 @@ def go_away(site, topic_filter, *flags, **who):
 
 
 @pytest.mark.parametrize("kind", ["sha512", "sha512-pbkdf2"])
-def test_password_file(site, kind):
+def test_password_file_admits_only_users_with_the_right_password(site, kind):
     site.serve(site.listener(), site.passwords("anna", kind=kind))
     assert site.publish("a", user="anna")
     assert not site.publish("a", "-u", "anna", "-P", "other")
@@ -82,7 +82,7 @@ def test_password_file(site, kind):
     assert not site.publish("a")
 
 
-def test_per_listener_settings(site):
+def test_per_listener_settings_gives_each_listener_its_own_authentication(site):
     second = [site.listener(1), site.passwords("anna")]
     site.serve("per_listener_settings true", site.listener(), "allow_anonymous true", *second)
     assert site.publish("a")
@@ -90,7 +90,7 @@ def test_per_listener_settings(site):
     assert site.publish("a", listener=1, user="anna")
 
 
-def test_port_and_bind_address(site):
+def test_port_and_bind_address_set_the_default_listener(site):
     site.serve(f"port {site.ports[0]}", f"bind_address {HOST}", "allow_anonymous true")
     assert site.publish("a")
     with pytest.raises(ConnectionRefusedError):
@@ -99,7 +99,7 @@ def test_port_and_bind_address(site):
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.matrix(every=3)
-def test_a_subscription_brings_what_the_rules_allow_of_it(site, qos):
+def test_a_subscription_delivers_only_the_topics_that_the_acl_allows(site, qos):
     rules = site.rules("topic read plant/#", "topic deny plant/safe/#", "user anna", "topic #")
     site.open(site.passwords("anna"), rules)
     for topic in ["office/old", "plant/safe/old", "plant/old"]:
@@ -110,7 +110,7 @@ def test_a_subscription_brings_what_the_rules_allow_of_it(site, qos):
         assert reader.topics("plant/end") == ["plant/old", "plant/new"]
 
 
-def test_queued_messages_are_judged_by_the_rules_of_now(site):
+def test_queued_messages_are_authorized_by_the_current_acl(site):
     storage = ["persistence true", f"persistence_location {site.folder}/"]
     site.open(*storage, site.rules("topic #"))
     come_back = go_away(site, "#")
@@ -124,7 +124,7 @@ def test_queued_messages_are_judged_by_the_rules_of_now(site):
 
 @pytest.mark.parametrize(("lines", "left"), [([], ["a", "b"]), (["check_retain_source true"], ["b"])])
 @pytest.mark.matrix(every=3)
-def test_check_retain_source(site, lines, left):
+def test_check_retain_source_decides_whether_a_revoked_publishers_retained_messages_are_sent(site, lines, left):
     storage = ["persistence true", f"persistence_location {site.folder}/"]
     site.open(*lines, *storage, site.passwords("anna"), site.rules("topic #", "user anna", "topic #"))
     assert all(site.publish(topic, "-r", user="anna") for topic in "ab")
@@ -134,32 +134,32 @@ def test_check_retain_source(site, lines, left):
     assert retained(site) == left
 
 
-def test_mount_point(site):
+def test_mount_point_confines_a_listener_to_a_topic_prefix(site):
     site.open(site.listener(1), "mount_point hall/")
     assert site.publish("hall/old", "-r")
     with site.subscribe("#") as outer:
         with site.subscribe("#", "--will-topic", "will", listener=1) as inner:
             assert site.publish("other") and site.publish("a", listener=1) and site.publish("hall/end")
-            # That one release forgets to take the mount point off.
+            # mosquitto 2.0.11 fails to remove the mount point.
             left = "hall/" if site.is_mosquitto and "version 2.0.11" in run(MOSQUITTO, "-h").stdout else ""
             assert inner.topics(f"{left}end") == [f"{left}old", f"{left}a"]
         assert outer.topics("hall/will") == ["hall/old", "other", "hall/a", "hall/end"]
 
 
-def test_a_unix_socket(site):
+def test_a_listener_can_be_a_unix_socket(site):
     site.open(f"listener 0 {site.folder}/s")
     succeed("mosquitto_pub", "--unix", site.folder / "s", "-t", "a", "-m", "x", "-r", "-q", 1)
     assert retained(site) == ["a"]
 
 
-def test_websockets(site):
+def test_a_websockets_listener_accepts_clients(site):
     site.open(f"listener {site.ports[1]}", "protocol websockets", "socket_domain ipv4")
     with site.subscribe("#") as reader:
         paho.mqtt.publish.single("end", qos=1, hostname=HOST, port=site.ports[1], transport="websockets")
         assert reader.topics("end") == []
 
 
-def test_max_qos(site):
+def test_max_qos_limits_subscriptions_messages_and_wills(site):
     site.open("max_qos 1")
     with site.subscribe("#", "-q", 2) as reader:
         assert reader.granted == 1
@@ -168,34 +168,34 @@ def test_max_qos(site):
     assert not site.publish("a", "-V", 5, "--will-topic", "w", "--will-qos", 2)
 
 
-def test_retain_available(site):
+def test_retain_available_false_refuses_retained_messages_and_wills(site):
     site.open("retain_available false")
     assert not site.publish("a", "-r")
     assert not site.publish("a", "-V", 5, "--will-topic", "w", "--will-payload", "x", "--will-retain")
     assert retained(site) == []
 
 
-def test_max_connections(site):
+def test_max_connections_limits_only_its_own_listener(site):
     site.open("max_connections 1", site.listener(1))
     with site.subscribe("#"):
         assert not site.publish("a")
         assert site.publish("a", listener=1)
 
 
-def test_allow_zero_length_clientid(site):
+def test_allow_zero_length_clientid_false_refuses_empty_client_ids(site):
     site.open("allow_zero_length_clientid false")
     assert answer(site, "", version=4)[0] == 2
     assert not site.publish("a", "-V", 5)
     assert site.publish("a", "-i", "named")
 
 
-def test_auto_id_prefix(site):
+def test_auto_id_prefix_begins_assigned_client_ids(site):
     site.open("auto_id_prefix guest-")
     with site.subscribe("#", "-V", 5) as reader:
         assert any(line.startswith("Client guest-") for line in reader.said)
 
 
-def test_use_username_as_clientid(site):
+def test_use_username_as_clientid_replaces_the_client_id(site):
     site.open("use_username_as_clientid true", site.passwords("anna"), site.rules("pattern %c/#", "pattern end"))
     assert not site.publish("a")
     for topic in ["anna/a", "other/a"]:
@@ -204,7 +204,7 @@ def test_use_username_as_clientid(site):
         assert reader.topics("anna/a") == []
 
 
-def test_limits_that_connack_tells(site):
+def test_limits_are_announced_in_connack_and_enforced(site):
     site.open("max_keepalive 30", "max_inflight_messages 7", "max_topic_alias 3", "max_packet_size 500")
     code, told = answer(site, "a", keep_alive=60)
     assert code == 0
@@ -214,7 +214,7 @@ def test_limits_that_connack_tells(site):
     assert not site.publish("a", "-k", 30, text="x" * 600)
 
 
-def test_message_size_limit(site):
+def test_message_size_limit_drops_larger_payloads(site):
     site.open("message_size_limit 100")
     for size in (100, 2000):
         site.publish(f"{size}", "-r", text="x" * size)
@@ -230,18 +230,18 @@ def test_without_a_limit_large_messages_pass(site):
 
 @pytest.mark.parametrize("line", ["max_queued_messages 2", "max_queued_bytes 5000"])
 @pytest.mark.matrix(every=3)
-def test_limits_of_queues(site, line):
+def test_queue_limits_drop_excess_messages(site, line):
     site.open(line)
     come_back = go_away(site, "#")
     assert all(site.publish(topic, text="x" * 2000) for topic in "abcdef")
     with come_back() as reader:
         assert reader.topics("b") == ["a"]
         assert site.publish("end")
-        # mosquitto also takes the message that goes beyond a limit of bytes.
+        # mosquitto also queues the message that crosses the byte limit.
         assert reader.topics("end") in (["a", "b"], ["a", "b", "c"])
 
 
-def test_queue_qos0_messages(site):
+def test_queue_qos0_messages_queues_them_for_offline_clients(site):
     site.open("queue_qos0_messages true")
     come_back = go_away(site, "#")
     # A QoS 0 message is queued only once the broker has read the DISCONNECT, which mosquitto_sub does not wait for.
@@ -258,7 +258,7 @@ def test_queue_qos0_messages(site):
 
 
 @pytest.mark.matrix(every=2)
-def test_sys_interval(site):
+def test_sys_interval_sets_how_often_sys_topics_are_updated(site):
     site.open("sys_interval 1")
     with Raw(site.address) as client:
         client.connect("a", keep_alive=60)
@@ -285,7 +285,7 @@ def test_the_log_file_is_opened_again_on_sighup(site):
     until(lambda: site.publish("a") and log.exists() and log.read_text(), "the log goes on in a new file")
 
 
-def test_tls_version(site, tls):
+def test_a_listener_with_tls_version_accepts_clients(site, tls):
     site.open(*tls, "tls_version tlsv1.3")
     assert site.publish("a", "--cafile", site.folder / "ca.pem")
     context = ssl.create_default_context(cafile=site.folder / "ca.pem")
@@ -302,7 +302,7 @@ def test_tls_version(site, tls):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_user_names_from_certificates(site, tls, line, user):
+def test_user_names_are_taken_from_certificates(site, tls, line, user):
     flags = certificate(site.folder, "press", "/C=DE/O=Müller, Inc./CN=press 1/emailAddress=a@example.org")
     site.serve(site.listener(), *tls, "require_certificate true", line, site.rules(f"user {user}", "topic a"))
     assert site.publish("a", "-V", 5, *flags)
@@ -310,7 +310,7 @@ def test_user_names_from_certificates(site, tls, line, user):
     assert not site.publish("a", *flags[:2])
 
 
-def test_crlfile(site, tls):
+def test_crlfile_refuses_revoked_certificates(site, tls):
     good, stolen = (certificate(site.folder, name) for name in ("good", "stolen"))
     site.open(*tls, "require_certificate true", revoke(site, "stolen"))
     assert site.publish("a", *good)
@@ -334,25 +334,25 @@ def test_a_client_is_disconnected_when_its_certificate_is_revoked(site, tls):
 
 
 @node_only
-def test_accept_protocol_versions(site):
+def test_accept_protocol_versions_refuses_other_versions(site):
     site.open("accept_protocol_versions 4")
     assert [answer(site, "a", version=version)[0] for version in (3, 4, 5)] == [1, 0, 0x84]
 
 
 @node_only
-def test_max_keepalive_holds_for_mqtt_3(site):
+def test_max_keepalive_applies_to_mqtt_3(site):
     site.open("max_keepalive 30")
     assert [answer(site, "a", version=4, keep_alive=seconds)[0] for seconds in (0, 30, 31)] == [2, 0, 2]
 
 
 @node_only
-def test_persistent_client_expiration(site):
+def test_persistent_client_expiration_caps_the_session_expiry(site):
     site.open("persistent_client_expiration 2w")
     assert b"\x11" + u32(14 * 86400) in answer(site, "a", props=b"\x11" + u32(0xFFFFFFFF))[1]
 
 
 @pytest.mark.matrix(every=2)
-def test_a_plant_with_tls_two_listeners_twenty_users_and_rules(site, tls):
+def test_a_complete_configuration_with_tls_two_listeners_users_and_an_acl_works(site, tls):
     users = [f"press{number}" for number in range(19)]
     site.passwords(*users[:9], kind="sha512")
     rules = site.rules("user hmi", "topic read plant/#", "pattern write plant/%u/#", "pattern write office/%u")

@@ -1,4 +1,4 @@
-"""`node config --from`: what it writes, and what it says of the rest."""
+"""`node config --from`: the settings that it writes, and how it reports options that it cannot translate."""
 
 import re
 from pathlib import Path
@@ -10,7 +10,7 @@ from support.installation import run, succeed
 
 EXAMPLE = Path("/usr/share/doc/mosquitto/examples/mosquitto.conf")
 OPEN = "listener 1883\nallow_anonymous true\n"
-# For the options of the example that have no value there. All others take a path or a name.
+# Values for the options that have none in the example. All other options take a path or a name.
 VALUES = {
     "listener": "1884",
     "bind_interface": "lo",
@@ -23,7 +23,7 @@ VALUES = {
 
 @pytest.fixture
 def translate(tmp_path):
-    """Gives the YAML, and the settings that a node takes from it."""
+    """Returns the YAML, and the settings that a node reads from it."""
 
     def translate(text, encoding="utf-8"):
         (tmp_path / "mosquitto.conf").write_bytes(text.encode(encoding))
@@ -91,13 +91,13 @@ def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
     ],
 )
 @pytest.mark.matrix(every=5)
-def test_values(translate, lines, key, value):
+def test_option_values_are_translated(translate, lines, key, value):
     assert translate(OPEN + lines)[1][key] == value
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.matrix(every=2)
-def test_a_file_from_windows(translate, encoding):
+def test_a_file_with_windows_line_endings_and_encoding_is_translated(translate, encoding):
     assert translate(OPEN.replace("\n", "\r\n"), encoding) == translate(OPEN)
 
 
@@ -135,7 +135,7 @@ def test_secrets_of_disabled_bridges_and_plugins_are_not_copied(translate):
     assert "hunter2" not in yaml
 
 
-def test_the_files_that_it_names_are_judged_too(translate, tmp_path):
+def test_the_files_that_a_configuration_names_are_validated_too(translate, tmp_path):
     (tmp_path / "p").write_text("anna:$argon2id$v=19$m=47104,t=1,p=1$c2FsdA$aGFzaA\n")
     (tmp_path / "acl").write_text("topic a\ntopic read a/#/b\n")
     yaml, _ = translate(f"{OPEN}password_file {tmp_path}/p\nacl_file {tmp_path}/acl\ncertfile {tmp_path}/gone")
@@ -151,7 +151,7 @@ def test_the_files_that_it_names_are_judged_too(translate, tmp_path):
         ("anna:$7$1$a$b", "contains no mosquitto options"),
     ],
 )
-def test_what_cannot_be_read_whole_is_not_translated(tmp_path, text, words):
+def test_a_configuration_that_cannot_be_read_completely_is_not_translated(tmp_path, text, words):
     (tmp_path / "m.conf").write_text(text)
     done = run(BINARY, "config", "--from", tmp_path / "m.conf")
     assert (done.returncode, done.stdout) == (1, "") and words in done.stderr

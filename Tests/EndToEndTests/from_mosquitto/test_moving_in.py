@@ -41,7 +41,7 @@ def write_sample(executable, version):
 
 
 @pytest.mark.parametrize("version", ["1.4.15", "1.5.8"])
-def test_formats_3_and_4(cluster, version):
+def test_database_formats_3_and_4_are_imported(cluster, version):
     node = cluster.node()
     data = (SAMPLES / "old" / f"{version}.db").read_bytes()
     assert "the file ends within a chunk" in run(node, "import", "-", stdin=data[:-1])[2]
@@ -53,7 +53,7 @@ def test_formats_3_and_4(cluster, version):
     assert retained(node, "#", 1) == [Message("state", b"\x00\xff", 1, True)]
 
 
-def test_an_import_replaces_what_no_client_has_used_since_the_rehearsal(cluster, tmp_path):
+def test_an_import_replaces_sessions_that_no_client_has_used_since_the_trial_import(cluster, tmp_path):
     node = cluster.node(flags=["--data", str(tmp_path / "data"), "--queue-memory", "4K"])
     messages = numbered("orders", 400)
     with mosquitto(tmp_path) as broker:

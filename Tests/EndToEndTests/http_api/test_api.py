@@ -25,7 +25,7 @@ def three(shared_cluster):
     return nodes
 
 
-def test_answers_are_as_the_document_says(three):
+def test_responses_match_the_openapi_document(three):
     asked = {"id": "known", "publish": "known/1", "topic": "known/1"}
     with Client(three[1], client_id="known") as client:
         client.subscribe("known/#", qos=1)
@@ -50,7 +50,7 @@ def test_answers_are_as_the_document_says(three):
     validate_response("GET", "/clients", status, problem)
 
 
-def test_clients_of_all_nodes_come_page_by_page(three):
+def test_clients_of_all_nodes_are_listed_page_by_page(three):
     prefix = unique("page")
     clients = [Client(three[number % 3], client_id=f"{prefix}-{number}") for number in range(10)]
     try:
@@ -68,7 +68,7 @@ def test_clients_of_all_nodes_come_page_by_page(three):
             client.close()
 
 
-def test_one_client_is_found_from_each_node_whatever_it_is_called(three):
+def test_any_node_finds_a_client_whatever_characters_its_id_has(three):
     name = unique('<img src=x onerror=alert(1)> "a" & b/ü')
     with Client(three[2], client_id=name):
         for node in three:
@@ -78,7 +78,7 @@ def test_one_client_is_found_from_each_node_whatever_it_is_called(three):
     assert status == 404 and "nobody" in problem["detail"]
 
 
-def test_settings_say_where_they_are_from(three):
+def test_settings_report_their_sources(three):
     for node in three:
         answer = found(three[0], "settings", node=node.name)
         settings = {item.pop("setting"): item for item in answer["settings"]}
@@ -99,7 +99,7 @@ def test_wrong_parameters_are_named(three):
     assert get(three[0], "status", node="n9")[0] == 404
 
 
-def test_the_status_of_an_error_is_in_a_header_only_for_who_asks_so(three):
+def test_an_error_status_moves_to_a_header_only_on_request(three):
     status, problem = get(three[0], "client", id="nobody")
     assert status == 404
     headers = {"Dunlin-Status": "header"}
@@ -127,7 +127,7 @@ def test_a_node_that_hangs_is_named_and_does_not_hold_up_the_others(cluster):
     until(lambda: len(found(nodes[0], "nodes")["items"]) == 3, "it is back")
 
 
-def test_the_right_to_read_metrics_does_not_open_the_api(cluster, tmp_path):
+def test_the_metrics_permission_does_not_grant_api_access(cluster, tmp_path):
     (tmp_path / "tokens").write_text(f"metrics {TOKEN}\nview {TOKEN[::-1]}\n")
     flags = ["--console-token-file", str(tmp_path / "tokens"), "--console-anonymous", "nobody"]
     node = cluster.node(ports=FREE, flags=flags)

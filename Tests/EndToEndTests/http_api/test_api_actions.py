@@ -1,4 +1,4 @@
-"""What scripts do about clients, messages and nodes by HTTP, and who may."""
+"""HTTP API actions on clients, messages and nodes, and the permissions that they need."""
 
 import http.client
 import json
@@ -10,13 +10,13 @@ from support.api import around, do, found, get, token_of
 from support.console import FREE, TOKEN, ask
 from support.dunlin import BINARY, PATIENCE, Client, Tool, unique, until
 
-# What CONNACK says.
+# A CONNACK reason code.
 BANNED = 0x8A
 
 
 @pytest.fixture(scope="module")
 def pair(shared_cluster, tmp_path_factory):
-    """Two nodes that take orders from each other."""
+    """Two nodes that accept commands from each other."""
     keys = tmp_path_factory.mktemp("keys") / "keys"
     keys.write_text(subprocess.run([BINARY, "key", "generate"], check=True, capture_output=True, text=True).stdout)
     keys.chmod(0o600)
@@ -27,7 +27,7 @@ def pair(shared_cluster, tmp_path_factory):
     return nodes
 
 
-def test_a_client_is_disconnected_from_any_node_and_kept_out_everywhere(pair):
+def test_a_client_is_disconnected_from_any_node_and_banned_everywhere(pair):
     name = unique("noisy")
     client = Client(pair[1], client_id=name)
     status, answer = do(pair[0], "DELETE", f"client?id={name}&keep-out=3600")
@@ -44,7 +44,7 @@ def test_a_client_is_disconnected_from_any_node_and_kept_out_everywhere(pair):
     assert [connect(node) for node in pair] == [0, 0]
 
 
-def test_who_gets_a_message_and_what_is_retained(pair):
+def test_the_api_lists_a_topics_subscribers_and_retained_messages(pair):
     topic = unique("plant")
     with Client(pair[1], client_id=unique("reader")) as reader:
         reader.subscribe(f"{topic}/+", qos=1)
@@ -65,7 +65,7 @@ def test_who_gets_a_message_and_what_is_retained(pair):
         until(lambda: get(pair[1], "message", topic=f"{topic}/1")[0] == 404, "it is gone everywhere")
 
 
-def test_events_and_packets_are_streamed_and_a_reader_goes_on_where_it_was(pair):
+def test_events_and_packets_are_streamed_and_a_reader_can_resume(pair):
     name = unique("watched")
 
     def listen(path, last=None):
@@ -75,7 +75,7 @@ def test_events_and_packets_are_streamed_and_a_reader_goes_on_where_it_was(pair)
         return connection.getresponse()
 
     def read(stream, wanted):
-        """Up to the event that is wanted: its data, and the last id."""
+        """Reads up to the wanted event, and returns its data and the last event ID."""
         last = None
         while True:
             line = stream.readline().decode()
@@ -102,7 +102,7 @@ def test_events_and_packets_are_streamed_and_a_reader_goes_on_where_it_was(pair)
 
 
 @pytest.mark.parametrize("asked", [0, 1], ids=["its node", "another node"])
-def test_commands_show_who_is_busy_and_what_a_client_sends(pair, asked):
+def test_commands_show_the_busiest_clients_and_a_clients_packets(pair, asked):
     name = unique("busy")
     with Client(pair[0], client_id=name) as client:
         command = [BINARY, "trace", name, "--node", pair[asked].name, "--count", "2"]
@@ -118,7 +118,7 @@ def test_commands_show_who_is_busy_and_what_a_client_sends(pair, asked):
         assert top[1].startswith(name)
 
 
-def test_a_node_is_stopped_only_by_somebody_with_a_name(cluster):
+def test_only_an_authenticated_caller_can_drain_a_node(cluster):
     nodes = []
     for _ in range(2):
         nodes.append(cluster.node(join=nodes[:1], ports=FREE))
@@ -127,14 +127,14 @@ def test_a_node_is_stopped_only_by_somebody_with_a_name(cluster):
     status, problem = do(nodes[0], "POST", "drain")
     assert status == 401 and "node drain" in problem["detail"]
     headers = {"Authorization": f"Bearer {token_of(nodes[0])}"}
-    # Without a key nobody takes orders from another node.
+    # Without a cluster key, nodes accept no commands from each other.
     status, problem = do(nodes[0], "POST", f"drain?node={nodes[1].name}", headers)
     assert status == 409 and "--cluster-key-file" in problem["detail"]
     assert do(nodes[0], "POST", "drain", headers)[0] == 200
     nodes[0].expect_exit()
 
 
-def test_rights_and_logins(cluster, tmp_path):
+def test_logins_and_permissions_control_api_access(cluster, tmp_path):
     passwords = tmp_path / "passwords"
     for user in ["ann", "bob", "device"]:
         subprocess.run(
@@ -162,7 +162,7 @@ def test_rights_and_logins(cluster, tmp_path):
     assert do(node, "GET", "retained", {"Authorization": f"Bearer {TOKEN}"})[0] == 403
 
 
-def test_a_page_of_another_server_and_wrong_methods_change_nothing(pair):
+def test_cross_origin_requests_and_wrong_methods_change_nothing(pair):
     with Client(pair[0], client_id=unique("safe")) as client:
         for headers, status in [({"Origin": "http://evil.example"}, 403), ({"Host": "evil.example"}, 421)]:
             assert do(pair[0], "DELETE", f"client?id={client.client_id}", headers)[0] == status

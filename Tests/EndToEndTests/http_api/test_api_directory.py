@@ -150,7 +150,7 @@ def test_logins_are_not_shared_without_authenticated_links(cluster):
     assert caller(first, "POST", "ban", kind="client", value="c")[0] == 409
 
 
-def test_keep_out_survives_a_crash(cluster, tmp_path):
+def test_a_keep_out_ban_survives_a_crash(cluster, tmp_path):
     flags = ["--data", str(tmp_path / "data")]
     node = cluster.node("kept", ports=FREE, flags=flags)
     for client, seconds in [("a/é b", 3600), ("lifted", 3600), ("lifted", 0)]:

@@ -1,4 +1,4 @@
-"""Probes and metrics by HTTP, as scripts, balancers and Prometheus ask for them."""
+"""Health probes and metrics over HTTP, as scripts, load balancers and Prometheus request them."""
 
 import http.client
 import json
@@ -26,7 +26,7 @@ DASHBOARD = ROOT / "deploy/prometheus/dashboard.json"
 
 @pytest.fixture(scope="module")
 def nodes(shared_cluster, tmp_path_factory):
-    """Both have all that a node can have figures of; the second is there so that the first has a peer and a backup."""
+    """Two nodes with every feature that has metrics. The second gives the first a peer and a replica node."""
     certificate, key = (str(tmp_path_factory.mktemp("tls") / name) for name in ["cert.pem", "key.pem"])
     subject = ["-subj", "/CN=localhost", "-days", "20", "-nodes", "-newkey", "rsa:2048"]
     subprocess.run(
@@ -69,7 +69,7 @@ def test_a_disconnected_bridge_is_reported_as_documented_and_the_node_stays_read
     assert ask(gateway, "/readyz") == (200, "ok\n")
 
 
-def test_the_port_speaks_https_too(nodes):
+def test_the_console_port_also_serves_https(nodes):
     tls = ssl.create_default_context()
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     connection = http.client.HTTPSConnection(*nodes[0].ready["console"].rsplit(":", 1), timeout=PATIENCE, context=tls)
@@ -79,7 +79,7 @@ def test_the_port_speaks_https_too(nodes):
     connection.close()
 
 
-def test_each_metric_is_documented_and_each_documented_one_is_there(nodes, gateway):
+def test_the_served_metrics_are_exactly_the_documented_ones(nodes, gateway):
     with Client(nodes[0]) as client:
         client.publish(unique("topic"), "x", qos=1)
         until(lambda: 'dunlin_peer_round_trip_seconds{peer="n2"}' in metrics(nodes[0]), "a round trip")
@@ -91,7 +91,7 @@ def test_each_metric_is_documented_and_each_documented_one_is_there(nodes, gatew
     assert set(used) <= documented
 
 
-def test_metrics_count_what_happens_and_nothing_in_them_is_a_clients_choice(nodes):
+def test_metrics_count_activity_and_contain_no_client_supplied_text(nodes):
     before = metrics(nodes[0])
     name = unique('a"b\nc')
     with Client(nodes[0], client_id=name) as client:
@@ -107,7 +107,7 @@ def test_metrics_count_what_happens_and_nothing_in_them_is_a_clients_choice(node
     assert week < after['dunlin_certificate_expiry_timestamp_seconds{listener="mqtts"}'] - time.time() < 4 * week
 
 
-def test_probes_follow_the_nodes_life(cluster):
+def test_probes_follow_the_nodes_lifecycle(cluster):
     node = cluster.node(ports=FREE, flags=["--max-connections", "1"])
     assert [ask(node, path) for path in ["/startupz", "/livez", "/readyz", "/readyz?strict"]] == [(200, "ok\n")] * 4
     assert ask(node, "/readyz", method="HEAD") == (200, "")
@@ -117,7 +117,7 @@ def test_probes_follow_the_nodes_life(cluster):
     until(lambda: ask(node, "/readyz") == (200, "ok\n"), "clients are taken again")
 
 
-def test_a_node_that_drains_says_so(cluster):
+def test_a_draining_node_is_live_but_not_ready(cluster):
     first = cluster.node(ports=FREE, flags=["--drain-time", "3600", "--shards", "1"])
     cluster.node(join=[first])
     # The first client is disconnected immediately; the second keeps the node draining.
@@ -134,7 +134,7 @@ def test_a_node_gives_notice_before_it_drains(cluster):
         first.process.send_signal(signal.SIGTERM)
         until(lambda: ask(first, "/readyz") == (503, "draining\n"), "it says so")
         begin = time.monotonic()
-        # A balancer may not have seen that yet.
+        # A load balancer may not have noticed yet, so the node still accepts clients.
         with Client(first):
             pass
         until(lambda: time.monotonic() - begin > 0.2, "the next signal is no repetition")
@@ -142,13 +142,13 @@ def test_a_node_gives_notice_before_it_drains(cluster):
         first.expect_exit()
 
 
-def test_who_may_read_the_metrics(cluster, tmp_path):
+def test_metrics_require_local_access_or_a_token(cluster, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(f"metrics {TOKEN}\n")
     (tmp_path / "passwords").write_text("")
     node = cluster.node(ports=FREE, flags=["--console-token-file", str(tokens)])
     assert ask(node, "/metrics")[0] == 200
-    # A page on the internet whose name has been made to lead here, and somebody behind a proxy.
+    # A request after DNS rebinding, and one through a proxy.
     for headers, status in [({"Host": "evil.example"}, 421), ({"Via": "1.1 proxy"}, 401)]:
         answer, text = ask(node, "/metrics", headers)
         assert answer == status and set(json.loads(text)) == {"type", "title", "detail"}
@@ -159,7 +159,7 @@ def test_who_may_read_the_metrics(cluster, tmp_path):
     )
     assert ask(strict, "/metrics")[0] == 401
     assert ask(strict, "/metrics", {"Authorization": f"Bearer {TOKEN}"})[0] == 200
-    # Tokens change while the node runs. A file that is wrong changes nothing.
+    # Tokens are reloaded while the node runs. An invalid file changes nothing.
     other = TOKEN[::-1]
     tokens.write_text(f"metrics {other}\n")
     strict.process.send_signal(signal.SIGHUP)
@@ -172,7 +172,7 @@ def test_who_may_read_the_metrics(cluster, tmp_path):
     assert ask(strict, "/metrics", {"Authorization": f"Bearer {other}"})[0] == 200
 
 
-def test_odd_requests_are_answered_and_idle_connections_keep_nobody_out(cluster):
+def test_unusual_requests_are_answered_and_idle_connections_block_nobody(cluster):
     node = cluster.node(ports=FREE)
     for method, path, status in [("GET", "/nothing", 404), ("POST", "/metrics", 405), ("GET", "/metrics/", 404)]:
         assert ask(node, path, method=method)[0] == status
@@ -189,7 +189,7 @@ def test_odd_requests_are_answered_and_idle_connections_keep_nobody_out(cluster)
             connection.close()
 
 
-def test_a_port_that_is_taken_ends_only_a_node_that_was_asked_for_it(cluster):
+def test_a_console_port_in_use_is_fatal_only_if_it_was_set_explicitly(cluster):
     first = cluster.node(ports=FREE)
     address, port = first.ready["console"].rsplit(":", 1)
     settings = ["--bind", address, "--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "off"]
@@ -247,7 +247,7 @@ def test_prometheus_reads_three_nodes(cluster, tmp_path):
         panels = json.loads(DASHBOARD.read_text())["panels"]
         for target in [target for panel in panels for target in panel["targets"]]:
             expression = target["expr"].replace("$job", "dunlin").replace("$__rate_interval", "5s")
-            # What is above 0 only if something is wrong, or is there with storage, replicas or bridges only.
+            # Skip expressions that match only during a fault, or that need storage, replicas or bridges.
             if any(word in expression for word in ["> 0", "storage", "replica", "bridge"]):
                 continue
             until(lambda: query(expression), expression)  # noqa: B023

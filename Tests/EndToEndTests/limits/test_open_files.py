@@ -1,4 +1,4 @@
-"""As many files are open as the process may open."""
+"""A node reaches its limit of open files."""
 
 import os
 import pathlib
@@ -15,7 +15,7 @@ LIMIT = 128
 
 
 def processor_seconds(node):
-    """What the node's process has used."""
+    """The CPU time that the node's process has used."""
     fields = pathlib.Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -25,7 +25,7 @@ def open_files(node):
 
 
 @pytest.mark.alone
-def test_listeners_rest_and_all_who_are_connected_go_on(cluster, tmp_path):
+def test_listeners_pause_and_connected_clients_continue_at_the_open_file_limit(cluster, tmp_path):
     started = time.monotonic()
     node = cluster.node(
         flags=[
@@ -48,7 +48,7 @@ def test_listeners_rest_and_all_who_are_connected_go_on(cluster, tmp_path):
                 crowd.append(socket.create_connection(node.mqtt, PATIENCE))
             node.wait_for_log(r"process open file limit reached \(128\).*ulimit -n")
             until(lambda: open_files(node) == LIMIT, "no more files can be opened")
-            # Others wait at all other listeners.
+            # Connections are also pending on all other listeners.
             for listener in ("ws", "gossip", "link"):
                 crowd.append(socket.create_connection((node.address, node.ports[listener]), PATIENCE))
             (path,) = node.control.glob("*.sock")

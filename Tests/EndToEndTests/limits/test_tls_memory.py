@@ -21,7 +21,7 @@ def resident(node):
 
 
 @pytest.mark.full
-def test_idle_connections_give_their_buffers_back_and_go_on(cluster, tmp_path):
+def test_idle_tls_connections_release_their_buffers_and_keep_working(cluster, tmp_path):
     authority = make_authority(tmp_path, ["127.0.0.1"])
     node = cluster.node(flags=[*authority.flags, "--mqtts-port", "0", "--shards", "1"])
     context = ssl.create_default_context(cafile=authority.certificate)

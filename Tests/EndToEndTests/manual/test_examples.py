@@ -11,7 +11,7 @@ from support.network import within_namespace
 
 pytestmark = pytest.mark.full
 
-# Where they listen.
+# The address on which the examples listen.
 BROKER = SimpleNamespace(name="the example", mqtt=("127.0.0.1", 1883))
 
 
@@ -29,7 +29,7 @@ def publish(*arguments):
 
 @pytest.fixture
 def example(tmp_path):
-    """Starts an example, and ends it with the test."""
+    """Starts an example, and stops it when the test ends."""
     running = []
 
     def start(name):
@@ -50,7 +50,7 @@ def test_gateway_prints_what_is_published(example):
     assert gateway.line() == "plant/line1/temperature 21.5"
 
 
-def test_orders_are_judged_and_changed(example):
+def test_the_orders_example_validates_and_rewrites_messages(example):
     example("Orders")
     with Client(BROKER) as customer:
         customer.subscribe("orders/#")
@@ -63,7 +63,7 @@ def test_orders_are_judged_and_changed(example):
     assert message.properties.UserProperty == [("customer", "press-4"), ("left", "900")]
 
 
-def test_accounts_are_in_a_database(example, tmp_path):
+def test_the_accounts_example_authenticates_against_a_database(example, tmp_path):
     subprocess.run(program("Accounts", "add", "press-4", "secret"), cwd=tmp_path, check=True, timeout=PATIENCE)
     example("Accounts")
     message = ["-V", "5", "-q", "1", "-u", "press-4", "-m", "on"]
@@ -78,7 +78,7 @@ def test_packets_are_encoded_and_decoded():
     assert done.stdout == "plant/press-4 on\n"
 
 
-def test_press_takes_its_orders(cluster):
+def test_the_press_example_receives_its_orders(cluster):
     node = cluster.node()
     with Client(node) as customer:
         customer.subscribe("done/press-4")
@@ -86,7 +86,7 @@ def test_press_takes_its_orders(cluster):
             with Tool(program("Press", node.host)) as press:
                 assert press.line() == "ready"
                 customer.publish("orders/press-4", order, qos=2)
-                # The last order comes again if the program ended before the broker had its answer.
+                # The last order is redelivered if the program exited before the broker received its acknowledgement.
                 until(lambda order=order: press.line() == f"pressing {order}", f"{order} pressed")
                 until(lambda order=order: customer.receive().payload.decode() == order, f"{order} done")
 

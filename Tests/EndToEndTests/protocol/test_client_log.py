@@ -1,4 +1,4 @@
-"""Clients that speak something else, answer wrongly or come twice: how their connections end, and what the log says."""
+"""Clients that use another protocol, send wrong acknowledgements or connect twice: the disconnects and log lines."""
 
 import contextlib
 import subprocess
@@ -47,7 +47,7 @@ def node(shared_cluster, tmp_path_factory):
 
 
 @pytest.mark.parametrize("name", STRANGERS)
-def test_what_is_no_mqtt_is_closed_at_once(node, name):
+def test_a_connection_that_is_not_mqtt_is_closed_at_once(node, name):
     data, line = STRANGERS[name]
     seen = node.log_length()
     with Raw(node.mqtt) as raw:
@@ -57,19 +57,19 @@ def test_what_is_no_mqtt_is_closed_at_once(node, name):
 
 
 @pytest.mark.parametrize("data, line", [(connect("x"), "--mqtt-port"), (STRANGERS["HTTP"][0], "received HTTP")])
-def test_what_is_no_tls_is_closed_at_once_where_that_is_spoken(node, data, line):
+def test_a_connection_without_tls_to_a_tls_listener_is_closed_at_once(node, data, line):
     seen = node.log_length()
     with Raw((node.address, node.ports["mqtts"])) as raw:
         raw.send(data)
         with contextlib.suppress(ConnectionResetError):
-            # An alert may come before the end.
+            # A TLS alert may precede the close.
             while raw.socket.recv(100):
                 pass
     node.wait_for_log(f"info .*{line}", start=seen)
 
 
 @pytest.mark.parametrize("qos, answer", [(1, PUBREC), (1, PUBCOMP), (2, PUBACK), (2, PUBCOMP)])
-def test_an_answer_of_the_wrong_kind_ends_the_connection_and_the_message_comes_again(node, qos, answer):
+def test_an_acknowledgement_of_the_wrong_type_closes_the_connection_and_the_message_is_resent(node, qos, answer):
     topic, name = unique("wrong"), unique("client")
     message = text(topic) + u16(1) + b"\x00x"
     with Raw(node.mqtt) as raw, Raw(node.mqtt) as sender:
@@ -86,7 +86,7 @@ def test_an_answer_of_the_wrong_kind_ends_the_connection_and_the_message_comes_a
         assert raw.packet() == (PUBLISH | 8 | qos << 1, message)
 
 
-def test_a_client_that_comes_and_goes_is_told_at_debug(node):
+def test_connects_and_disconnects_are_logged_at_debug_level(node):
     name, seen = unique("client"), node.log_length()
     with Raw(node.mqtt) as raw:
         raw.connect(name, version=4)
@@ -95,7 +95,7 @@ def test_a_client_that_comes_and_goes_is_told_at_debug(node):
     node.wait_for_log(f"debug .*:{port} client={name} .*client disconnected: connection lost", start=seen)
 
 
-def test_a_takeover_names_both_ends(two):
+def test_a_takeover_is_logged_with_both_connections(two):
     name = unique("twice")
     first, second = two
     with Raw(first.mqtt) as old, Raw(first.mqtt) as new, Raw(second.mqtt) as elsewhere:
@@ -109,7 +109,7 @@ def test_a_takeover_names_both_ends(two):
         first.wait_for_log(f"info .*:{ports[1]} client={name} .*taken over.*node {second.name}")
 
 
-def test_empty_credentials_are_none_and_a_refused_login_names_its_user(cluster, tmp_path):
+def test_empty_credentials_count_as_anonymous_and_a_refused_login_logs_its_user(cluster, tmp_path):
     file = tmp_path / "passwords"
     command = [BINARY, "passwd", str(file), "alice", "--iterations", "4096"]
     subprocess.run(command, input="secret\n", text=True, check=True, timeout=PATIENCE, env=ENVIRONMENT)

@@ -79,7 +79,7 @@ def test_a_live_message_waits_for_a_delayed_suback(cluster, tmp_path, qos):
 
 @pytest.mark.parametrize("event", ["reconnect", "restart", "migration"])
 @pytest.mark.matrix(every=3)
-def test_the_order_outlasts_the_connection(cluster, tmp_path, event):
+def test_retained_messages_still_precede_live_ones_after_a_reconnect(cluster, tmp_path, event):
     node, retained, live = cluster.node(flags=["--data", str(tmp_path / "data")]), numbered("r", 200), numbered("l", 20)
     destination = cluster.node(join=[node]) if event == "migration" else node
     send(node, retained, 1, retain=True)

@@ -128,7 +128,7 @@ def rate_limit(site):
 
 @dataclass
 class Reason:
-    # A generator that begins the fault, yields whether it has had its effect, and ends it.
+    # A generator that begins the fault, yields whether it has had its effect, and clears it.
     fault: Callable
     flags: Sequence[str] = ()
     nodes: int = 1

@@ -1,4 +1,6 @@
-"""A client has a session at each of two nodes, as one was away, and more waits in them than memory holds."""
+"""A client has a session on each of two nodes, because one node was down. The queues are larger than their memory
+limit.
+"""
 
 import collections
 
@@ -12,10 +14,10 @@ from support.wire import PUBREL, u16
 
 @pytest.mark.parametrize("place", [0, 1], ids=["goes on where the older one was", "goes on where the newer one is"])
 @pytest.mark.matrix(every=2)
-def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
+def test_two_sessions_with_long_queues_are_merged(cluster, tmp_path, place):
     nodes = []
     for number in range(2):
-        # With a copy the client would find its session, and begin no second one.
+        # With a replica, the client would resume its session instead of starting a second one.
         flags = ["--data", str(tmp_path / f"data{number}"), "--replicas", "0"]
         nodes.append(cluster.node(f"n{number}", join=nodes[:1], flags=flags))
     wait_for_links(*nodes)
@@ -29,7 +31,7 @@ def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
         if node is older:
             node.kill()
     with Client(newer) as publisher:
-        # They wait for the older session too.
+        # These messages are also queued for the older session.
         for payload in payloads:
             publisher.publish(topic, payload.ljust(1000), 1)
     older.start()
@@ -44,7 +46,7 @@ def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
     counts = collections.Counter(received)
     assert set(counts) == {*payloads, "end"}
     assert max(counts.values()) <= 2
-    # What was acknowledged can be deleted.
+    # Acknowledged messages can be deleted.
     for node in nodes:
         with Client(node) as client:
             client.publish(topic, "again", 1)
@@ -62,7 +64,7 @@ def test_an_identifier_that_the_older_session_had_in_use_is_released(cluster, tm
         release = (PUBREL, u16(message.identifier))
         assert flow.packet() == release
         older.kill()
-    # For all that the nodes know, the client has never got that PUBREL.
+    # The nodes cannot know whether the client received that PUBREL.
     with Flow(newer, "device") as flow:
         older.start()
         assert flow.packet() == release

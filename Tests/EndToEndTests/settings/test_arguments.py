@@ -1,4 +1,4 @@
-"""A node has the flags that it is given, whatever is loaded into its process."""
+"""A node reads its flags correctly, whatever library is preloaded into its process."""
 
 import subprocess
 
@@ -13,11 +13,11 @@ NOT_AUTHORIZED = 0x87
 
 @pytest.fixture
 def agent():
-    """The environment of a program into which an agent is loaded that sets a variable before it begins."""
+    """The environment that preloads a library which sets a variable before the program starts."""
     return {"LD_PRELOAD": str(library("agent"))}
 
 
-def test_flags_hold_though_a_library_has_set_a_variable_before(cluster, tmp_path, agent):
+def test_flags_apply_even_if_a_preloaded_library_has_set_a_variable(cluster, tmp_path, agent):
     passwords = tmp_path / "passwords"
     command = [BINARY, "passwd", str(passwords), "alice", "--iterations", "4096"]
     subprocess.run(command, check=True, input="secret\n", text=True, timeout=PATIENCE, env=ENVIRONMENT | agent)
@@ -30,8 +30,8 @@ def test_flags_hold_though_a_library_has_set_a_variable_before(cluster, tmp_path
 
 
 @pytest.mark.full
-def test_arguments_may_be_empty_or_no_text(agent):
-    """They are found in another way than usual, and come to the same."""
+def test_empty_and_non_utf8_arguments_are_read_the_same_with_a_preloaded_library(agent):
+    """The node locates its arguments differently in this case, and must get the same result."""
     for arguments in [["--mqtt-port", "4711"], ["--name", ""], [b"--name=\xff\xfe"], [""], ["--no-such-flag"]]:
         usual, watched = (
             subprocess.run(

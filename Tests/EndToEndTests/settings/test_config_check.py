@@ -1,4 +1,4 @@
-"""`node config --check` finds what a start would, for the user that the node runs as."""
+"""`node config --check` finds the errors that a start would, as the user that the node runs as."""
 
 import os
 import pathlib
@@ -13,7 +13,7 @@ import pytest
 from support.dunlin import BINARY, CHECK, ENVIRONMENT, PATIENCE, require
 from support.listeners import start_and_check
 
-# Of the ports of this machine only those that a test names are looked at.
+# Only the ports that a test names are checked on this machine.
 PORTS = [word for name in ("mqtt", "gossip", "link") for word in (f"--{name}-port", "0")]
 
 
@@ -27,7 +27,7 @@ def check(*arguments):
     [
         (["--data", "{file}"], "not a directory"),
         (["--data", "{folder}/a/b"], "does not exist"),
-        # Of a network for documentation: no host has it.
+        # This address is reserved for documentation, so no host has it.
         (["--mqtt-port", "0", "--bind", "192.0.2.1"], "clients on 192.0.2.1"),
         (["--gossip-port", "0", "--bind", "192.0.2.1"], "gossip on 192.0.2.1"),
         (["--gossip-port", "0", "--link-port", "0", "--bind", "192.0.2.1"], "links on 192.0.2.1"),
@@ -37,11 +37,11 @@ def check(*arguments):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_a_check_ends_as_the_start_would_for_what_is_no_file_of_settings(tmp_path, flags, culprit):
+def test_a_check_fails_like_a_start_for_unusable_addresses_and_paths(tmp_path, flags, culprit):
     (tmp_path / "file").write_text("x")
     started, checked = start_and_check(*(flag.format(file=tmp_path / "file", folder=tmp_path) for flag in flags))
     assert started[0] == checked[0] == 1
-    # Before it a start may log what it has begun.
+    # A start may log its progress before the error.
     assert started[1].splitlines()[-1] == checked[1].splitlines()[-1]
     assert culprit in checked[1]
     assert os.listdir(tmp_path) == ["file"]
@@ -57,7 +57,7 @@ def test_a_check_ends_as_the_start_would_for_what_is_no_file_of_settings(tmp_pat
     ],
 )
 @pytest.mark.matrix(every=4)
-def test_a_check_finds_a_port_taken_as_the_start_would(listener, kind, others):
+def test_a_check_reports_a_port_in_use_like_a_start(listener, kind, others):
     with socket.socket(socket.AF_INET, kind) as holder:
         holder.bind(("127.0.0.1", 0))
         if kind == socket.SOCK_STREAM:
@@ -70,7 +70,7 @@ def test_a_check_finds_a_port_taken_as_the_start_would(listener, kind, others):
     assert "in use" in checked[1]
 
 
-def test_a_node_that_runs_with_the_settings_is_no_reason_against_them_and_another_one_is(cluster, tmp_path):
+def test_a_check_tolerates_the_node_that_runs_with_these_settings_but_no_other(cluster, tmp_path):
     data = tmp_path / "data"
     node = cluster.node(flags=["--data", str(data)])
     before = sorted(os.listdir(data))
@@ -85,7 +85,7 @@ def test_a_node_that_runs_with_the_settings_is_no_reason_against_them_and_anothe
     assert (other.returncode, f"{node.host}: the address is in use" in other.stderr) == (1, True), other.stderr
 
 
-def test_a_control_socket_of_another_node_is_taken(cluster, tmp_path):
+def test_a_control_socket_that_another_node_uses_is_reported(cluster, tmp_path):
     path = tmp_path / "node.sock"
     node = cluster.node(environment={"DUNLIN_CONTROL_SOCKET": str(path)})
     assert check("--name", node.name, "--control-socket", path).returncode == 0
@@ -95,7 +95,7 @@ def test_a_control_socket_of_another_node_is_taken(cluster, tmp_path):
 
 @pytest.fixture
 def open_folder():
-    """A folder that every user may look into."""
+    """A folder that every user can read."""
     require(os.geteuid() == 0, "only root can be another user")
     folder = pathlib.Path(tempfile.mkdtemp(prefix="dunlin-"))
     folder.chmod(0o755)
@@ -103,7 +103,7 @@ def open_folder():
     shutil.rmtree(folder)
 
 
-def test_root_may_ask_for_another_user(open_folder):
+def test_root_can_check_as_another_user(open_folder):
     rules, data = open_folder / "rules", open_folder / "data"
     rules.write_text("topic read a\n")
     data.mkdir()
@@ -121,11 +121,11 @@ def test_root_may_ask_for_another_user(open_folder):
     ) == (1, True), done.stderr
     shutil.chown(data, "nobody")
     assert check(*flags, "--user", "nobody").returncode == 0
-    # Nothing is left that the node could not use afterwards.
+    # The check leaves no file that the node could not use afterwards.
     assert os.listdir(data) == []
 
 
-def test_ports_that_need_a_privilege_are_judged_for_a_service_that_has_it(open_folder):
+def test_privileged_ports_are_checked_as_for_a_service_with_the_capability(open_folder):
     port = 1023
     with socket.socket() as holder:
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -137,7 +137,7 @@ def test_ports_that_need_a_privilege_are_judged_for_a_service_that_has_it(open_f
     assert check(*flags).returncode == 0
 
 
-def test_a_file_of_settings_is_read_as_the_user_too(open_folder):
+def test_the_settings_file_is_also_read_as_the_given_user(open_folder):
     settings = open_folder / "node.yaml"
     settings.write_text("log-level: debug\n")
     settings.chmod(0o600)
@@ -145,7 +145,7 @@ def test_a_file_of_settings_is_read_as_the_user_too(open_folder):
     assert (done.returncode, f"{settings}: Permission denied" in done.stderr) == (64, True), done.stderr
 
 
-def test_a_user_who_cannot_be_asked_for_is_named(open_folder):
+def test_an_unknown_or_forbidden_user_is_reported(open_folder):
     binary = open_folder / "node"
     shutil.copy(BINARY, binary)
     done = check("--user", "no-such-user")

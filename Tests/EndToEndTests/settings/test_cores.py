@@ -1,4 +1,4 @@
-"""The threads that a node has follow from the cores that it may use, not from those of the machine."""
+"""A node's thread count depends on the cores that it may use, not on all cores of the machine."""
 
 import os
 import pathlib
@@ -14,10 +14,10 @@ DEFAULT_SHARDS = {"DUNLIN_SHARDS": None}
 
 
 def threads(node):
-    """Event loops that share the clients, and passwords that are judged at a time."""
+    """The numbers of event loops for clients and of threads that verify passwords."""
     tasks = pathlib.Path(f"/proc/{node.process.pid}/task")
     names = " ".join(comm.read_text().strip() for comm in tasks.glob("*/comm"))
-    # All other groups of event loops have one.
+    # Every other event loop group has a single loop.
     loops = max(int(number) for number in re.findall(r"NIO-ELT-\d+-#(\d+)", names))
     return loops, len(re.findall(r"(?:^| )TP-#\d+", names))
 
@@ -46,14 +46,16 @@ def test_a_node_on_one_core_of_many_has_threads_for_one(cluster, passwords):
     ],
     ids=["second generation", "first generation"],
 )
-def test_a_node_whose_group_has_a_quota_of_one_core_has_threads_for_one(cluster, passwords, tmp_path, group, limits):
+def test_test_a_node_whose_cgroup_has_a_quota_of_one_core_has_threads_for_one(
+    cluster, passwords, tmp_path, group, limits
+):
     require(namespaces_possible(), "mounts need root")
     (tmp_path / "groups.own").write_text(f"{group}\n")
     for name, text in limits.items():
         file = tmp_path / "groups" / name
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(f"{text}\n")
-    # The node alone sees these in place of the machine's groups, none of which is touched.
+    # Only the node sees these files in place of the machine's cgroups, which are not changed.
     script = 'mount --bind "$0" /sys/fs/cgroup && mount --bind "$0.own" /proc/$$/cgroup && exec "$@"'
     node = cluster.node(
         flags=passwords,

@@ -24,12 +24,12 @@ def port(node, name):
     return int(node.ready[name].rsplit(":", 1)[1])
 
 
-def test_only_those_of_the_list_are_open_and_those_whose_ports_are_set(start):
+def test_only_listed_listeners_and_those_with_a_port_setting_are_open(start):
     node = start("ws-port: 0\nlisteners: [{port: 0}, {port: 0}, {port: 0, transport: ws}, {port: 0, name: hall}]")
     assert {name for name, value in node.ready.items() if ":" in value} == {"mqtt", "mqtt2", "ws", "ws2", "hall"}
 
 
-def test_connack_says_what_is_not_served(start):
+def test_connack_announces_a_listeners_restrictions(start):
     node = start("max-qos: 0\nretain: false\nlisteners: [{port: 0}, {port: 0, max-qos: 1}]")
     for name, qos, message, code in [("mqtt", 0, {"qos": 1}, 0x9B), ("mqtt2", 1, {"retain": True}, 0x9A)]:
         with Raw((HOST, port(node, name))) as client:
@@ -39,7 +39,7 @@ def test_connack_says_what_is_not_served(start):
             client.expect_disconnect(code)
 
 
-def test_each_has_its_own_certificate(start, tmp_path):
+def test_each_listener_has_its_own_certificate(start, tmp_path):
     for name in "ab":
         (tmp_path / name).mkdir()
         make_authority(tmp_path / name, [HOST])
@@ -53,14 +53,14 @@ def test_each_has_its_own_certificate(start, tmp_path):
         )
 
 
-def test_a_mount_point_holds_for_aliases_share_groups_and_unsubscribing(start):
+def test_test_a_mount_point_applies_to_aliases_share_groups_and_unsubscribing(start):
     node = start("listeners: [{port: 0}, {port: 0, mount-point: hall/}]")
     with Raw((HOST, port(node, "mqtt"))) as outer, Raw((HOST, port(node, "mqtt2"))) as inner:
         outer.connect("outer")
         inner.connect("inner", props=b"\x22" + u16(1))
         inner.send(subscribe("$share/g/#"))
         assert inner.packet() == (SUBACK, u16(1) + b"\x00\x00")
-        # The first two match hall/#, and have no name below it.
+        # The first two match hall/#, but have no topic below the mount point.
         outer.send(publish("hall") + publish("hall/") + publish("a") + publish("hall/a", b"1"))
         assert inner.packet()[1].startswith(text("a"))
         outer.send(subscribe("#"))
@@ -74,7 +74,7 @@ def test_a_mount_point_holds_for_aliases_share_groups_and_unsubscribing(start):
         assert (kind, body[2]) == (PUBACK, 0x90)
 
 
-def test_a_session_brings_nothing_from_outside_below_a_mount_point(start):
+def test_a_session_resumed_under_a_mount_point_delivers_nothing_from_outside_it(start):
     node = start("listeners: [{port: 0}, {port: 0, mount-point: hall/}]")
     outer, inner = (["-h", HOST, "-p", port(node, name), "-q", 1] for name in ("mqtt", "mqtt2"))
     succeed("mosquitto_sub", *outer, "-c", "-i", "a", "-t", "#", "-E")
@@ -83,7 +83,7 @@ def test_a_session_brings_nothing_from_outside_below_a_mount_point(start):
     assert succeed("mosquitto_sub", *inner, "-c", "-i", "a", "-t", "c", "-C", 1, "-v") == "b x\n"
 
 
-def test_a_socket_is_taken_from_a_dead_node_only(start, tmp_path):
+def test_a_unix_socket_is_replaced_only_if_its_node_is_dead(start, tmp_path):
     path = tmp_path / "s"
     node = start(f"listeners: [{{socket: {path}}}]")
     assert node.ready["mqtt"] == str(path)
@@ -113,13 +113,13 @@ def test_a_socket_is_taken_from_a_dead_node_only(start, tmp_path):
     ],
 )
 @pytest.mark.matrix(every=3)
-def test_a_mistake_is_named(tmp_path, yaml, words):
+def test_an_invalid_listener_is_reported(tmp_path, yaml, words):
     (tmp_path / "n.yaml").write_text(yaml)
     done = run(BINARY, "config", "--config", tmp_path / "n.yaml")
     assert done.returncode == 64 and words in done.stderr, done.stderr
 
 
-def test_the_manuals_example_is_right(tmp_path):
+def test_the_manuals_listener_example_is_valid(tmp_path):
     example = re.search(
         r"```yaml\n(listeners:.*?)```", (ROOT / "docs/reference/configuration.md").read_text(), re.DOTALL
     )

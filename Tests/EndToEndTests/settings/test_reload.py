@@ -80,7 +80,7 @@ def test_sighup_changes_the_level_format_and_file_of_the_log(node, file, tmp_pat
     ("setting", "code"),
     [("max-connections: 1", 0x89), ("max-connections-per-address: 1", 0x97), ("memory-mark: 16M", 0x89)],
 )
-def test_admission_limits_come_and_go_without_disconnecting_anyone(node, file, setting, code):
+def test_admission_limits_can_be_added_and_removed_without_disconnecting_anyone(node, file, setting, code):
     file.write_text(setting + "\n")
     if "address" in setting:
         reload(node)

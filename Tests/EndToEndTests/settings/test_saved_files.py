@@ -15,7 +15,7 @@ def windows(text):
     return text.replace("\n", "\r\n")
 
 
-# How one text may be saved. What each kind of file makes of each form, the unit tests say.
+# Ways in which a text can be saved. The unit tests cover each form for each kind of file.
 FORMS = {
     "with a byte order mark and Windows' line ends": lambda text: windows(text).encode("utf-8-sig"),
     "in UTF-16, as PowerShell writes it": lambda text: b"\xff\xfe" + windows(text).encode("utf-16-le"),
@@ -28,12 +28,12 @@ def run(*arguments):
 
 
 def check(*flags):
-    """What `node config --check` says of files."""
+    """Runs `node config --check` with these flags."""
     return run(BINARY, "config", "--check", *flags)
 
 
 def publish(node, user, password, topic="home/a", listener="mqtt", authority=None):
-    """Whether a client may log in, by mosquitto's own client."""
+    """Whether mosquitto_pub can log in and publish."""
     command = ["mosquitto_pub", "-h", node.address, "-p", node.ports[listener], "-V", "mqttv5", "-i", unique("saved")]
     command += ["-u", user, "-P", password, "-t", topic, "-m", "x", "-q", "1"]
     done = run(*command, *(["--cafile", authority] if authority else []))
@@ -41,7 +41,7 @@ def publish(node, user, password, topic="home/a", listener="mqtt", authority=Non
 
 
 def mosquitto_passwords(path, **users):
-    """The file that mosquitto makes of users and their passwords."""
+    """Creates a password file with mosquitto_passwd."""
     path.write_text("")
     for user, password in users.items():
         subprocess.run(["mosquitto_passwd", "-b", path, user, password], check=True, capture_output=True)
@@ -55,7 +55,7 @@ def authority(tmp_path):
 
 @pytest.mark.parametrize("form", FORMS)
 @pytest.mark.matrix(every=3)
-def test_a_node_reads_every_file_as_it_is_meant(cluster, authority, tmp_path, form):
+def test_a_node_reads_every_kind_of_file_in_each_saved_form(cluster, authority, tmp_path, form):
     key = base64.b64encode(bytes(range(32))).decode()
     server = {kind: (tmp_path / f"server.{kind}").read_text() for kind in ("pem", "key")}
     ca = (tmp_path / "ca.pem").read_text()
@@ -64,7 +64,7 @@ def test_a_node_reads_every_file_as_it_is_meant(cluster, authority, tmp_path, fo
         "acl-file": "user anna\ntopic write home/#\nuser bert\ntopic write home/a\nuser carl\ntopic write home/a\n",
         "jwt-secret-file": f"{SECRET}\n",
         "cluster-key-file": f"# the ring's\n{key}\n",
-        # The authority first, and the key in the same file.
+        # The CA certificate comes first, and the key is in the same file.
         "tls-cert": ca + server["pem"] + server["key"],
         "tls-key": ca + server["pem"] + server["key"],
         "tls-ca": f"what this node trusts\n{ca}",
@@ -92,7 +92,7 @@ def test_a_node_reads_every_file_as_it_is_meant(cluster, authority, tmp_path, fo
     assert "cannot log in" not in node.log()
 
 
-def test_an_unknown_hash_costs_its_user_and_nobody_else_at_the_start_and_when_the_file_is_read_again(cluster, tmp_path):
+def test_an_unknown_hash_locks_out_only_its_user_at_startup_and_on_reload(cluster, tmp_path):
     path = tmp_path / "passwords"
     current = mosquitto_passwords(path, anna="1")
     path.write_text(path.read_text() + "old:$argon2id$v=19$m=47104,t=1,p=1$c2FsdHNhbHQ$aGFzaGhhc2g\n")
@@ -163,7 +163,7 @@ def test_an_encrypted_key_is_named_with_the_command_that_decrypts_it(authority, 
     ids=["passwords", "rules", "cluster keys", "token keys", "directory"],
 )
 @pytest.mark.matrix(every=3)
-def test_what_cannot_be_read_is_told_with_file_line_and_cause(tmp_path, flag, content, culprit):
+def test_an_unreadable_file_is_reported_with_its_path_line_and_cause(tmp_path, flag, content, culprit):
     path = tmp_path / "file"
     path.write_bytes(content) if content else path.mkdir()
     done = check(flag, path)
@@ -172,7 +172,7 @@ def test_what_cannot_be_read_is_told_with_file_line_and_cause(tmp_path, flag, co
     assert culprit in done.stderr
 
 
-def test_a_password_file_without_users_is_told(tmp_path):
+def test_test_a_password_file_without_users_is_reported(tmp_path):
     path = tmp_path / "passwords"
     path.write_text("# nobody yet\n")
     done = check("--password-file", path)
@@ -181,7 +181,7 @@ def test_a_password_file_without_users_is_told(tmp_path):
 
 
 @pytest.mark.full
-def test_a_password_is_the_same_from_whatever_file_it_comes(cluster, tmp_path):
+def test_a_password_is_read_the_same_from_any_form_of_file(cluster, tmp_path):
     path = tmp_path / "passwords"
     for number, form in enumerate(FORMS.values()):
         text = form("open sesame\n") if number < 2 else b"open sesame"

@@ -11,7 +11,7 @@ MISSING = "without its write-ahead log"
 
 @pytest.fixture
 def used(cluster, tmp_path):
-    """The data directory of a node that runs."""
+    """The data directory of a running node."""
     node = cluster.node(flags=["--data", str(tmp_path / "data")])
     with Client(node) as client:
         client.publish("kept", "x", 1, retain=True)
@@ -26,7 +26,7 @@ def start_with_copy(cluster, tmp_path, used, *names):
     return cluster.node(flags=["--data", str(copy)])
 
 
-def test_a_database_without_its_log_is_not_taken_for_all(cluster, tmp_path, used):
+def test_a_database_without_its_write_ahead_log_is_reported_as_incomplete(cluster, tmp_path, used):
     node = start_with_copy(cluster, tmp_path, used, "dunlin.db")
     node.wait_for_log(f"warning.*missing=.*dunlin.db-wal.*{MISSING}.*node backup")
 
@@ -44,7 +44,7 @@ def test_a_database_with_both_logs_is_complete(cluster, tmp_path, used):
     assert MISSING not in node.log()
 
 
-def test_a_killed_node_goes_on_without_a_word(cluster, tmp_path, used):
+def test_a_killed_node_restarts_without_a_warning_about_missing_files(cluster, tmp_path, used):
     (node,) = cluster.nodes
     node.kill()
     node.start_anywhere()

@@ -1,4 +1,4 @@
-"""One file is damaged after a crash. A pair loses nothing, nothing corrupt is served, and no loss is silent."""
+"""One file is corrupted after a crash. A pair loses nothing, nothing corrupt is served, and no loss is silent."""
 
 import itertools
 import os
@@ -23,7 +23,7 @@ from support.replicas import in_step, wait_for_backup, wait_for_replica_writes
 BLOCK = 4096
 FILES = ["dunlin.db", "dunlin.db-wal", "dunlin.changes"]
 FAULTS = ["flip", "zero", "truncate", "delete", "unreadable"]
-# The node whose directory is damaged, and the folder in it.
+# The node whose directory is corrupted, and the folder in it.
 PLACES = {
     "single": ("single", "."),
     "primary": ("primary", "."),
@@ -135,7 +135,7 @@ def trial(crashed, folder, place, file, fault, generator):
 
 
 @pytest.mark.parametrize("batch", range(scaled(1, 4 * len(TRIALS) // TRIALS_AT_ONCE)))
-def test_a_damaged_file(crashed, tmp_path, seed, batch):
+def test_a_corrupt_file_causes_no_silent_loss_and_no_corrupt_delivery(crashed, tmp_path, seed, batch):
     trials = random.Random(seed).sample(TRIALS, len(TRIALS))
     with ThreadPoolExecutor(TRIALS_AT_ONCE) as pool:
         results = []

@@ -45,7 +45,7 @@ def wait_for_adoption(node):
         full_only(FAIL_SYNC, errno.EIO, "error"),
     ],
 )
-def test_a_node_with_a_failing_disk_steps_aside(cluster, tmp_path, which, value, reason):
+def test_a_node_with_a_failing_disk_steps_aside_for_its_partner(cluster, tmp_path, which, value, reason):
     disk = Disk(tmp_path / "power")
     failing, partner = start_pair(cluster, disk.data, tmp_path / "data", environments=(disk.environment, None))
     queues = Queues.create(failing, 3)
@@ -175,7 +175,7 @@ def test_a_promotion_fits_on_a_disk_that_is_two_thirds_full(cluster, tmp_path):
         disk.unmount()
 
 
-def test_a_client_can_fetch_its_queue_above_the_memory_mark(cluster, tmp_path):
+def test_test_a_client_can_fetch_its_queue_above_the_memory_high_water_mark(cluster, tmp_path):
     flags = ["--data", str(tmp_path / "data")]
     node = cluster.node(flags=flags, ports={"gossip": "off", "link": "off"})
     queues = Queues.create(node, 1)
@@ -197,7 +197,7 @@ def test_a_client_can_fetch_its_queue_above_the_memory_mark(cluster, tmp_path):
 
 
 @pytest.mark.full
-def test_offline_queues_larger_than_the_memory_mark_keep_no_client_out(cluster, tmp_path):
+def test_offline_queues_larger_than_the_memory_high_water_mark_block_no_client(cluster, tmp_path):
     node = cluster.node(flags=["--data", str(tmp_path / "data"), "--memory-mark", "128M"])
     queues = Queues.create(node, 2_500)
     queues.fill(node, 25_000, 6_000, window=500)

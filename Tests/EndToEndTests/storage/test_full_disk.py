@@ -1,4 +1,4 @@
-"""A start on a disk that takes nothing: all that is stored is there, and nothing is acknowledged that is not kept."""
+"""A node starts on an unwritable disk. It serves all stored data, and acknowledges nothing that it cannot store."""
 
 import subprocess
 
@@ -18,7 +18,7 @@ WORKS = r"storage writes recovered"
 
 @pytest.mark.parametrize("full", [SmallDisk.fill, SmallDisk.take_files], ids=["blocks", "files"])
 @pytest.mark.parametrize("end", ["killed", full_only("stopped")])
-def test_a_node_starts_on_a_full_disk_with_all_that_is_stored(small_disk, cluster, end, full):
+def test_a_node_starts_on_a_full_disk_with_all_stored_data(small_disk, cluster, end, full):
     node = cluster.node("n", flags=["--data", small_disk.data, "--refusal-delay", "0"])
     with Raw(node.mqtt) as away:
         away.connect("away", flags=0, props=b"\x11" + u32(3600))
@@ -41,7 +41,7 @@ def test_a_node_starts_on_a_full_disk_with_all_that_is_stored(small_disk, cluste
         assert first & 0xF0 == PUBLISH and body.endswith(b"waits")
     taken = set()
     if end == "stopped" or full is SmallDisk.fill:
-        # The log of a killed node has a little room of its own.
+        # The log of a killed node still has some allocated space.
         while keep(node, topic := f"kept/{len(taken)}") != QUOTA_EXCEEDED:
             taken.add(topic)
             assert len(taken) < 1000
@@ -72,7 +72,7 @@ def test_a_node_starts_on_a_disk_that_has_become_read_only(small_disk, cluster):
     assert keep(node, "kept/after") == 0
 
 
-def test_the_first_start_on_a_full_disk_says_so(small_disk, cluster, tmp_path):
+def test_the_first_start_on_a_full_disk_reports_the_cause(small_disk, cluster, tmp_path):
     small_disk.fill()
     flags = ["--data", small_disk.data, "--refusal-delay", "0"]
     command = Node(tmp_path, "n", flags=flags).command()

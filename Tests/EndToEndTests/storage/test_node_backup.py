@@ -1,4 +1,4 @@
-"""`node backup`: a copy of a running node's data, with which another one starts."""
+"""`node backup` copies a running node's data, from which another node can start."""
 
 import contextlib
 import random
@@ -28,13 +28,13 @@ def node(cluster, tmp_path):
     return cluster.node("n", flags=["--data", str(tmp_path / "data")])
 
 
-def test_a_node_starts_with_a_copy_that_was_made_under_load(node, tmp_path):
+def test_a_node_starts_from_a_backup_taken_under_load(node, tmp_path):
     copy = tmp_path / "copy"
     with Flow(node, "away") as flow:
         flow.subscribe("load", 1)
     with Client(node) as client:
         client.publish("kept", "value", qos=1, retain=True)
-        # So much that it does not go in one step.
+        # Enough data that the backup needs several steps.
         for index in range(50):
             client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
     publisher = Publisher(node, "load")
@@ -61,20 +61,20 @@ def test_a_node_starts_with_a_copy_that_was_made_under_load(node, tmp_path):
         while (message := flow.message(*flow.packet())).payload != b"end":
             flow.acknowledge(message)
             numbers.append(int(message.payload))
-    # All that was acknowledged before, and nothing missing in between.
+    # The backup has everything that was acknowledged before it began, without gaps.
     assert numbers == list(range(1, len(numbers) + 1))
     assert len(numbers) >= before
     assert retained(node, "kept", 1) == {"kept": "value"}
 
 
-def test_other_files_of_the_data_directory_come_along(node, tmp_path):
+def test_a_backup_includes_the_other_files_of_the_data_directory(node, tmp_path):
     (tmp_path / "data" / "keys").write_text("secret\n")
     backup(node, tmp_path / "copy")
     assert names(tmp_path / "copy") == ["dunlin.db", "keys"]
     assert (tmp_path / "copy" / "keys").read_text() == "secret\n"
 
 
-def test_the_directory_is_relative_to_who_gives_the_command(node, tmp_path):
+def test_a_relative_path_is_resolved_in_the_commands_working_directory(node, tmp_path):
     here = tmp_path / "here"
     here.mkdir()
     done = subprocess.run(
@@ -92,7 +92,7 @@ def test_the_directory_is_relative_to_who_gives_the_command(node, tmp_path):
     assert names(here) == ["monday"]
 
 
-def test_of_a_node_that_does_not_run_the_copy_is_made_with_data(node, tmp_path):
+def test_a_stopped_node_is_backed_up_with_the_data_flag(node, tmp_path):
     with Client(node) as client:
         client.publish("kept", "value", qos=1, retain=True)
     node.kill()
@@ -104,7 +104,7 @@ def test_of_a_node_that_does_not_run_the_copy_is_made_with_data(node, tmp_path):
     assert retained(node, "kept", 1) == {"kept": "value"}
 
 
-def test_retained_messages_are_left_out_if_others_have_them(node, tmp_path):
+def test_a_backup_can_omit_retained_messages_that_other_nodes_have(node, tmp_path):
     with Client(node) as client:
         client.publish("kept", "value", qos=1, retain=True)
     backup(node, tmp_path / "copy", "--without-retained")
@@ -112,7 +112,7 @@ def test_retained_messages_are_left_out_if_others_have_them(node, tmp_path):
     assert retained(node, "kept", 0) == {}
 
 
-def test_clients_that_were_connected_are_not_said_to_be_gone(node, tmp_path):
+def test_a_restore_publishes_no_wills_of_clients_that_were_connected(node, tmp_path):
     with Client(node, "watcher", clean=False, expiry=1000) as watcher:
         watcher.subscribe("state/#", 1)
     with Client(node, will={"topic": "state/press", "payload": "gone", "qos": 1}):
@@ -124,7 +124,7 @@ def test_clients_that_were_connected_are_not_said_to_be_gone(node, tmp_path):
         assert watcher.payloads(1) == ["end"]
 
 
-def test_a_packet_identifier_that_was_in_use_then_loses_no_message_now(node, tmp_path):
+def test_a_packet_identifier_in_use_during_the_backup_loses_no_message_after_a_restore(node, tmp_path):
     with Client(node, "watcher", clean=False, expiry=1000) as watcher:
         watcher.subscribe("t", 1)
     with Flow(node, "press") as flow:
@@ -140,7 +140,7 @@ def test_a_packet_identifier_that_was_in_use_then_loses_no_message_now(node, tmp
         assert watcher.payloads(2) == ["then", "now"]
 
 
-def test_a_place_that_cannot_be_taken_is_named_and_nothing_is_left_there(node, tmp_path):
+def test_an_unusable_destination_is_reported_and_left_unchanged(node, tmp_path):
     full = tmp_path / "full"
     full.mkdir()
     (full / "letter").write_text("mine")
@@ -155,19 +155,19 @@ def test_a_place_that_cannot_be_taken_is_named_and_nothing_is_left_there(node, t
     assert done.returncode == 64 and "--data" in done.stderr
 
 
-def test_a_node_that_keeps_nothing_says_so(cluster, tmp_path):
+def test_a_node_without_a_data_directory_refuses_a_backup(cluster, tmp_path):
     node = cluster.node()
     assert "has no data directory" in refusal(tmp_path / "copy", folder=node.control)
     assert not (tmp_path / "copy").exists()
 
 
-def test_a_disk_that_is_full_before_the_copy_is_whole_is_told_and_left_empty(node, tmp_path, small_disk):  # noqa: F811
+def test_a_disk_that_fills_during_a_backup_is_reported_and_left_empty(node, tmp_path, small_disk):  # noqa: F811
     (tmp_path / "data" / "tokens").write_bytes(random.Random(0).randbytes(10_000_000))
     assert "No space left on device" in refusal(small_disk / "copy", folder=node.control)
     assert names(small_disk) == []
 
 
-def test_a_disk_without_room_is_told_before_it_is_full(node, small_disk):  # noqa: F811
+def test_insufficient_space_is_reported_before_the_disk_fills(node, small_disk):  # noqa: F811
     with Client(node) as client:
         for index in range(20):
             client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
@@ -176,7 +176,7 @@ def test_a_disk_without_room_is_told_before_it_is_full(node, small_disk):  # noq
 
 
 @pytest.mark.full
-def test_a_command_that_is_killed_leaves_nothing_that_looks_whole(node, tmp_path):
+def test_a_killed_command_leaves_no_partial_backup_that_looks_complete(node, tmp_path):
     with Client(node) as client:
         for index in range(100):
             client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
@@ -188,7 +188,7 @@ def test_a_command_that_is_killed_leaves_nothing_that_looks_whole(node, tmp_path
     until(lambda: names(place), "the copy is begun")
     process.kill()
     process.wait(PATIENCE)
-    # On a fast disk it may have been done by then.
+    # On a fast disk, the backup may already have finished.
     if "copy" in names(place):
         with contextlib.closing(sqlite3.connect(place / "copy" / "dunlin.db")) as database:
             assert database.execute("SELECT count(*) FROM retained").fetchone() == (100,)
@@ -197,7 +197,7 @@ def test_a_command_that_is_killed_leaves_nothing_that_looks_whole(node, tmp_path
 
 
 @pytest.mark.full
-def test_two_copies_at_once_are_both_whole(node, tmp_path):
+def test_two_simultaneous_backups_are_both_complete(node, tmp_path):
     with Client(node) as client:
         client.publish("kept", "value", qos=1, retain=True)
     flags = ["--node", node.name]

@@ -1,4 +1,4 @@
-"""With `--write-delay` the disk is written to less often, and an acknowledgement means what it meant."""
+"""`--write-delay` reduces disk writes without weakening acknowledgements."""
 
 import itertools
 import time
@@ -31,7 +31,7 @@ def may_have_written(began):
 
 def send(publisher, count):
     """Publishes one acknowledged message, then `count` more in separate reads. Returns the PUBACKs seen for those."""
-    # The subscriber's disconnect is written at once, and takes the messages with it that are there by then.
+    # The subscriber's disconnect is written at once, together with any messages that have arrived by then.
     publish(publisher, 1)
     began, acknowledgements = time.monotonic(), []
     for number in range(2, count + 2):
@@ -44,7 +44,7 @@ def send(publisher, count):
 
 
 @pytest.mark.matrix(every=2)
-def test_what_is_delivered_meanwhile_is_acknowledged_at_once_and_never_written(node, disk):
+def test_messages_delivered_within_the_delay_are_acknowledged_at_once_and_never_written(node, disk):
     with Client(node, "there", clean=False, expiry=3600) as subscriber, RawSession(node, "publisher") as publisher:
         subscriber.subscribe("kept", 1)
 
@@ -72,7 +72,7 @@ def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
 
 
 @pytest.mark.matrix(every=2)
-def test_a_stop_writes_what_waits(node):
+def test_a_stop_writes_the_delayed_messages(node):
     keep_session(node)
     with RawSession(node, "publisher") as publisher:
         send(publisher, 3)

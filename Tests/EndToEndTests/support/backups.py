@@ -19,14 +19,14 @@ def names(directory):
 
 
 def restart(node, data):
-    """The node starts with the copy, and is alone as before."""
+    """Restarts the node, standalone as before, with the backup as its data directory."""
     node.kill()
     node.flags = ["--data", str(data)]
     return node.start_anywhere()
 
 
 class Publisher(threading.Thread):
-    """Publishes rising numbers at QoS 1, each when the one before is acknowledged."""
+    """Publishes rising numbers at QoS 1, waiting for each acknowledgement."""
 
     def __init__(self, node, topic):
         super().__init__(daemon=True)

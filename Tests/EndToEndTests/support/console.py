@@ -7,12 +7,12 @@ from support.dunlin import PATIENCE
 
 TOKEN = "0123456789abcdef0123456789abcdef"
 
-# A node of its own for each test: the port is a free one.
+# Each test has its own node, so the console uses a free port.
 FREE = {"console": 0}
 
 
 def ask(node, path, headers=(), method="GET", body=None):
-    """Status and text of an answer."""
+    """Returns the status and body of a response."""
     connection = http.client.HTTPConnection(*node.ready["console"].rsplit(":", 1), timeout=PATIENCE)
     try:
         connection.request(method, path, body, headers=dict(headers))

@@ -1,4 +1,4 @@
-"""Clients that load a cluster from one thread, while things happen to it. `loaded.py` says what is checked."""
+"""Clients that put load on a cluster from one thread while a test injects faults. `loaded.py` says what is checked."""
 
 from __future__ import annotations
 
@@ -15,35 +15,37 @@ from support.node_status import wait_for_routes
 
 Result = TypeVar("Result")
 
-# Messages a second of each publisher.
+# Messages per second for each publisher.
 RATE = scaled(50, 1000)
-# From then on a cut shows in wills, in seconds: nodes hold those of a silent host's clients for 10 minutes.
+# A partition of this many seconds can trigger wills, because nodes postpone those of an unreachable host's clients for
+# 10 minutes.
 WILLS_HELD = 595
 
 
 class Crowd:
-    """Clients at some nodes. They go on only while one of these functions runs, in the thread that calls it."""
+    """Clients of several nodes. They run only during a call of one of these methods, on the calling thread."""
 
     def __init__(self, nodes: list[Node], seed: int, has_movers: bool = False) -> None:
         """`has_movers` adds a publisher and a subscriber for `change_sides`."""
         self.random = random.Random(f"{seed} crowd")
         self.selector = selectors.DefaultSelector()
-        # Where clients may go. A node that is not among them may end their connections.
+        # The nodes to which clients may connect. Any other node may close their connections.
         self.open = list(nodes)
         # Publishers send nothing new.
         self.is_quiet = True
         self.rate: float = RATE
-        # When the last node died.
+        # When a node last died.
         self.death_at = 0.0
-        # The nodes that the others do not reach.
+        # The nodes on the far side of the partition.
         self.far: list[Node] = []
-        # There were some since all was quiet.
+        # Whether there has been a partition since the last `settle`.
         self.was_torn = False
-        # When that began, and whether it lasted so long that wills of clients came that live on the other side.
+        # When the partition began, and whether it lasted long enough to trigger the wills of live clients on the other
+        # side.
         self._torn_at = 0.0
         self._are_wills_out = False
         self.events: list[str] = []
-        # Connections to silent hosts.
+        # Connections to unreachable hosts.
         self._sockets: list[Any] = []
         self._began = time.monotonic()
         # A QoS 2 message that its publisher sends to a second node may arrive twice.
@@ -65,10 +67,10 @@ class Crowd:
         self.until(lambda: all(client.is_subscribed for client in self.subscribers), "all are subscribed")
         self.during(lambda: wait_for_routes(*nodes))
 
-    # What the clients do.
+    # Running the clients.
 
     def pump(self, seconds: float = 0.01) -> None:
-        """All clients do what there is to do."""
+        """Lets every client handle its pending work."""
         for key, _ in self.selector.select(seconds):
             client: Client = key.data
             if client.node is None:
@@ -95,7 +97,7 @@ class Crowd:
             self.pump()
 
     def during(self, act: Callable[[], Result]) -> Result:
-        """Does something that takes its time, and the clients go on meanwhile."""
+        """Runs a slow action on another thread while the clients continue."""
         results: list[Result] = []
         errors: list[BaseException] = []
 
@@ -122,7 +124,7 @@ class Crowd:
         return sum(len(numbers) for publisher in self.publishers for numbers in publisher.acknowledged.values())
 
     def go_on(self, count: int, seconds: float = 2 * PATIENCE) -> None:
-        """Until so many more messages were acknowledged. The default tier waits for a tenth of them."""
+        """Runs until `count` more messages are acknowledged. The default tier waits for a tenth of them."""
         count = self.count + scaled(max(1, count // 10), count)
         self.until(lambda: self.count >= count, f"{count} acknowledged messages", seconds)
 
@@ -131,7 +133,9 @@ class Crowd:
         self.until(lambda: time.monotonic() >= deadline, "time goes by", 2 * seconds + PATIENCE)
 
     def settle(self, seconds: float = 2 * PATIENCE) -> None:
-        """Publishers are quiet, and every subscriber has all that was acknowledged; those that are away come for it."""
+        """Pauses the publishers, and waits until every subscriber, including offline ones, has each acknowledged
+        message.
+        """
         self.is_quiet = True
         self.note("publishers are quiet")
         self.call(1)
@@ -155,7 +159,7 @@ class Crowd:
         self.note("all is received")
 
     def call(self, share: float, clients: Sequence[Client] | None = None) -> None:
-        """About so many of those that are away come, anywhere: of these, or of all."""
+        """Connects about this share of the offline `clients`, by default of all clients, to random nodes."""
         for client in self.clients if clients is None else clients:
             if client.node is None and self.random.random() < share:
                 self._connect(client, self.open)
@@ -166,7 +170,7 @@ class Crowd:
         client.connect(node)
 
     def go_home(self) -> None:
-        """Everybody goes where it is when all is well, and load goes on."""
+        """Returns every client to its home node, and resumes the load."""
         for client in self.clients:
             if client.node is not None and client.node is not client.home:
                 client.leave()
@@ -179,7 +183,7 @@ class Crowd:
         self.note("all are at home")
 
     def kill(self, node: Node) -> None:
-        """Its clients notice, and go elsewhere."""
+        """Kills the node. Its clients notice, and reconnect to other nodes."""
         if node in self.open:
             self.open.remove(node)
         self._mark_death(node)
@@ -192,7 +196,7 @@ class Crowd:
             client.is_homeless |= client.last is node
 
     def kill_all(self) -> None:
-        """As when the power fails. All clients are away then."""
+        """Kills all nodes at once, as a power failure does. All clients are then offline."""
         nodes, self.open = self.open, []
         processes = [node.process for node in nodes if node.process]
         for process in processes:
@@ -203,18 +207,18 @@ class Crowd:
         for client in self.clients:
             client.is_in_doubt = True
             if client.deaths and client.deaths[-1][0] == client.connection:
-                # The first node that is back publishes wills, and does not know yet who wants them at others.
+                # The first node to restart publishes wills before it knows the other nodes' subscriptions.
                 client.doubtful.add(client.deaths.pop()[0])
         self.note("all nodes were killed")
 
     def doubt_all(self) -> None:
-        """Two failures overlap: until all is quiet anything may come twice, and nothing may be missing."""
+        """For overlapping failures: until the next `settle`, duplicates are allowed, but losses are not."""
         self.was_torn = True
         for client in self.clients:
             client.is_in_doubt = True
 
     def lose(self, node: Node) -> None:
-        """The node's host has fallen silent: its clients go elsewhere, and the node hears nothing of that."""
+        """The node's host has become unreachable. Its clients reconnect elsewhere without the node noticing."""
         self.open.remove(node)
         self._mark_death(node)
         for client in self.clients:
@@ -224,7 +228,7 @@ class Crowd:
         self.note(f"{node.name} fell silent")
 
     def part(self, far: list[Node]) -> None:
-        """These nodes and the others do not reach each other any more."""
+        """Records that these nodes are partitioned from the others."""
         self.far, self.was_torn, self._torn_at = far, True, time.monotonic()
         self.note(f"{', '.join(node.name for node in far)} cut off")
 
@@ -234,14 +238,14 @@ class Crowd:
         return self._are_wills_out
 
     def change_sides(self) -> None:
-        """The movers lose their connections, and go where the others are not."""
+        """Drops the movers' connections, and reconnects them on the other side of the partition."""
         for client in self._movers:
             nodes = [node for node in self.open if (node in self.far) != (client.node in self.far)]
             client.lose().close()
             self._connect(client, nodes)
 
     def unite(self) -> None:
-        """All nodes reach each other again."""
+        """Records that the partition has healed."""
         self.far = []
         self.note("the network is whole")
 
@@ -260,7 +264,7 @@ class Crowd:
         self.events.append(f"{clock()} {event}")
 
     def history(self, publisher: Publisher, number: int) -> str:
-        """What is known of a message."""
+        """Describes a message's history, for a failure report."""
         moment = publisher.acknowledged[2 - number % 2].get(number)
         answered = f"acknowledged {clock(moment)}" if moment else "not acknowledged"
         repeated = ", sent again" if number in publisher.repeated else ""

@@ -1,4 +1,4 @@
-"""What the tables of the documentation name."""
+"""Reads the names that are listed in the documentation's tables."""
 
 import re
 from collections.abc import Mapping
@@ -8,12 +8,12 @@ from support.dunlin import ROOT
 
 
 def section(page: str, heading: str) -> str:
-    """From a heading of the second level to the next one."""
+    """The text from a second-level heading to the next one."""
     return (ROOT / "docs" / page).read_text().partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
 
 
 def names(text: str, column: str) -> set[str]:
-    """What stands as code in the columns of this name, in all tables of a text."""
+    """The code spans in every table column with this heading."""
     found: list[str] = []
     headings: list[str] = []
     for line in text.splitlines():
@@ -30,5 +30,5 @@ def names(text: str, column: str) -> set[str]:
 
 
 def fields(answer: Mapping[str, Any], items: str) -> set[str]:
-    """What an answer has, and each item of its list, as tables name it. `node` is described once for all answers."""
+    """The fields of a response and its list items, as the tables spell them. `node` is documented only once."""
     return set(answer) - {"node"} | {f"{items}[].{field}" for item in answer[items] for field in item}

@@ -8,5 +8,5 @@ PROGRAMS = ROOT / ".build/example-programs"
 def program(name, *arguments):
     path = PROGRAMS / name
     require(path.exists(), f"no program {path}: build it with scripts/examples")
-    # Into a pipe it would write nothing before some kilobytes are there.
+    # Without line buffering, the program would write to a pipe only after several kilobytes.
     return ["stdbuf", "-oL", str(path), *arguments]

@@ -8,7 +8,7 @@ from support.initial_settings import pair_variables
 from support.node_status import wait_for_links
 from support.replicas import in_step
 
-# How often it happens to each cluster: more often by hand.
+# The number of outages for each cluster. Raise it for a longer manual run.
 OUTAGES = int(os.environ.get("DUNLIN_OUTAGES", "1"))
 
 
@@ -36,7 +36,7 @@ def wait_for_copies(nodes, replicas=1):
 
 @contextlib.contextmanager
 def told(moment, seed):
-    """What is wrong is said with all that is needed to look into it."""
+    """Adds the context and the seed to the message of a failed assertion."""
     try:
         yield
     except AssertionError as error:

@@ -25,13 +25,13 @@ class SmallDisk:
         subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", path], check=True)
 
     def fill(self):
-        """Somebody else takes all the room that is left."""
+        """Uses up the remaining space, as another program might."""
         with contextlib.suppress(OSError), open(self._filling, "ab", buffering=0) as file:
             while True:
                 file.write(bytes(4096))
 
     def take_files(self):
-        """There is room, and no more files can be made."""
+        """Uses up the inodes, so that there is free space but no file can be created."""
         self._filling.mkdir()
         with contextlib.suppress(OSError):
             for number in range(1000):
@@ -56,7 +56,7 @@ def small_disk(tmp_path):
 
 
 def stored(node):
-    """What is retained below `kept`."""
+    """The topics of the retained messages below `kept`."""
     with Client(node) as client:
         client.subscribe("kept/#", 1)
         client.subscribe("end", 1)
@@ -73,7 +73,7 @@ def is_failing(node):
 
 
 def keep(node, topic):
-    """The reason in the answer to a retained message."""
+    """Publishes a retained message, and returns the PUBACK's reason code."""
     with Raw(node.mqtt) as client:
         client.connect("publisher")
         client.send(publish(topic, b"x" * 1000, 1, 1, retain=True))

@@ -15,7 +15,7 @@ from support.dunlin import Node, until
 from support.initial_settings import initial_settings
 from support.service import Machine, documented_steps
 
-# A /run that is the machine's own.
+# Gives the simulated host its own /run.
 OWN_RUN = """
 mkdir -p "$1/run/netns"
 mount --rbind /run/netns "$1/run/netns"
@@ -37,7 +37,7 @@ mount --bind /mnt/wrapper "$1"
 
 
 class Pair:
-    """What clients know of the two."""
+    """The pair as clients see it, at the virtual address."""
 
     name = "the pair"
     address = "10.89.0.100"
@@ -45,7 +45,7 @@ class Pair:
 
 
 class Service(Node):
-    """A node as systemd runs it: as its own user, with a folder that is there as long as the process is."""
+    """A node as systemd runs it: as its own user, with a runtime directory that exists only while the process does."""
 
     def __init__(self, gateway, folder):
         as_service = ["setpriv", "--reuid=dunlin", "--regid=dunlin", "--init-groups"]
@@ -53,14 +53,14 @@ class Service(Node):
             folder,
             gateway.name,
             gateway.host.address,
-            # Its control socket is where it usually is.
+            # The control socket is at its default path.
             environment=gateway.variables() | {"DUNLIN_CONTROL_SOCKET": ""},
             prefix=[*gateway.prefix, *gateway.host.prefix, *as_service],
         )
         self._gateway = gateway
 
     def command(self):
-        # Here all hosts have the same name.
+        # All simulated hosts have the same host name.
         return [*self.prefix, "/usr/local/bin/node", "--name", self.name]
 
     def start(self):
@@ -88,7 +88,7 @@ class Gateway(Machine):
         self.run(documented_steps()[0])
         steps = section("reference/manual-setup.md", "Virtual address")
         install, restart = re.findall(r"^```sh\n(.*?)^```", steps, re.MULTILINE | re.DOTALL)
-        # The package is there.
+        # The package is already installed.
         self.run(install.replace("apt-get install", "true"))
         other = second if self.host is first else first
         addresses = {"192.168.1.10": Pair.address, "192.168.1.11": first.address, "192.168.1.12": second.address}
@@ -119,7 +119,7 @@ class Gateway(Machine):
             self._keepalived = subprocess.Popen(words, stdout=log, stderr=log, start_new_session=True)
 
     def power_off(self):
-        """All ends at once, and nobody is told."""
+        """Kills all of the host's processes at once, without notice to any peer."""
         self.node.process.kill()
         words = ["ip", "netns", "pids", self.host.prefix[-1]]
         for process in subprocess.run(words, capture_output=True, text=True, check=True).stdout.split():
@@ -127,20 +127,20 @@ class Gateway(Machine):
                 os.kill(int(process), signal.SIGKILL)
         self._keepalived.wait()
         self.node.kill()
-        # What is gone after a start.
+        # Remove the state that a reboot would clear.
         self.run(f"rm /run/*.pid; ip address flush to {Pair.address} dev eth0")
 
     def has_address(self):
         return Pair.address in self.run("ip -4 address show dev eth0")
 
     def is_whole(self):
-        """Whether the node is ready, and another one has a copy of its sessions."""
+        """Whether the node is ready and has an in-sync replica."""
         if self.attempt("node status --ready").returncode != 0:
             return False
         return any(backup["in_step"] for backup in json.loads(self.run("node status --json"))["replicas"]["backups"])
 
     def wait_for_priority(self, priority):
-        """Waits until this is what keepalived makes of the node."""
+        """Waits until keepalived gives the node this priority."""
         pattern = r"Changing effective priority from \d+ to (\d+)"
         until(
             lambda: re.findall(pattern, self._log_path.read_text())[-1:] == [str(priority)],

@@ -26,7 +26,7 @@ def succeed(*command: object) -> str:
 
 
 class ConfiguredNode(Node):
-    """All its settings are in a file."""
+    """A node that takes all its settings from a file."""
 
     def __init__(self, path: Path) -> None:
         super().__init__(path.parent, path.stem)
@@ -69,7 +69,7 @@ class Installation:
         self.serve(self.listener(), "allow_anonymous true", *lines)
 
     def serve(self, *lines: str) -> None:
-        # Started by root, mosquitto would become a user who has no right to the folder.
+        # Started by root, mosquitto would switch to a user who cannot access the folder.
         path = self.write("mosquitto.conf", "user root", *lines)
         if not self.is_mosquitto:
             succeed(BINARY, "config", "--from", path, "--write", self.folder / "dunlin.yaml")
@@ -94,7 +94,7 @@ class Installation:
         return ["-h", HOST, "-p", str(self.ports[listener]), *(["-u", user, "-P", user] if user else [])]
 
     def publish(self, topic: str, *flags: object, listener: int = 0, user: str | None = None, text: str = "x") -> bool:
-        """Whether the broker has acknowledged it."""
+        """Publishes a message, and returns whether the broker acknowledged it."""
         done = run("mosquitto_pub", *self._place(listener, user), "-q", "1", "-t", topic, "-m", text, *flags)
         return done.returncode == 0 and not done.stderr
 
@@ -113,7 +113,7 @@ class Reader(Tool):
         self.granted = int(line.split()[-1])
 
     def topics(self, last: str) -> list[str]:
-        """Those of the messages that have come before the one to this topic."""
+        """The topics of the messages that arrived before the one on the topic `last`."""
         while f"> {last}" not in self.said:
             self.said.append(self.line())
         return [line[2:] for line in self.said[: self.said.index(f"> {last}")] if line.startswith("> ")]

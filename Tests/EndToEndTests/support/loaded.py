@@ -1,19 +1,19 @@
-"""Clients with kept sessions that know what each node has promised them.
+"""Clients with persistent sessions that check the guarantees which each node has given them.
 
-When a node dies its clients go to another one at once, and publishers send again what was not acknowledged. Of all that
-was acknowledged with PUBACK or PUBREC is checked, at every subscriber:
+When a node dies, its clients reconnect to another one at once, and publishers retransmit unacknowledged messages.
+Every subscriber checks the following for all messages that were acknowledged with PUBACK or PUBREC:
 
-1. It is received.
-2. What one publisher sends at one QoS comes in that order.
-3. At QoS 2 it comes once, also if its publisher has sent it again because its own node had died; unless the subscriber
-   has gone from one living node to another in between.
-4. The will of a connection that ended without a goodbye comes once, and before anything new that its client sends
-   afterwards. The will of any other connection never comes.
+1. Each message is received.
+2. Messages from one publisher at one QoS arrive in order.
+3. A QoS 2 message arrives once, even if its publisher retransmitted it because its own node died. The exception is a
+   subscriber that has moved from one running node to another in between.
+4. The will of a connection that ended without DISCONNECT arrives once, before anything new that its client sends
+   afterwards. The will of any other connection never arrives.
 
-A client that changes sides while the network is broken is in doubt, and so are all when all nodes were killed. What
-is published by such a client or comes to it, up to the next time that all is quiet, may come twice and in another
-order, and wills too. Nothing may be missing, except the will of a client that has connected again. A subscriber whose
-session is merged may also miss such a will, but never receives it late.
+A client that changes sides during a network partition is "in doubt", as are all clients after all nodes were killed.
+Until the next `Crowd.settle`, the messages and wills that such a client sends or receives may be duplicated or
+reordered. Nothing may be missing, except the will of a client that has reconnected. A subscriber whose session is
+merged may also miss such a will, but never receives it late.
 """
 
 from __future__ import annotations
@@ -49,74 +49,74 @@ from support.wire import (
 if TYPE_CHECKING:
     from support.crowd import Crowd
 
-# How many messages a publisher has on their way at most.
+# The maximum number of messages that a publisher has in flight.
 WINDOW = scaled(20, 500)
 
-# Of CONNECT: a will at QoS 2, and a session that is kept.
+# CONNECT flags for a QoS 2 will and a persistent session.
 WILL_FLAGS = 0x14
 
 
 def clock(moment: float | None = None) -> str:
-    """As in the nodes' logs."""
+    """Formats a time as the nodes' logs do."""
     moment = time.time() if moment is None else moment
     return time.strftime("%H:%M:%S", time.gmtime(moment)) + f".{int(moment * 1000) % 1000:03}"
 
 
 class Client:
-    """One client, on one connection after the other."""
+    """One client, across its successive connections."""
 
     def __init__(self, crowd: Crowd, name: str, home: Node) -> None:
         self.crowd = crowd
         self.name = name
-        # Where it is when all is well, and where it is now.
+        # The client's node when there is no fault, and its current node.
         self.home = home
         self.node: Node | None = None
-        # Where it was last.
+        # The node to which it last connected.
         self.last = home
-        # Its connections so far; the will of each says which one it is.
+        # The number of connections so far. Each connection's will contains its number.
         self.connection = 0
-        # The last of them that was accepted.
+        # The number of the last connection that was accepted.
         self.accepted = 0
         self.is_welcome = False
         self.is_refused = False
         self.is_in_doubt = False
-        # Its node was killed, so that it must go elsewhere.
+        # Its node was killed, so it must connect to another.
         self.is_homeless = False
-        # When it has gone to another node without need.
+        # When it last moved to another node voluntarily.
         self.moved_at = 0.0
         self.trail: list[str] = []
-        # Connections that ended without a goodbye, and what `mark` was when the next one began.
+        # Connections that ended without DISCONNECT, and what `mark` was when the next one began.
         self.deaths: list[tuple[int, int]] = []
-        # Those that ended before CONNACK: the node may have taken the will or not.
+        # Connections that ended before CONNACK, whose wills the node may or may not have registered.
         self.doubtful: set[int] = set()
         self._has_session = False
         self._socket: Any = None
         self._input = b""
         self._output = bytearray()
 
-    # What only some clients do.
+    # Hooks for subclasses.
 
     def on_packet(self, kind: int, body: bytes) -> None:
         raise NotImplementedError
 
     def on_welcome(self) -> None:
-        """It is connected."""
+        """Called when a connection is accepted."""
 
     def on_new_session(self) -> None:
-        """The node knows nothing of it."""
+        """Called when the node has no session for the client."""
 
     def on_lost(self) -> None:
-        """Its connection has ended, and nobody knows what the node had taken."""
+        """Called when a connection is lost. It is unknown which packets the node has received."""
 
     @property
     def mark(self) -> int:
-        """What it sends from now on has this number or a higher one."""
+        """The lowest number that any new message from this client can have."""
         return 0
 
     # Connections.
 
     def connect(self, node: Node) -> None:
-        """Begins to: `is_welcome` says when it is done."""
+        """Starts to connect. `is_welcome` becomes true when the connection is accepted."""
         if node is not self.last and not self.is_homeless:
             self.moved_at = time.time()
         self.is_homeless = False
@@ -130,23 +130,23 @@ class Client:
         self.crowd.selector.register(self._socket, selectors.EVENT_READ, self)
 
     def leave(self) -> None:
-        """Says goodbye, and waits until the node has heard it."""
+        """Sends DISCONNECT, and waits until the node closes the connection."""
         self._socket.settimeout(PATIENCE)
         self._socket.sendall(self._output + packet(DISCONNECT))
-        # What comes now comes again.
+        # Messages that arrive now will be redelivered.
         while self._socket.recv(1 << 18):
             pass
         self.trail.append(f"{clock()} goodbye")
         self.drop().close()
 
     def drop(self) -> Any:
-        """Listens no more to its connection, and returns the socket."""
+        """Stops reading the connection, and returns its socket."""
         self.crowd.selector.unregister(self._socket)
         dropped, self._socket, self.node, self.is_welcome = self._socket, None, None, False
         return dropped
 
     def lose(self) -> Any:
-        """The same, without a goodbye."""
+        """Like `drop`, but records that the connection ended without DISCONNECT."""
         self.trail.append(f"{clock()} lost")
         if self.is_welcome:
             self.deaths.append((self.connection, self.mark))
@@ -160,14 +160,14 @@ class Client:
 
     def flush(self) -> None:
         if self._socket is not None and self._output:
-            # The end of a connection is noticed where it is read, behind what came before it.
+            # A closed connection is detected when reading, after the data that preceded the close.
             with contextlib.suppress(
                 BlockingIOError, BrokenPipeError, ConnectionResetError, ssl.SSLWantWriteError, ssl.SSLEOFError
             ):
                 del self._output[: self._socket.send(self._output)]
 
     def read(self) -> None:
-        """Takes what has come; raises ConnectionError at the end."""
+        """Handles the data that has arrived. Raises ConnectionError when the connection has closed."""
         try:
             part = self._socket.recv(1 << 16)
         except ssl.SSLWantReadError:
@@ -181,7 +181,7 @@ class Client:
                 self._on_connack(kind, body)
 
     def _packets(self, data: bytes) -> Iterator[tuple[int, bytes]]:
-        """None is longer than 127 bytes."""
+        """Splits the data into packets. No packet's body is longer than 127 bytes."""
         start, size = 0, len(data)
         while start + 2 <= size and (end := start + 2 + data[start + 1]) <= size:
             assert data[start + 1] < 128
@@ -191,13 +191,13 @@ class Client:
 
     def _on_connack(self, kind: int, body: bytes) -> None:
         assert kind == CONNACK, f"{self.name}: {kind:#x} {body.hex()}"
-        # "Server unavailable": its session is just on its way, or cannot be had yet, and it tries again.
+        # "Server unavailable" means that the session is migrating or not yet available. The client retries.
         self.is_refused = self.crowd.was_torn and body[1] == 3
         if self.is_refused:
             return
         assert body[1] == 0, f"{self} was refused: {body.hex()}"
         if not body[0]:
-            # Its node and the backup may both be away.
+            # Its primary and the replica node may both be unreachable.
             assert not self._has_session or self.is_in_doubt, f"{self} did not find its session"
             self.on_new_session()
         self.trail.append(f"{clock()} welcome")
@@ -217,15 +217,15 @@ class Publisher(Client):
         self.next = 1
         # When each number was acknowledged, by QoS.
         self.acknowledged: dict[int, dict[int, float]] = {1: {}, 2: {}}
-        # Those of them that not every subscriber has been asked for.
+        # The acknowledged numbers that have not yet been checked at every subscriber.
         self.unchecked: dict[int, set[int]] = {1: set(), 2: set()}
-        # Sent at QoS 2 to a node that died before it had answered, and when that was.
+        # QoS 2 numbers that were sent to a node which died before acknowledging them, each with the time.
         self.repeated: dict[int, float] = {}
-        # By packet identifier, as it is in packets: number, and whether PUBREC has come.
+        # The number, and whether PUBREC has arrived, by encoded packet identifier.
         self._waiting: dict[bytes, tuple[int, bool]] = {}
         self._identifiers = itertools.cycle(range(1, 65_536))
         self._due = 0.0
-        # It sends nothing new, though others do.
+        # Pauses only this publisher.
         self.is_quiet = False
 
     @property
@@ -283,17 +283,17 @@ class Publisher(Client):
 
 
 class Received:
-    """What a subscriber has of one publisher at one QoS."""
+    """The messages that a subscriber has received from one publisher at one QoS."""
 
     def __init__(self, publisher: Publisher, qos: int, wills: set[int]) -> None:
         self.publisher = publisher
         self.qos = qos
         self._wills = wills
-        # How many of the publisher's lost connections have been looked at.
+        # How many of the publisher's lost connections have been checked.
         self._deaths = 0
         self._numbers: set[int] = set()
         self._highest = 0
-        # Numbers below this were sent while one of the two was in doubt.
+        # Numbers below this were sent while the publisher or the subscriber was in doubt.
         self._doubtful = 0
         # While the subscriber's session is being merged, numbers from this one on may arrive out of order.
         self.merged_from: int | None = None
@@ -301,9 +301,9 @@ class Received:
         self.overtaken: set[int] = set()
 
     def take(self, number: int, is_in_doubt: bool, moved_at: float) -> str | None:
-        """Returns what is wrong with it.
+        """Records a number, and describes the violation if there is one.
 
-        `moved_at` is when the subscriber has gone to another node without need.
+        `moved_at` is when the subscriber last moved to another node voluntarily.
         """
         is_excused = is_in_doubt or self.publisher.is_in_doubt or number < self._doubtful
         if number in self._numbers:
@@ -327,7 +327,7 @@ class Received:
         return None
 
     def settle(self, is_in_doubt: bool) -> None:
-        """All is quiet."""
+        """Called when the publishers are paused and everything has arrived."""
         self.merged_from = None
         if is_in_doubt or self.publisher.is_in_doubt:
             self._doubtful = self.publisher.next
@@ -341,7 +341,7 @@ class Received:
 
 
 class Subscriber(Client):
-    """Receives everything at QoS 2, and remembers it as a client does that stores its state."""
+    """Subscribes to everything at QoS 2, and keeps its session state across connections."""
 
     def __init__(self, crowd: Crowd, name: str, home: Node, is_away: bool) -> None:
         super().__init__(crowd, name, home)
@@ -353,10 +353,10 @@ class Subscriber(Client):
         self.count = 0
         self._unreleased: set[bytes] = set()
         self._releases = Releases(name)
-        # By client: whose connections' wills have come.
+        # By client: the connections whose wills have arrived.
         self._wills: dict[str, set[int]] = {client.name: set() for client in crowd.clients}
         self._wills[name] = set()
-        # By client: the last connection whose will may come twice.
+        # By client: the last connection whose will may be duplicated.
         self._doubtful: dict[str, int] = {}
         self._received = {
             f"r/{publisher.name}/{qos}".encode(): Received(publisher, qos, self._wills[publisher.name])
@@ -365,7 +365,7 @@ class Subscriber(Client):
         }
 
     def expect_merge(self) -> None:
-        """Its session will have two copies, which are merged before all is quiet again."""
+        """Its session will have two copies, which are merged before the next `settle`."""
         self._is_merged = True
         for received in self._received.values():
             received.merged_from = received.publisher.first_unacknowledged
@@ -418,7 +418,7 @@ class Subscriber(Client):
         # The client may not have noticed yet that its node was killed.
         is_dying = connection == client.connection and client.node not in self.crowd.open
         if self.crowd.are_wills_out:
-            # It comes again when the client does die.
+            # The will is published again when the connection really is lost.
             client.doubtful.add(connection)
             self._doubtful[name] = connection
         assert is_dying or connection in client.doubtful or connection in {death for death, _ in client.deaths}, (
@@ -427,7 +427,7 @@ class Subscriber(Client):
         wills.add(connection)
 
     def settle(self) -> None:
-        """All is quiet."""
+        """Called when the publishers are paused and everything has arrived."""
         for received in self._received.values():
             received.settle(self.is_in_doubt)
         for client in self.crowd.clients:
@@ -443,7 +443,7 @@ class Subscriber(Client):
 
     @property
     def is_complete(self) -> bool:
-        """Whether all has come that was acknowledged, and all wills."""
+        """Whether all acknowledged messages and all wills have arrived."""
         return all(received.is_complete for received in self._received.values()) and not self._missing_wills()
 
     def _missing_wills(self) -> list[str]:
@@ -455,7 +455,7 @@ class Subscriber(Client):
         return missing
 
     def missing(self) -> list[str]:
-        """What has not come."""
+        """Describes the messages and wills that have not arrived."""
         missing = []
         for received in self._received.values():
             if numbers := received.missing():

@@ -40,7 +40,7 @@ def reading(*words, nodes=()):
 
 
 def knows(node, *others):
-    """Whether a node tells its clients of others."""
+    """Whether a node advertises the others to its clients."""
     with Client(node) as client:
         client.subscribe("$SYS/broker/servers/mqtt")
         return {node.host, *(other.host for other in others)} == set(client.receive().payload.decode().split())

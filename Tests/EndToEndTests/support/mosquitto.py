@@ -11,7 +11,7 @@ MOSQUITTO = shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin:/usr/bin")
 
 
 class Mosquitto:
-    """A broker that is joined to each of some nodes by a connection of its own. To `Client` it is a node itself."""
+    """A broker with one bridge connection to each of the given nodes. `Client` can use it in place of a node."""
 
     def __init__(self, directory, *nodes, address="127.0.0.90", settings=(), connection=()):
         require(MOSQUITTO, "no mosquitto on this machine")
@@ -21,7 +21,7 @@ class Mosquitto:
         self._path = directory / f"{self.name}.conf"
         self._connections = [unique("joined") for _ in nodes]
         lines = [f"listener {self.mqtt[1]} {address}", "allow_anonymous true"]
-        # Started by root it would become a user who has no right to the directory.
+        # Started by root, it would switch to a user who cannot access the directory.
         lines += ["user root", "persistence true", f"persistence_location {directory}/", *settings]
         for name, node in zip(self._connections, nodes, strict=True):
             lines += [f"connection {name}", f"address {node.host}", "topic # both 1", "restart_timeout 1", *connection]
@@ -49,7 +49,7 @@ class Mosquitto:
         return True
 
     def stop(self):
-        """It keeps its sessions."""
+        """Stops mosquitto gracefully, so that it saves its sessions."""
         self._process.terminate()
         self._process.wait(PATIENCE)
 
@@ -58,12 +58,12 @@ class Mosquitto:
         self._process.wait()
 
     def states(self):
-        """The topics where its connections say whether they are there, as it names them by default."""
+        """The default topics on which its bridges report their connection state."""
         return [f"$SYS/broker/connection/{socket.gethostname()}.{name}/state" for name in self._connections]
 
 
 def wait_for_bridge(one, other):
-    """Until messages cross between two brokers in both directions."""
+    """Waits until messages cross between two brokers in both directions."""
     for sender, receiver in ((one, other), (other, one)):
         topic = unique("probe")
         with Client(receiver) as client:

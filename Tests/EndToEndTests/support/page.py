@@ -14,16 +14,16 @@ from support.tiers import full_only
 
 CHROMIUM = shutil.which("chromium")
 FILES = ROOT / "Sources/CDunlinPage/page"
-# What would run, or change the page, if it were taken for markup.
+# Text that would run a script or change the page if it were interpreted as HTML.
 MARKUP = '<img src=x onerror="document.title=1">&amp;'
 
-# For what does not depend on the screen.
+# Marks for tests that need only one screen size.
 WIDE, NARROW = (pytest.mark.parametrize("page", [kind], indirect=True) for kind in ["wide", "narrow"])
 
 
 @pytest.fixture(scope="module")
 def pair(shared_cluster, tmp_path_factory):
-    """They take orders from each other."""
+    """Two nodes that accept commands from each other."""
     key = tmp_path_factory.mktemp("key") / "cluster.key"
     key.write_text(subprocess.run([BINARY, "key", "generate"], check=True, capture_output=True, text=True).stdout)
     first = shared_cluster.node(ports=FREE, flags=["--cluster-key-file", str(key)])
@@ -43,7 +43,7 @@ def browser():
 
 @pytest.fixture(params=["wide", full_only("narrow")])
 def page(request, browser):
-    """Light and wide, or dark and as narrow as a phone. Nothing may be said on the browser's console."""
+    """A wide light page, or a dark one as narrow as a phone. Any message on the browser's console fails the test."""
     options = {"viewport": {"width": 1200, "height": 900}}
     if request.param == "narrow":
         options = {"viewport": {"width": 360, "height": 740}, "color_scheme": "dark"}

@@ -1,4 +1,4 @@
-"""Libraries that are loaded into a program before it begins."""
+"""Libraries for LD_PRELOAD."""
 
 import os
 import pathlib
@@ -14,7 +14,7 @@ def library(name: str) -> pathlib.Path:
     built = ROOT / f".build/{name}.so"
     if not built.exists() or built.stat().st_mtime < source.stat().st_mtime:
         built.parent.mkdir(exist_ok=True)
-        # Tests in other processes and threads may want it at the same time, and are not to load half of it.
+        # Tests in other processes and threads may need it at the same time, and must not load a partly written file.
         part = f"{built}.{threading.get_native_id()}"
         flags = ["-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC"]
         subprocess.run(["cc", *flags, "-o", part, source, "-ldl", "-lpthread"], check=True)

@@ -1,10 +1,10 @@
-"""Writes the data directory that a release leaves behind, for later ones to open: run it once, when a release is made.
-It goes to `samples/released/`, by the number of the release, and a pair's go to `samples/released_pairs/`.
+"""Writes a release's data directory, for later releases to open. Run it once for each release.
+The output goes to `samples/released/` under the release's number, and a pair's goes to `samples/released_pairs/`.
 
-All that a node stores is in it, and the node is killed at its end, so that part of it is in the database and part in
-its log. Who reads it does so seconds later, or years. So nothing in it ends by itself before 126 years have passed, and
-what is due soon comes whatever the clock says: the will of a client that was connected to the last waits from the next
-start on, and one that was due while no node ran is published then.
+The sample has every kind of data that a node stores. The node is killed at the end, so that some data is in the
+database and some in its log. A test may read the sample seconds or years later. Nothing in it therefore expires for
+126 years, and the wills that are due soon do not depend on the date: the delay of a client that was still connected
+counts from the next start, and a will that became due while no node was running is published at that start.
 """
 
 import shutil
@@ -41,21 +41,21 @@ from support.wire import (
 FOLDER = Path(__file__).resolve().parents[1] / "samples/released"
 PAIRS: Path = FOLDER.with_name("released_pairs")
 
-# Seconds: a session that never ends, and what lasts for 126 years.
+# Expiry intervals in seconds: never, and 126 years.
 FOREVER = 0xFFFF_FFFF
 LONG = 4_000_000_000
 
 PAYLOAD_FORMAT, EXPIRY, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION = 0x01, 0x02, 0x03, 0x08, 0x09
 SUBSCRIPTION_IDENTIFIER, SESSION_EXPIRY, WILL_DELAY, RECEIVE_MAXIMUM, USER_PROPERTY = 0x0B, 0x11, 0x18, 0x21, 0x26
 
-# The reason of a DISCONNECT after which the will is published all the same.
+# The DISCONNECT reason code that makes the server publish the will anyway.
 WITH_WILL = 0x04
 
 Value = int | str | bytes | tuple[str, str]
 
 
 def encode(content: tuple[tuple[int, Value], ...]) -> bytes:
-    """Properties of MQTT 5, by their identifiers."""
+    """Encodes MQTT 5 properties, given as pairs of identifier and value."""
     return b"".join(bytes([identifier]) + _encode(identifier, value) for identifier, value in content)
 
 
@@ -71,7 +71,7 @@ def _encode(identifier: int, value: Value) -> bytes:
 
 
 class Reader:
-    """Takes the fields of a packet one after another."""
+    """Reads the fields of a packet in order."""
 
     def __init__(self, data: bytes) -> None:
         self.rest = data
@@ -128,7 +128,7 @@ class Message:
         return publish(self.topic, self.payload, self.qos, identifier, content, self.retain, dup, version)
 
 
-# They come to sessions that are away, in this order. The node is stopped behind the first ones.
+# Offline sessions queue these messages in this order. The node is stopped once, after the early ones.
 EARLY = [
     Message("queue/user", b"at least once", 1, False, ((USER_PROPERTY, ("unit", "C")), (USER_PROPERTY, ("unit", "K")))),
     Message(
@@ -141,7 +141,7 @@ EARLY = [
     Message("queue/expiring", b"until then", 1, False, ((EXPIRY, LONG),)),
 ]
 LATE = [Message("queue/empty", b"", 2), Message("queue/binary", bytes(range(256)), 1)]
-# Taken from its publisher, which has not released it.
+# A QoS 2 message that the node has received, but its publisher has not released.
 UNRELEASED = Message("queue/unreleased", b"sent once, and perhaps once more", 2)
 UNRELEASED_IDENTIFIER = 77
 QUEUED = [*EARLY, *LATE, UNRELEASED]
