@@ -11,7 +11,7 @@ import Glibc
 import Darwin
 #endif
 
-/// `node key`: keys of the gossip ring.
+/// `node key`: manages the cluster's encryption keys.
 struct KeyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "key",

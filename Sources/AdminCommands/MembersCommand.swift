@@ -1,7 +1,7 @@
 import ArgumentParser
 import DunlinControl
 
-/// `node members`: who is in the ring.
+/// `node members`: lists the members of the cluster.
 struct MembersCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "members",

@@ -15,7 +15,7 @@ import Glibc
 import Darwin
 #endif
 
-/// What all commands have in common that ask a running node.
+/// The options that all commands share that send requests to a running node.
 package struct NodeCommandOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -30,14 +30,14 @@ package struct NodeCommandOptions: ParsableArguments {
 
     package init() {}
 
-    /// Asks the node, and prints why if that fails.
+    /// Sends a request to the node, and prints the reason if it fails.
     ///
     /// - Throws: the exit status 1.
     package func ask<Question: ControlQuestion>(
         _ question: Question,
         within timeout: TimeAmount = .seconds(10)
     ) throws -> Question.Answer {
-        // If the node ends meanwhile, report an error instead of ending too.
+        // If the node exits meanwhile, report an error instead of being killed by SIGPIPE.
         signal(SIGPIPE, SIG_IGN)
         do throws(ControlFailure) {
             return try NodeFinder(wanted: self.node).find().ask(question, within: timeout)
@@ -46,7 +46,7 @@ package struct NodeCommandOptions: ParsableArguments {
         }
     }
 
-    /// Prints an answer as text or JSON.
+    /// Prints a response as text or JSON.
     package func show(_ answer: some Encodable, text: @autoclosure () -> String) throws {
         guard self.json else { return Output.write(text(), to: STDOUT_FILENO) }
         let encoder = JSONEncoder()

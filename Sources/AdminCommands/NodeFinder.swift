@@ -86,7 +86,7 @@ package struct NodeFinder {
         }
     }
 
-    /// Sockets that somebody seems to listen on.
+    /// The sockets on which a node may be listening.
     private var sockets: [String] {
         let variable = self.environment[Self.socketVariable]
         if case .path(let path)? = variable.flatMap(ControlSocket.init(argument:)) { return [path] }

@@ -68,6 +68,6 @@ package struct WrongValue: Error, CustomStringConvertible {
 
     package var description: String { Self.words + self.valid }
 
-    /// Comes before that text, and marks it within the argument parser's message.
+    /// Precedes `valid` in the description, so that it can be found in the argument parser's message.
     package static let words = "expected "
 }

@@ -65,7 +65,7 @@ struct PasswdCommand: ParsableCommand {
         }
     }
 
-    /// Changes the file as it is now, since others may have changed it. They have to wait meanwhile.
+    /// Rereads and changes the file under a lock, because another process may have changed it since the first read.
     private func replace(_ change: (PasswordFile) throws -> PasswordFile) throws {
         try AtomicFile.withLock(self.file) {
             try AtomicFile.replace(self.file, with: try change(self.read()).description)
@@ -89,7 +89,7 @@ struct PasswdCommand: ParsableCommand {
     }
 }
 
-/// Why a password was not taken.
+/// Why the command failed.
 enum PasswdError: Error, CustomStringConvertible {
     case noSuchUser(String)
     case noPassword

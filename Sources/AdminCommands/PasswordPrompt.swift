@@ -45,7 +45,7 @@ enum PasswordPrompt {
     }
 }
 
-/// Restores the terminal's settings if a signal ends the process during a question.
+/// Restores the terminal's settings if a signal kills the process during a prompt.
 private enum TerminalGuard {
     typealias Handler = @convention(c) (Int32) -> Void
 

@@ -126,5 +126,5 @@ struct QueueCommand: ParsableCommand {
     }
 }
 
-/// A number with a regular noun.
+/// The count followed by the noun, which gets an "s" unless the count is 1.
 func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }

@@ -3,7 +3,7 @@ import DunlinControl
 import NIOCore
 import Support
 
-/// `node reload`: what SIGHUP does, with the result.
+/// `node reload`: reloads the settings as SIGHUP does, and prints the result.
 struct ReloadCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "reload",

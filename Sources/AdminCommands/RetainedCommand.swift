@@ -131,7 +131,7 @@ struct RetainedCommand: ParsableCommand {
             )
         }
 
-        /// Validates every line, so that a damaged file changes nothing.
+        /// Validates every line first, so that a corrupt file changes nothing.
         private func parse(_ bytes: [UInt8], expired: inout Int) throws -> [RetainedItem] {
             let now: UInt64 = TimeText.now
             var items: [RetainedItem] = []

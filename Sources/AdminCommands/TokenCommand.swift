@@ -1,7 +1,7 @@
 import ArgumentParser
 import DunlinControl
 
-/// `node token`: whoever may use the control socket may also ask by HTTP.
+/// `node token`: prints an HTTP API token for a user of the control socket.
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "token",

@@ -10,7 +10,7 @@ import Glibc
 import Darwin
 #endif
 
-/// `node top`: which clients send and get most.
+/// `node top`: shows the clients with the most traffic.
 struct TopCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "top",
@@ -21,7 +21,7 @@ struct TopCommand: ParsableCommand {
             """
     )
 
-    /// From the beginning of the screen, which is cleared.
+    /// Moves the cursor home and clears the screen.
     private static let clear = "\u{1B}[H\u{1B}[J"
 
     @Option(help: "Sort by bytes received from or sent to the client, or by queued or dropped messages.")

@@ -14,7 +14,7 @@ import Glibc
 import Darwin
 #endif
 
-/// `node trace`: what goes to and fro between a client and its node.
+/// `node trace`: prints the packets exchanged between a client and its node.
 struct TraceCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "trace",
@@ -37,7 +37,7 @@ struct TraceCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        // The first question begins the trace.
+        // The first request starts the trace.
         let start = try self.options.ask(ClusterTraceQuestion(id: self.id))
         var next = start.next
         for warning in start.warnings { Output.write("\(warning), and is not being traced.\n", to: STDERR_FILENO) }

@@ -33,7 +33,7 @@ extension MQTTClient {
                 receipt.begin(continuation)
                 let message = OutgoingMessage(message, deadline: outgoing.deadline, receipt: receipt)
                 if !self.mailbox.post(.send(message)) { receipt.settle(.failed(.ended)) }
-                // Cancelled before the message was there to be taken back.
+                // The cancellation handler may have run before the message was posted.
                 if Task.isCancelled { _ = self.mailbox.post(.call { $0.takeBack(receipt) }) }
             }
         } onCancel: {
@@ -120,7 +120,7 @@ extension MQTTClient {
         return messages.count
     }
 
-    /// The same for parts of a long list, as they come.
+    /// Publishes batches of messages as they become available.
     @discardableResult
     package func publish<Parts: AsyncSequence>(
         parts: Parts
@@ -211,7 +211,7 @@ private final class PublishReceipt: DeliveryReceipt {
     }
 }
 
-/// Counts what the server has of many messages.
+/// Counts the deliveries of many messages, and records the first failure.
 private final class BulkReceipt: DeliveryReceipt {
     private struct State {
         var delivered = 0
@@ -241,7 +241,7 @@ private final class BulkReceipt: DeliveryReceipt {
         waiter?.resume()
     }
 
-    /// Waits until so many are delivered, or one has failed.
+    /// Waits until `count` messages are delivered, or one has failed.
     func wait(for count: Int) async throws(MQTTError) {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in

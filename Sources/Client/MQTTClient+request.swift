@@ -53,12 +53,12 @@ extension MQTTClient {
     }
 }
 
-/// The requests of a client that have no answer yet, and the subscription that brings the answers. Safe on any thread.
+/// A client's pending requests, and the subscription for their responses. Thread-safe.
 final class OpenRequests: Sendable {
     private struct State {
         var last: UInt64 = 0
         var answers: [UInt64: EventLoopPromise<Message>] = [:]
-        /// Done when the server has granted the subscription.
+        /// Completes when the server has granted the subscription.
         var opened: EventLoopFuture<Void>?
     }
 
@@ -66,7 +66,7 @@ final class OpenRequests: Sendable {
     private let state = Mutex(State())
 
     init(clientID: String) {
-        // Random, so that nobody gets the answers of another client.
+        // The random suffix keeps the responses of different clients apart.
         let name = clientID.isEmpty ? "client" : String(clientID.filter { !"+#/".contains($0) })
         self.topic = "responses/\(name)/\(String(UInt64.random(in: .min ... .max), radix: 36))"
     }
@@ -83,7 +83,7 @@ final class OpenRequests: Sendable {
         self.state.withLock { $0.answers[number] = nil }
     }
 
-    /// Subscribes to the answers, if that was not done before.
+    /// Subscribes to the response topic on first use.
     func open(on client: MQTTClient) async throws {
         let opening = client.eventLoop.makePromise(of: Void.self)
         let (opened, isFirst) = self.state.withLock { state in

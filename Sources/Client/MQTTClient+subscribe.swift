@@ -47,7 +47,7 @@ extension MQTTClient {
             _ = self.mailbox.post(.call { $0.unsubscribe(reader, keeps: options.keeps) })
             return result
         } catch {
-            // The message that made it fail stays with the server.
+            // Keep the subscription, so that the server can redeliver the message that caused the error.
             _ = self.mailbox.post(.call { $0.unsubscribe(reader, keeps: true) })
             throw error
         }
@@ -84,11 +84,11 @@ extension MQTTClient {
     }
 }
 
-/// Lets one caller wait for the answers to its filters.
+/// Lets one caller wait for the SUBACK of its filters.
 private final class SubscriptionReceipt: Sendable {
     private struct State {
         var waiter: CheckedContinuation<Result<Void, MQTTError>, Never>?
-        /// Also when it comes before somebody waits.
+        /// Stored in case the result arrives before the caller waits.
         var result: Result<Void, MQTTError>?
     }
 

@@ -65,7 +65,7 @@ public final class MQTTClient: Service, Sendable {
             return result
         } catch {
             client.end()
-            // What ended the client is the cause of what the body has met.
+            // If the client failed, its error is the cause of the body's error, so it takes precedence.
             try await running
             throw error
         }
@@ -111,7 +111,7 @@ public final class MQTTClient: Service, Sendable {
         do throws(MQTTError) {
             try self.configuration.validate()
             try await self.openQueue()
-            // Keeps connections alive, and ends the waiting of what has expired.
+            // The tick sends pings and fails expired messages.
             let ticking = self.eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) {
                 [shell] _ in shell.value.onTick(.now())
             }
@@ -123,7 +123,7 @@ public final class MQTTClient: Service, Sendable {
         }
     }
 
-    /// Goes on where an earlier process has ended, if the queue is on disk.
+    /// Restores the queue of an earlier process, if the queue is on disk.
     private func openQueue() async throws(MQTTError) {
         guard let directory = self.configuration.queue.directory else { return }
         let clientID = self.configuration.clientID
@@ -159,7 +159,7 @@ public final class MQTTClient: Service, Sendable {
                 plan.tryAgain(server)
                 continue
             }
-            // Another server may know it, or this one after a restart.
+            // Another server, or this one after a restart, may support the preferred version.
             version = preferred
             self.configuration.logger.info("\(server): \(ending.text)")
             if let reason = ending.reason, ending.reference == nil, self.configuration.reconnect.ends(after: reason) {
@@ -173,7 +173,7 @@ public final class MQTTClient: Service, Sendable {
         }
     }
 
-    /// Returns earlier if the client is to end.
+    /// Returns early if the client is stopped.
     private func sleep(_ seconds: Double) async {
         let loop = self.eventLoop
         let waking = loop.flatSubmit { [shell] in

@@ -47,7 +47,7 @@ extension MQTTError {
     static let cancelled = MQTTError(.ended, "the task was cancelled")
     static let notConnected = MQTTError(.notConnected, "not connected to a server")
 
-    /// What the server refused, and why.
+    /// The error for an operation that the server refused.
     static func refused(_ what: String, _ reason: ReasonCode, _ text: String?) -> MQTTError {
         let said = text.map { ": \($0)" } ?? ""
         return MQTTError(

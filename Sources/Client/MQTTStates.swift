@@ -35,7 +35,7 @@ public struct MQTTStates: AsyncSequence, Sendable {
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(feed: self.feed, last: nil) }
 }
 
-/// The state of a client, and who waits for another one. Safe on any thread.
+/// A client's state, and the tasks that wait for it to change. Thread-safe.
 final class StateFeed: Sendable {
     private struct State {
         var state = MQTTState.connecting
@@ -59,7 +59,7 @@ final class StateFeed: Sendable {
         for waiter in waiting { waiter.resume() }
     }
 
-    /// A state that is another one; nil if the task is cancelled.
+    /// Waits for a state other than `last`. Returns nil if the task is cancelled.
     func next(after last: MQTTState?) async -> MQTTState? {
         while !Task.isCancelled {
             let state = self.state

@@ -16,7 +16,7 @@ public struct MQTTStatistics: Hashable, Sendable {
     public var messagesInFlight = 0
 }
 
-/// Written by the client's event loop, read by anybody.
+/// Written on the client's event loop, and readable on any thread.
 final class StatisticsBox: Sendable {
     private let content = Mutex(MQTTStatistics())
 

@@ -10,7 +10,7 @@ import Glibc
 import Darwin
 #endif
 
-/// How `node pub`, `node sub` and `node rr` get to a server: the flags of mosquitto's commands.
+/// The connection options of `node pub`, `node sub` and `node rr`, which match those of mosquitto's commands.
 struct ConnectionArguments: ParsableArguments {
     @Option(
         name: [.customShort("h"), .customLong("host")],
@@ -143,7 +143,7 @@ struct ConnectionArguments: ParsableArguments {
     @OptionGroup(title: "TLS") var tls: MessageTLSArguments
     @OptionGroup(title: "Will message") var will: WillArguments
 
-    // MARK: What comes of them
+    // MARK: Derived values
 
     /// The topic of `--url`.
     var topic: String? { self.url?.topic }
@@ -162,14 +162,14 @@ struct ConnectionArguments: ParsableArguments {
         _ = try PropertyArguments(self.properties)
     }
 
-    /// - Parameter standard: the version of a command whose flags need no other one.
+    /// - Parameter standard: the MQTT version to use unless the flags select or require another.
     func configuration(standard: MessageVersion) throws -> MQTTClientConfiguration {
         let properties = try PropertyArguments(self.properties)
         let needsNewest = self.sessionExpiry != nil || !properties.isEmpty
         let version = self.version ?? (needsNewest ? .v5 : standard)
         if version != .v5, needsNewest { throw ValidationError("-x and -D require MQTT 5; specify -V 5") }
         var id = self.id ?? self.idPrefix.map { "\($0)\(getpid())" } ?? ""
-        // MQTT 3.1 has no servers that choose one.
+        // MQTT 3.1 servers do not assign client identifiers.
         if id.isEmpty, version == .v31 { id = "dunlin-\(getpid())" }
         var configuration = MQTTClientConfiguration(servers: [self.server], clientID: id)
         configuration.version = version.version
@@ -227,7 +227,7 @@ struct ConnectionArguments: ParsableArguments {
             case (true, false): .webSocket
             case (true, true): .secureWebSocket
             }
-        // Also for WebSocket, as mosquitto has it.
+        // As in mosquitto, these defaults also apply to WebSocket.
         let defaultPort: Int = (self.url?.isSecure ?? self.isSecure) ? 8883 : 1883
         let port = self.url?.port ?? self.port ?? defaultPort
         return ServerAddress(transport, host: self.url?.host ?? self.host, port: port)
@@ -327,7 +327,7 @@ struct MessageTLSArguments: ParsableArguments {
     )
     var tlsVersion: MessageTLSVersion?
 
-    // mosquitto's, which would change how safe a connection is if they were ignored.
+    // These mosquitto options are declared in order to be refused, because ignoring them would affect security.
     @Option(parsing: .unconditional, help: .hidden) var ciphers: String?
     @Option(parsing: .unconditional, help: .hidden) var keyform: String?
     @Option(parsing: .unconditional, help: .hidden) var proxy: String?
@@ -336,7 +336,7 @@ struct MessageTLSArguments: ParsableArguments {
     @Option(parsing: .unconditional, help: .hidden) var tlsEngine: String?
     @Option(name: .customLong("tls-engine-kpass-sha1"), parsing: .unconditional, help: .hidden) var engineKey: String?
 
-    /// Whether one of them says that the connection is to be encrypted.
+    /// Whether an option enables TLS.
     var isWanted: Bool { self.cafile != nil || self.capath != nil || self.tlsUseOsCerts }
 
     /// Whether an option shows that the user expects TLS, even if it does not enable TLS.

@@ -9,19 +9,19 @@ import Glibc
 import Darwin
 #endif
 
-/// A message for each line of standard input, without its end; as many at a time as can be read at once.
+/// Turns each line of standard input, without its newline, into a message. Each read yields one batch.
 struct InputLines: AsyncSequence {
     typealias Element = [Message]
     typealias Failure = Never
 
-    /// What all of them have in common; its payload is not used.
+    /// The template for the messages. Its payload is not used.
     var message: Message
 
     struct AsyncIterator: AsyncIteratorProtocol {
         private static let readBytes = 64 * 1024
 
         fileprivate let message: Message
-        /// The beginning of a line whose end has not come.
+        /// The start of an incomplete line.
         private var rest = ByteBuffer()
         private var isOver = false
 
@@ -51,7 +51,7 @@ struct InputLines: AsyncSequence {
             return messages
         }
 
-        /// A line with what has come of it before.
+        /// Joins the end of a line to its start from earlier reads.
         private mutating func taken(_ line: ByteBuffer) -> ByteBuffer {
             guard self.rest.readableBytes > 0 else { return line }
             defer { self.rest = ByteBuffer() }
@@ -59,7 +59,7 @@ struct InputLines: AsyncSequence {
             return self.rest
         }
 
-        /// A last line may have no end.
+        /// The last line may lack a newline.
         private func last() -> [Message] {
             self.rest.readableBytes > 0 ? [self.message(self.rest)] : []
         }
@@ -70,9 +70,9 @@ struct InputLines: AsyncSequence {
             return message
         }
 
-        /// - Returns: nothing after the end.
+        /// - Returns: an empty buffer at the end of the input.
         private func read() async -> ByteBuffer {
-            // On a thread that may wait: the client needs the others.
+            // Reading blocks, so it must not occupy a thread that the client needs.
             let bytes = try? await NIOThreadPool.singleton.runIfActive {
                 var bytes = ByteBuffer()
                 bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: Self.readBytes) {

@@ -1,6 +1,6 @@
 /// Tells whether bytes are JSON (RFC 8259). `JSONDecoder` cannot: it checks only the values that it is asked for.
 ///
-/// Devices write JSON by hand, so a byte order mark and a comma behind the last item pass.
+/// Devices often format JSON by hand, so a byte order mark and trailing commas are accepted.
 struct JSONSyntax {
     private static let depthMax = 512
 

@@ -7,8 +7,8 @@ import Glibc
 import Darwin
 #endif
 
-/// The commands that are clients. They have mosquitto's flags, like `-h` for the host, and its exit status for mistakes; and they
-/// begin without reading the settings of a node.
+/// The MQTT client commands. They use mosquitto's flags, such as `-h` for the host, and its exit status for usage
+/// errors. They start without reading a node's settings.
 package struct MessageCommand {
     /// The client commands, for the program's help and shell completion.
     package static var all: [any ParsableCommand.Type] { [PubCommand.self, SubCommand.self, RRCommand.self] }
@@ -16,7 +16,7 @@ package struct MessageCommand {
     private let type: any AsyncParsableCommand.Type
 
     /// - Parameter name: the first argument.
-    /// - Returns: nil if it is none of them.
+    /// - Returns: nil if it does not name a client command.
     package init?(_ name: String?) {
         switch name {
         case "pub": self.type = PubCommand.self
@@ -49,7 +49,7 @@ package struct MessageCommand {
     private func parse(options: [MessageOption]) throws -> any AsyncParsableCommand {
         let arguments: [String] = try options.flatMap { try $0.parserArguments() }
         let command = try self.type.parseAsRoot(arguments)
-        // `--help` is a command, too, whose run throws the text.
+        // The parser returns `--help` as a command, whose `run` throws the help text.
         if let command = command as? any AsyncParsableCommand { return command }
         var other = command
         try other.run()

@@ -3,9 +3,9 @@ import Protocol
 
 /// A message as JSON, with the names that mosquitto gives its parts: `%j` and `%J` of `-F`.
 struct MessageJSON {
-    /// Whether the payload is JSON itself, and stands there as such.
+    /// Whether the payload is itself JSON, and is embedded instead of quoted.
     var isPayloadJSON: Bool
-    /// Whether it goes over many lines.
+    /// Whether the output is indented over several lines.
     var isPretty: Bool
 
     func text(of message: PrintedMessage) throws(OutputFormat.Failure) -> String {
@@ -36,7 +36,7 @@ struct MessageJSON {
         guard JSONSyntax.isValid(Array(buffer: message.payload)) else {
             throw OutputFormat.Failure(description: "the payload on topic \(message.topic) is not valid JSON")
         }
-        // As it was written, but on one line: numbers keep their digits, and names their order.
+        // Only whitespace is removed, so numbers keep their digits and members their order.
         return Self.withoutBlanks(message.text)
     }
 
@@ -93,10 +93,10 @@ struct MessageJSON {
         return text
     }
 
-    /// Valid JSON without blanks, with a line for each member of an object, as mosquitto spreads it.
+    /// Indents compact, valid JSON as mosquitto does, with one line for each member of an object.
     private static func spread(_ json: String) -> String {
         var text = ""
-        // What the present line is in: objects are spread, arrays are not.
+        // The enclosing brackets. Objects are split over lines, and arrays are not.
         var open: [Unicode.Scalar] = []
         func beginLine() {
             text += "\n" + String(repeating: "\t", count: open.count { $0 == "{" })

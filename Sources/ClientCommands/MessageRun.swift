@@ -11,9 +11,9 @@ import Glibc
 import Darwin
 #endif
 
-/// Runs a client for one command, and turns what has ended it into the exit status that mosquitto's commands have.
+/// Runs a client for one command, and converts its result to the exit status that mosquitto's commands use.
 struct MessageRun {
-    /// That `-W` has run out.
+    /// The exit status when `-W` expires.
     static let timeoutStatus = ExitCode(27)
 
     private final class Timer: Sendable {
@@ -22,12 +22,12 @@ struct MessageRun {
 
     var configuration: MQTTClientConfiguration
     var isQuiet: Bool
-    /// How long the command may take, in seconds; nil for ever.
+    /// How long the command may take, in seconds; nil for no limit.
     var timeout: Int?
 
     /// - Throws: the exit status, unless it is 0. The reason was printed.
     func callAsFunction(_ body: (MQTTClient) async throws -> Void) async throws {
-        // A reader of the output that has gone is noticed when it is written to.
+        // A closed output pipe is detected when a write fails.
         signal(SIGPIPE, SIG_IGN)
         let timer = Timer()
         var tasks: [Task<Void, Never>] = []
@@ -58,13 +58,13 @@ struct MessageRun {
         if !self.isQuiet { Output.write("Error: \(text)\n", to: STDERR_FILENO) }
     }
 
-    /// The answer to CONNECT, in the numbers of the version that was spoken; 1 for all else.
+    /// The CONNACK code of a refused first connection, as numbered by the configured version; 1 for any other error.
     private func status(_ error: MQTTError, wasConnected: Bool) -> ExitCode {
         guard !wasConnected, let reason = error.reason else { return .failure }
         return ExitCode(Int32(self.configuration.version == .v5 ? reason.rawValue : reason.connectReturnCode))
     }
 
-    // As with mosquitto, the will is published if a person or a clock has ended the command.
+    // As with mosquitto, the will is published if a signal or the timeout ends the command.
 
     private static func endOnSignals(_ client: MQTTClient) -> Task<Void, Never> {
         Task {

@@ -18,7 +18,7 @@ package enum MessageQoS: String, ExpressibleByArgument, CaseIterable, Sendable {
     }
 }
 
-/// A version of MQTT, in the words of mosquitto.
+/// An MQTT version, as mosquitto's commands spell it.
 enum MessageVersion: String, ExpressibleByArgument, CaseIterable {
     case v31 = "31"
     case v311 = "311"
@@ -53,7 +53,7 @@ struct SessionExpiry: ExpressibleByArgument {
     }
 }
 
-/// A server, a user and a topic in one text.
+/// The value of `--url`: a server, optional credentials and a topic.
 struct MessageURL: ExpressibleByArgument, Equatable {
     var isSecure: Bool
     var isWebSocket: Bool

@@ -1,7 +1,7 @@
 import NIOCore
 import Protocol
 
-/// What `-F` describes, in mosquitto's language: `%` begins a part of the message, `@` one of the time, `\` a character.
+/// The format of `-F`, in mosquitto's syntax: `%` introduces a message field, `@` a time field and `\` an escape.
 struct OutputFormat: Equatable {
     struct Failure: Error, CustomStringConvertible, Equatable {
         let description: String
@@ -19,7 +19,7 @@ struct OutputFormat: Equatable {
         var isLeft = false
         var hasZeros = false
         var width = 0
-        /// The most characters of a text; nil for all.
+        /// The maximum length of a text; nil for no limit.
         var precision: Int?
     }
 
@@ -31,7 +31,7 @@ struct OutputFormat: Equatable {
     private(set) var parts: [Part] = []
     private let isPretty: Bool
 
-    /// - Parameter isPretty: whether JSON goes over many lines.
+    /// - Parameter isPretty: whether JSON is indented over several lines.
     init(_ text: String, isPretty: Bool = false) throws(Failure) {
         self.isPretty = isPretty
         var rest = Substring(text)
@@ -91,7 +91,7 @@ struct OutputFormat: Equatable {
     private static func number(_ rest: inout Substring) -> Int? {
         let digits = rest.prefix { ("0"..."9").contains($0) }
         rest = rest[digits.endIndex...]
-        // No line is longer.
+        // Limit the width, which determines how much padding is allocated.
         return digits.isEmpty ? nil : min(Int(digits) ?? .max, 1_000_000)
     }
 
@@ -99,7 +99,7 @@ struct OutputFormat: Equatable {
 
     /// Appends the text of a message.
     ///
-    /// - Throws: what cannot be printed. The rest is there all the same.
+    /// - Throws: the failure of a field that cannot be printed. The other fields are appended anyway.
     func print(_ message: PrintedMessage, to output: inout [UInt8]) throws(Failure) {
         var failure: Failure?
         for part in self.parts {
@@ -154,7 +154,7 @@ struct OutputFormat: Equatable {
 }
 
 extension OutputFormat.Field {
-    /// A property that a message may lack leaves its place empty.
+    /// A missing property is printed as padding only.
     fileprivate func print(_ text: String?, to output: inout [UInt8]) {
         guard let text else { return self.pad([], with: self.hasZeros ? "0" : " ", to: &output) }
         let bytes = Array(text.utf8)
@@ -166,7 +166,7 @@ extension OutputFormat.Field {
         self.pad(number.map { Array("\($0)".utf8) } ?? [], with: isPadded ? "0" : " ", to: &output)
     }
 
-    /// A payload is no longer than its field.
+    /// A payload is truncated to the field's width.
     fileprivate func print(bytes: [UInt8], to output: inout [UInt8]) {
         let shown = self.width > 0 ? Array(bytes.prefix(self.width)) : bytes
         self.pad(shown, with: self.hasZeros && !self.isLeft ? "0" : " ", to: &output)

@@ -15,7 +15,7 @@ import Glibc
 import Darwin
 #endif
 
-/// What a command publishes: one of these.
+/// The mutually exclusive options that supply the payload.
 struct PayloadArguments: ParsableArguments {
     @Option(
         name: [.customShort("m"), .customLong("message")],

@@ -12,11 +12,11 @@ struct PrintedMessage {
     var message: Message
     /// 0 at QoS 0.
     var packetID: UInt16 = 0
-    /// Only forms have it.
+    /// When the message was received.
     var time = TimeOfDay()
 }
 
-/// When a message has come.
+/// A wall-clock time.
 struct TimeOfDay {
     var seconds = 0
     var nanoseconds = 0
@@ -27,7 +27,7 @@ struct TimeOfDay {
         return TimeOfDay(seconds: time.tv_sec, nanoseconds: time.tv_nsec)
     }
 
-    /// In the words of `strftime`, for the machine's time zone.
+    /// Formats the time with `strftime`, in the local time zone.
     func text(_ format: String) -> String {
         var seconds = time_t(self.seconds)
         var parts = tm()
@@ -37,7 +37,7 @@ struct TimeOfDay {
         return String(decoding: text[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// With `digits` digits after the point of the second.
+    /// The first `digits` digits of the fraction of the second.
     func fraction(digits: Int) -> String {
         let text = String(self.nanoseconds)
         return String((String(repeating: "0", count: 9 - text.utf8.count) + text).prefix(digits))

@@ -65,9 +65,9 @@ struct PrintingArguments: ParsableArguments {
     }
 }
 
-/// Puts messages into standard output.
+/// Writes messages to standard output.
 struct MessagePrinter {
-    /// So much waits for more at most.
+    /// Output is buffered up to this size while more messages are available.
     private static let waitingMax = 64 * 1024
 
     var format: OutputFormat?
@@ -81,7 +81,7 @@ struct MessagePrinter {
         self.hasLineEnd = hasLineEnd
     }
 
-    /// - Throws: what cannot be printed of the message.
+    /// - Throws: the failure of a field that cannot be printed.
     mutating func add(_ message: Message, packetID: UInt16 = 0) throws(OutputFormat.Failure) {
         if let format {
             defer { if self.hasLineEnd { self.output.append(UInt8(ascii: "\n")) } }
@@ -90,7 +90,7 @@ struct MessagePrinter {
         }
         let isEmpty = message.payload.readableBytes == 0
         if self.isVerbose {
-            // An empty message must not look like one with a blank.
+            // An empty payload must be distinguishable from one that is a space.
             if isEmpty, !self.hasLineEnd { return }
             self.output += message.topic.utf8
             self.output.append(UInt8(ascii: " "))
@@ -102,10 +102,10 @@ struct MessagePrinter {
         if self.hasLineEnd { self.output.append(UInt8(ascii: "\n")) }
     }
 
-    /// Prints what waits.
+    /// Writes the buffered output.
     ///
-    /// - Parameter isMoreComing: whether it may wait for the next message.
-    /// - Returns: false if nobody reads it any more.
+    /// - Parameter isMoreComing: whether a small amount of output may wait for the next message.
+    /// - Returns: false if the write failed, as when the pipe is closed.
     mutating func flush(isMoreComing: Bool = false) -> Bool {
         guard !isMoreComing || self.output.count >= Self.waitingMax else { return true }
         var written = 0

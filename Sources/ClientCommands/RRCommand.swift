@@ -3,7 +3,7 @@ import DunlinClient
 import Protocol
 import Support
 
-/// `node rr`: sends a request and prints the answer, with the flags of `mosquitto_rr`.
+/// `node rr`: sends a request and prints the response, with the flags of `mosquitto_rr`.
 struct RRCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rr",

@@ -109,7 +109,7 @@ struct SubCommand: AsyncParsableCommand {
 
     func run() async throws {
         var configuration = try self.connection.configuration(standard: .v311)
-        // What is not printed stays with the server.
+        // Limit the window, so that messages that will not be printed stay queued at the server.
         if let count { configuration.receiveMaximum = UInt16(min(count, Int(configuration.receiveMaximum))) }
         if self.removeRetained {
             // Acknowledgements may arrive only after all retained messages, so waiting for room would be a deadlock.
@@ -139,7 +139,7 @@ struct SubCommand: AsyncParsableCommand {
 
     private func print(_ messages: MQTTMessages, _ client: MQTTClient, _ run: MessageRun) async throws {
         var printer = try self.printing.printer()
-        // The properties of the parser's types take longer than a message.
+        // Copy the options, because reading the parser's property wrappers takes longer than handling a message.
         let choice = MessageChoice(self)
         let (retainedOnly, removeRetained, countMax) = (self.retainedOnly, self.removeRetained, self.count)
         var count = 0

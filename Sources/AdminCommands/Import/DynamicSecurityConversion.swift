@@ -1,7 +1,8 @@
 import Dunlin
 import Support
 
-/// Converts dynamic security to users and roles that can read and write no topic that mosquitto refuses them.
+/// Converts mosquitto's dynamic security to users and roles, without granting access to any topic that mosquitto
+/// denies.
 struct DynamicSecurityConversion {
     private struct Role {
         var name: String
@@ -76,7 +77,7 @@ struct DynamicSecurityConversion {
             }
             let plain = ImportedRights(read: role.read, write: role.rules.send, deny: role.rules.deny)
             var corrected: ImportedRights? = try self.correction(of: plain, [role.rules], includesDefaults: false)
-            // A denial that harms nothing stays, for users who get this role later.
+            // Keep the denials that overlap none of this role's permissions, for users who get the role later.
             if let own: ImportedRights = corrected {
                 corrected?.deny += plain.deny.filter { !(own.read + own.write).contains(where: $0.mayOverlap) }
             }
@@ -105,7 +106,7 @@ struct DynamicSecurityConversion {
         self.addRole(Self.anonymousRole, rights)
     }
 
-    /// The rights that follow from the order and direction of the rules; nil if `plain` is equivalent.
+    /// The permissions that follow from the order and direction of the rules; nil if `plain` is equivalent.
     ///
     /// - Parameter includesDefaults: whether to include what the defaults allow without any role.
     private mutating func correction(

@@ -85,7 +85,7 @@ final class LocalConnection {
     func close() {
         self.onEvent = nil
         self.endpoint.onEvent = nil
-        // The last acknowledgements must not draw more messages from the queue.
+        // Close the window, so that the last acknowledgements do not cause more queued messages to be sent.
         self.link.setWindow(0)
         if self.answer != nil {
             var bytes: ByteBuffer = ByteBuffer()

@@ -13,7 +13,7 @@ struct SCRAMClient {
         }
     }
 
-    /// Fewer protect nothing. More would let a server keep the client busy.
+    /// Fewer iterations are insecure, and more would let a server keep the client busy.
     private static let iterationsRange = 4096...10_000_000
     /// `n,,` in base64: the client offers no channel binding.
     private static let header = "n,,"
@@ -22,7 +22,7 @@ struct SCRAMClient {
     private let nonce: String
     /// `client-first-message-bare`
     private let first: String
-    /// What the server must prove.
+    /// The signature that the server must send to prove that it knows the password.
     private var serverSignature: [UInt8]?
 
     /// - Parameter nonce: printable ASCII without commas, new for each exchange.
@@ -42,7 +42,7 @@ struct SCRAMClient {
 
     var firstMessage: [UInt8] { Array((Self.header + self.first).utf8) }
 
-    /// Answers `r=nonce,s=salt,i=iterations`. Takes as long as the server wants passwords to take.
+    /// Responds to `r=nonce,s=salt,i=iterations`. The server's iteration count determines how long this takes.
     mutating func answer(to message: [UInt8]) throws(Failure) -> [UInt8] {
         let text = String(decoding: message, as: UTF8.self)
         let fields = text.split(separator: ",", omittingEmptySubsequences: false)

@@ -17,7 +17,7 @@ final class SCRAMLogin: EnhancedLogin {
     func begin() -> [UInt8]? { self.exchange.withLock { $0.firstMessage } }
 
     func answer(to data: [UInt8]?) async throws -> [UInt8]? {
-        // It computes for a tenth of a second.
+        // Key derivation takes about a tenth of a second, so it runs on the thread pool.
         try await NIOThreadPool.singleton.runIfActive { try self.exchange.withLock { try $0.answer(to: data ?? []) } }
     }
 

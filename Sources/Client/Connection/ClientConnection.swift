@@ -10,12 +10,12 @@ final class ClientConnection: ChannelInboundHandler {
 
     private enum State {
         case opening
-        /// CONNECT is out.
+        /// CONNECT has been sent.
         case waiting
-        /// The server has accepted the client, which checks that it is the right one.
+        /// The server has accepted the client, which is now verifying the server's authentication data.
         case checking(ConnAck)
         case accepted(since: NIODeadline)
-        /// DISCONNECT is out, and nothing else is said or heard.
+        /// DISCONNECT has been sent. Nothing more is written, and input is discarded.
         case leaving(servedSeconds: Double)
         case closed
     }
@@ -26,13 +26,13 @@ final class ClientConnection: ChannelInboundHandler {
     private let shell: ClientShell
     private let server: ServerAddress
     private let connect: Connect
-    /// Nil for a login without further steps.
+    /// Nil without enhanced authentication.
     private let login: (any EnhancedLogin)?
     private let configuration: MQTTClientConfiguration
     private let ended: EventLoopPromise<ConnectionEnding>
     private var state = State.opening
     private var context: ChannelHandlerContext?
-    /// What has come and is no whole packet yet.
+    /// Received bytes that do not form a complete packet yet.
     private var buffer = ByteBuffer()
     private var keepAlive = TimeAmount.seconds(0)
     private var lastSent = NIODeadline.now()
@@ -95,7 +95,8 @@ final class ClientConnection: ChannelInboundHandler {
         self.context?.writeAndFlush(self.wrapOutboundOut(bytes), promise: nil)
     }
 
-    /// - Parameter isReading: false while readers do not keep up. The server is not heard then, so it is not asked for pings either.
+    /// - Parameter isReading: false while readers cannot keep up. The PINGRESP timeout is then suspended too, because
+    ///   no response would be read.
     func setReading(_ isReading: Bool) {
         guard isReading != self.isReading, let context else { return }
         self.isReading = isReading
@@ -106,7 +107,7 @@ final class ClientConnection: ChannelInboundHandler {
 
     private func start(_ context: ChannelHandlerContext) {
         guard case .opening = self.state else { return }
-        // The client may have been told to end meanwhile.
+        // The client may have been stopped meanwhile.
         guard self.ending == nil else { return context.close(promise: nil) }
         self.state = .waiting
         var bytes = ByteBuffer()
@@ -138,7 +139,7 @@ final class ClientConnection: ChannelInboundHandler {
             self.shell.onDisconnected()
         case .leaving(let seconds): ending.servedSeconds = seconds
         case .waiting where self.ending == nil && self.connect.version == .v5:
-            // Some old servers close without a word.
+            // Some old servers reject an unknown protocol version by closing without a CONNACK.
             ending.isVersionUnknown = true
         case .opening, .waiting, .checking, .closed: break
         }
@@ -182,7 +183,7 @@ final class ClientConnection: ChannelInboundHandler {
         }
     }
 
-    /// The server has broken a rule.
+    /// Handles a protocol violation by the server.
     private func onMistake(_ error: ProtocolError) {
         if self.connect.version == .v5, case .accepted = self.state {
             var bytes = ByteBuffer()
@@ -239,7 +240,7 @@ final class ClientConnection: ChannelInboundHandler {
         )
     }
 
-    /// Does what may take a while, and closes the connection if it fails.
+    /// Runs an asynchronous authentication step, and closes the connection if it fails.
     private func run<Result: Sendable>(
         _ body: @escaping @Sendable () async throws -> Result,
         then: @escaping (Result) -> Void
@@ -259,7 +260,7 @@ final class ClientConnection: ChannelInboundHandler {
         }
     }
 
-    /// The server asks for more.
+    /// Responds to the server's AUTH challenge.
     private func takeStep(_ step: Auth, _ login: any EnhancedLogin) {
         let data = step.properties.authenticationData
         self.run({ try await login.answer(to: data) }, then: { self.answer(login.method, $0) })
@@ -291,7 +292,7 @@ final class ClientConnection: ChannelInboundHandler {
         self.shell.onConnected(self, agreement, hasSession: answer.sessionPresent)
     }
 
-    /// What is not about messages.
+    /// Handles the packets that the session does not process.
     private func onPacket(_ packet: Packet) {
         guard case .disconnect(let goodbye) = packet else { return }
         let text = goodbye.properties.reasonString.map { ": \($0)" } ?? ""
@@ -335,10 +336,11 @@ final class ClientConnection: ChannelInboundHandler {
         if self.isReading { self.pingDeadline = now + timeout }
     }
 
-    /// Says DISCONNECT, and waits for the server to close. A server that still writes to a closed connection gets an error, and then
-    /// drops what it has not read yet: the last messages, and the DISCONNECT that keeps the will from being published.
+    /// Sends DISCONNECT, and waits for the server to close the connection. If the client closed first, a server that is
+    /// still writing would get an error and drop its unread input: the last messages, and the DISCONNECT that
+    /// suppresses the will.
     ///
-    /// - Parameter publishesWill: whether the server is to publish the will all the same. (MQTT 5)
+    /// - Parameter publishesWill: whether the server should publish the will anyway. (MQTT 5)
     func sayGoodbye(publishesWill: Bool = false) {
         guard let context, case .accepted(let since) = self.state else { return self.close(.wanted) }
         var bytes = ByteBuffer()

@@ -1,13 +1,13 @@
 import NIOCore
 import Protocol
 
-/// A member of a Dunlin cluster tells where the others serve clients.
+/// Learns the addresses of a Dunlin cluster's other members from the connected server.
 extension ClientShell {
-    /// The number of the reader that the client itself is.
+    /// The reader number of the client's own subscription.
     static let memberReader = -1
     private static let topic = "$SYS/broker/servers/"
 
-    /// Asks the server, which says it again when it changes.
+    /// Subscribes to the list of members, which the server publishes again when it changes.
     func askForMembers(_ agreement: Agreement) {
         // Some servers of MQTT 3 close the connection instead of refusing a subscription.
         guard self.configuration.learnsServers, agreement.version == .v5, !self.hasAskedForMembers else { return }
@@ -18,7 +18,7 @@ extension ClientShell {
         )
     }
 
-    /// The members that serve clients as the present server does.
+    /// The members' addresses for the transport that the current server uses.
     func members(of server: ServerAddress) -> [ServerAddress] {
         let listener: String? =
             switch server.transport {

@@ -2,18 +2,18 @@ import Logging
 import NIOCore
 import Protocol
 
-/// A QoS 1 or 2 message that has no reader now. Until it has one it is not acknowledged.
+/// A QoS 1 or 2 message that currently has no reader. It is not acknowledged while it waits for one.
 struct Stray {
     /// How long the program may take to subscribe again after a restart.
     static let patience = TimeAmount.seconds(10)
 
     var item: MessageFeed.Item
-    /// When nobody is waited for any longer; nil for never.
+    /// When to stop waiting for a reader; nil to wait indefinitely.
     var deadline: NIODeadline?
 }
 
 extension ClientShell {
-    /// - Parameter whenDone: is told when the server has granted all filters, or refuses one.
+    /// - Parameter whenDone: called when the server has granted all filters, or has refused one.
     func subscribe(
         _ reader: Int,
         _ subscriptions: [Subscription],
@@ -25,7 +25,7 @@ extension ClientShell {
         self.session.subscriptions.add(subscriptions, for: reader)
         self.session.onReadersChanged()
         self.reportSubscriptions()
-        // What has come before its reader.
+        // Deliver the messages that arrived before this reader subscribed.
         var others: [Stray] = []
         var found = MessageBatches()
         for stray in self.strays {
@@ -69,25 +69,26 @@ extension ClientShell {
         }
     }
 
-    /// Gives readers what has come for them.
+    /// Passes the received messages to their readers.
     func deliver() {
         guard !self.session.received.isEmpty else { return }
-        // Taken out, as a copy would cost more than all else here.
+        // Swap instead of copying, which would cost more than everything else here.
         var received = ClientSession.Received()
         swap(&received, &self.session.received)
-        // Mostly all is for one reader.
+        // Usually all messages are for one reader.
         if received.receivers.count == 1, received.receivers[0].readers.count == 1 {
             self.give(&received.items, toReader: received.receivers[0].readers[0])
         } else {
             self.spread(&received)
         }
         guard self.session.received.isEmpty else { return }
-        // Its memory serves for the next ones.
+        // Reuse the storage for the next messages.
         received.removeAll()
         swap(&received, &self.session.received)
     }
 
-    /// Gives messages to several readers. Each wakes once for all that has come. There are few.
+    /// Distributes messages among several readers, waking each only once. There are few readers, so a linear search
+    /// suffices.
     private func spread(_ received: inout ClientSession.Received) {
         var lines: [(reader: Int, items: MessageBatches)] = []
         var unclaimed = MessageBatches()
@@ -120,7 +121,8 @@ extension ClientShell {
         for arrival in feed.append(&items) { self.session.finish(arrival) }
     }
 
-    /// The server sends again what it had no answer for. What came at QoS 2 it knows to be here.
+    /// Drops the QoS 1 strays of earlier connections, which a resumed session redelivers. QoS 2 strays are kept,
+    /// because their redeliveries are discarded as duplicates.
     func dropRepeatedStrays(hasSession: Bool) {
         let first = self.session.arrivals.first
         self.strays.removeAll { stray in
@@ -129,7 +131,8 @@ extension ClientShell {
         }
     }
 
-    /// Nobody has subscribed to some messages for long enough.
+    /// Handles the strays whose deadline has passed. They go to the reader of unclaimed messages, or else are
+    /// acknowledged and dropped.
     func endStrays(_ now: NIODeadline) {
         let ended = self.strays.filter { $0.deadline.map { $0 <= now } ?? false }
         guard !ended.isEmpty else { return }

@@ -3,7 +3,7 @@ import NIOCore
 
 /// A queue on disk.
 extension ClientShell {
-    /// Goes on where an earlier process has ended. Before the first connection only.
+    /// Restores the state that an earlier process stored. Must be called before the first connection.
     func beginStore(_ files: QueueFiles, _ contents: QueueContents) {
         let waiters = self.unstored
         self.unstored = []
@@ -23,7 +23,8 @@ extension ClientShell {
         self.work()
     }
 
-    /// - Parameter body: is told whether what was done until now is on disk, when that is known. In memory that is at once.
+    /// - Parameter body: called with whether all changes so far have reached the disk. For an in-memory queue, it is
+    ///   called immediately.
     func whenStored(_ body: @escaping @Sendable (Bool) -> Void) {
         if let store {
             store.waiters.append(body)
@@ -34,7 +35,7 @@ extension ClientShell {
         }
     }
 
-    /// Writes what is to go out. What a new process would have to know of it is on disk first.
+    /// Writes pending output to the connection, after storing the state that a restarted process would need for it.
     func flush() {
         guard let store else {
             if let output = self.takeOutput() { self.connection?.write(output) }
@@ -50,13 +51,13 @@ extension ClientShell {
         }
         let connection = self.connection
         store.write(batch) {
-            // What went out on a connection that is gone is sent again on the next one.
+            // If the connection has closed meanwhile, the session retransmits on the next one.
             if let output, let connection, connection === self.connection { connection.write(output) }
             self.work()
         }
     }
 
-    /// Writes the last changes, and frees the directory.
+    /// Writes the last changes, and unlocks the directory.
     func closeStore() -> EventLoopFuture<Void> {
         for waiter in self.unstored { waiter(false) }
         self.unstored = []

@@ -2,9 +2,11 @@ import Logging
 import NIOCore
 import Protocol
 
-/// Does what a client's session says: writes to the connection, gives messages to readers. Owned by the client's event loop.
+/// Performs the I/O for a `ClientSession`: it writes to the connection and passes messages to readers. Owned by the
+/// client's event loop.
 final class ClientShell {
-    /// How many messages may wait for their readers. An MQTT 5 server sends fewer by itself.
+    /// Reading pauses while this many messages await acknowledgement. With MQTT 5, Receive Maximum normally applies
+    /// first.
     private static let arrivalsMax = 10_000
 
     let configuration: MQTTClientConfiguration
@@ -12,15 +14,15 @@ final class ClientShell {
     let mailbox: Mailbox
     var session: ClientSession
     var queue = ClientQueue()
-    /// Keeps the queue on disk; nil in memory only.
+    /// Keeps the queue on disk; nil for an in-memory queue.
     var store: QueueStore?
-    /// Who waits for a store that is not open yet.
+    /// Callbacks that wait for a store that is not open yet.
     var unstored: [@Sendable (Bool) -> Void] = []
     private var wishes: [Mailbox.Wish] = []
     var feeds: [Int: MessageFeed] = [:]
-    /// Who waits for the answers to a reader's filters.
+    /// The callbacks that wait for SUBACK, by reader.
     var subscribing: [Int: @Sendable (Result<Void, MQTTError>) -> Void] = [:]
-    /// Gets what nobody here has subscribed to.
+    /// Receives the messages that match no active subscription.
     let unclaimed: MessageFeed
     /// Messages without a reader.
     var strays: [Stray] = []
@@ -32,11 +34,11 @@ final class ClientShell {
     private var hasBeenConnected = false
     private let onConnectedChange: @Sendable (Bool) -> Void
     private(set) var isEnding = false
-    /// Whether the will is published at the end all the same.
+    /// Whether DISCONNECT asks the server to publish the will anyway.
     private(set) var publishesWill = false
-    /// Since when the client waits for its last messages to be taken.
+    /// When the stopping client began to wait for its last acknowledgements.
     private var endingSince: NIODeadline?
-    /// Ends what the client is doing: a connection, an attempt to make one, or a pause.
+    /// Interrupts the current connection, connection attempt or pause.
     private var interrupt: (() -> Void)?
 
     init(
@@ -56,17 +58,17 @@ final class ClientShell {
         self.session = ClientSession(filtersPerPacket: configuration.filtersPerPacket)
     }
 
-    // MARK: Wishes
+    // MARK: Requests from other threads
 
-    /// Looks what other threads want.
+    /// Handles the requests in the mailbox.
     func onWake() {
         self.mailbox.take(into: &self.wishes)
         guard !self.wishes.isEmpty else { return }
-        // Taken from the end they are moved, not copied.
+        // Popping from the end moves each element instead of copying it.
         self.wishes.reverse()
         while let wish = self.wishes.popLast() { self.carryOut(wish) }
         self.work()
-        // What comes meanwhile does not wake the loop.
+        // Requests posted meanwhile have not woken the loop, so check again.
         let shell = NIOLoopBound(self, eventLoop: self.eventLoop)
         self.eventLoop.execute { shell.value.onWake() }
     }
@@ -96,7 +98,7 @@ final class ClientShell {
         }
     }
 
-    /// Sends what can be sent.
+    /// Sends the acknowledgements that are due and as many queued messages as the window allows.
     func work() {
         let (count, bytes) = (self.queue.count, self.queue.bytes)
         self.session.sendAnswers()
@@ -116,23 +118,23 @@ final class ClientShell {
         if self.endingSince != nil, self.isIdle { self.sayGoodbye() }
     }
 
-    /// Whether nothing is left for the server.
+    /// Whether nothing is queued, in flight or waiting to be written.
     private var isIdle: Bool {
         self.queue.count == 0 && self.session.inFlight.isEmpty && self.session.output.readableBytes == 0
             && self.store?.isWriting != true
     }
 
-    /// Takes what is to go out, if the connection has room for it.
+    /// Takes the session's output, if the connection is writable.
     func takeOutput() -> ByteBuffer? {
         guard self.session.output.readableBytes > 0, let connection, connection.isWritable else { return nil }
         defer { self.session.output = ByteBuffer() }
         return self.session.output
     }
 
-    /// Takes back a message that was not sent yet.
+    /// Withdraws a message that has not been sent yet.
     func takeBack(_ receipt: any DeliveryReceipt) {
         self.dropWaiting(.cancelled) { $0.receipt === receipt }
-        // It may be on its way: only the waiting ends then.
+        // A message that is already in flight is still delivered, but its caller stops waiting.
         receipt.settle(.failed(.cancelled))
     }
 
@@ -144,7 +146,7 @@ final class ClientShell {
         for message in dropped { message.receipt?.settle(.failed(error)) }
     }
 
-    /// Called each second or so.
+    /// Called about once a second.
     func onTick(_ now: NIODeadline) {
         self.dropWaiting(MQTTError(.expired, "the message expired before it reached the server")) { message in
             message.deadline.map { $0 <= now } ?? false
@@ -184,9 +186,9 @@ final class ClientShell {
         self.onConnectedChange(false)
     }
 
-    /// Reads what has come of the server.
+    /// Processes bytes from the server.
     ///
-    /// - Returns: how many bytes were read, and the packets that are not about messages.
+    /// - Returns: the number of bytes consumed, and the packets that the connection must handle itself.
     func read(_ buffer: ByteBuffer) throws(ProtocolError) -> (count: Int, others: [Packet]) {
         let count = try self.session.read(
             buffer.readableBytesSpan,
@@ -201,15 +203,16 @@ final class ClientShell {
         return (count, self.session.others)
     }
 
-    // MARK: The end
+    // MARK: Stopping
 
-    /// - Parameter interrupt: ends what the client does now. Called when it is to end, at once if that is so already.
+    /// - Parameter interrupt: interrupts the current activity. It is called when the client stops, or immediately if it
+    ///   has already stopped.
     func setInterrupt(_ interrupt: @escaping () -> Void) {
         if self.isEnding, self.endingSince == nil { interrupt() } else { self.interrupt = interrupt }
     }
 
-    /// Ends the client. If there is a connection, what was published before is sent first, and the server's answers are awaited for
-    /// as long as one of them may take.
+    /// Stops the client. If it is connected, it first sends the queued messages, and waits up to `responseSeconds` for
+    /// their acknowledgements.
     func end(publishesWill: Bool = false) {
         guard !self.isEnding else { return }
         self.isEnding = true
@@ -224,9 +227,9 @@ final class ClientShell {
         self.interrupt = nil
     }
 
-    /// There will be no connection any more.
+    /// Fails all pending operations after the last connection has ended.
     ///
-    /// - Returns: done when what waits is on disk, if it is kept there.
+    /// - Returns: a future that completes when the queue is stored, if it has a directory.
     func onEnded(_ result: Result<Void, MQTTError>) -> EventLoopFuture<Void> {
         self.interrupt = nil
         let error: MQTTError =
@@ -250,7 +253,7 @@ final class ClientShell {
         return self.closeStore()
     }
 
-    /// Nobody sends these any more, unless there is a queue on disk: then the next process does.
+    /// Fails messages that were posted too late. If the queue is on disk, it keeps them for the next process.
     private func leave(_ messages: [OutgoingMessage], _ error: MQTTError) {
         if self.store != nil { self.queue.append(contentsOf: messages) }
         for message in messages { message.receipt?.settle(.failed(error)) }

@@ -1,21 +1,21 @@
 import NIOCore
 import Protocol
 
-/// How a connection has ended, or an attempt to make one.
+/// How a connection or a connection attempt ended.
 struct ConnectionEnding: Sendable {
-    /// How long the server has served the client, in seconds; nil if it never did.
+    /// How long the accepted connection lasted, in seconds; nil if it was never accepted.
     var servedSeconds: Double?
-    /// What the server said.
+    /// The server's reason code.
     var reason: ReasonCode?
-    /// For people.
+    /// The description for logs and errors.
     var text: String
-    /// Other servers that were named.
+    /// The Server Reference, if the server redirected the client.
     var reference: String?
-    /// Other members of the server's cluster, as it has told.
+    /// The other cluster members that the server advertised.
     var members: [ServerAddress] = []
-    /// The client itself has said goodbye.
+    /// The client itself ended the connection.
     var isWanted = false
-    /// The server does not know this version of MQTT.
+    /// The server does not support this version of MQTT.
     var isVersionUnknown = false
     /// The address that accepted the TCP connection, if any.
     var address: SocketAddress?
@@ -33,7 +33,7 @@ struct ConnectionEnding: Sendable {
 }
 
 extension ReasonCode {
-    /// Whether no further attempt of the same client can change it.
+    /// Whether retrying with the same settings is pointless.
     var isFinalForClients: Bool {
         switch self {
         case .unsupportedProtocolVersion, .clientIdentifierNotValid, .badUserNameOrPassword, .notAuthorized, .banned,

@@ -9,12 +9,12 @@ import Glibc
 import Darwin
 #endif
 
-/// Why there is no connection, in words.
+/// Describes connection errors.
 package enum ConnectionFailure {
     package static func text(_ error: any Error) -> String {
         switch error {
         case let error as NIOConnectionError:
-            // One for each address of the name. The last is as good as any.
+            // There is one error per address of the host. Any of them will do.
             error.connectionErrors.last.map { self.text($0.error) } ?? "cannot resolve host name \(error.host)"
         case let error as IOError: String(cString: strerror(error.errnoCode)).lowercased()
         case ChannelError.connectTimeout: "connection timed out"

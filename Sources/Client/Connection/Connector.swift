@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Support
 
-/// Makes connections to servers, with all that is spoken below MQTT.
+/// Connects to servers, including the layers below MQTT.
 struct Connector: Sendable {
     private struct Interrupted: Error {}
 
@@ -23,7 +23,7 @@ struct Connector: Sendable {
 
     /// Connects the client, trying each address of the server until one accepts, redirects or finally refuses it.
     ///
-    /// - Returns: how the connection has ended, when it has.
+    /// - Returns: how the connection ended. The call lasts as long as the connection.
     func connect(
         to server: ServerAddress,
         _ version: ProtocolVersion,
@@ -109,7 +109,7 @@ struct Connector: Sendable {
         )
         if version == .v5 {
             connect.properties = self.configuration.connectProperties
-            // The client knows no aliases of servers.
+            // The client does not accept topic aliases from the server.
             connect.properties.topicAliasMaximum = nil
             connect.properties.receiveMaximum = self.configuration.receiveMaximum
             connect.properties.maximumPacketSize = UInt32(clamping: self.configuration.maximumPacketSize)

@@ -15,7 +15,7 @@ final class LoopExecutor: TaskExecutor {
 }
 
 extension MQTTClient {
-    /// The thread of the client's connections. Who publishes or reads a lot there, and never waits for anything else, needs half the
-    /// processor time: messages then change hands without a change of threads.
+    /// An executor for the client's event loop. A task that publishes or reads heavily and waits for nothing else needs
+    /// half the CPU time there, because messages then do not cross threads.
     package var executor: any TaskExecutor { LoopExecutor(self.eventLoop) }
 }

@@ -2,12 +2,12 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// What other threads want of the client's event loop. The loop is woken once for all that has come since it looked last.
+/// Passes requests from other threads to the client's event loop, which is woken once per batch.
 final class Mailbox: Sendable {
     enum Wish: Sendable {
         case send(OutgoingMessage)
         case sendAll([OutgoingMessage])
-        /// A reader has finished a message. The closure is told whether the server will know.
+        /// A reader has finished a message. The closure is told whether the server will get the acknowledgement.
         case finish(Arrival, ReasonCode, (@Sendable (Bool) -> Void)?)
         case call(@Sendable (ClientShell) -> Void)
     }
@@ -16,11 +16,12 @@ final class Mailbox: Sendable {
         var wishes: [Wish] = []
         var isLoopAwake = false
         var isClosed = false
-        /// How much waits to be sent, here and on the loop.
+        /// The number and size of the unsent messages, in the mailbox and in the loop's queue.
         var count = 0
         var bytes = 0
         var writers: [CheckedContinuation<Void, Never>] = []
-        /// What the loop does when something has come. Alone in a mutex, a closure is wrapped once more each time that it is read.
+        /// Wakes the loop. It is part of `State`, because a closure alone in a mutex gets another wrapper each time it
+        /// is read.
         var onWake: (@Sendable () -> Void)?
     }
 
@@ -33,12 +34,12 @@ final class Mailbox: Sendable {
         self.loop = loop
     }
 
-    /// What the loop does when something has come.
+    /// Sets the closure that runs when a request arrives for an idle loop.
     func setOnWake(_ body: @escaping @Sendable () -> Void) {
         self.state.withLock { $0.onWake = body }
     }
 
-    /// - Returns: false if the client has ended: nothing will come of it.
+    /// - Returns: false if the client has stopped, in which case the request is dropped.
     func post(_ wish: Wish) -> Bool {
         if case .send(let message) = wish { return self.post(wish, count: 1, bytes: message.bytes) }
         return self.post(wish, count: 0, bytes: 0)
@@ -95,7 +96,7 @@ final class Mailbox: Sendable {
 
     // MARK: The event loop
 
-    /// Takes what has come. If there is nothing the loop will be woken for the next wish.
+    /// Takes the pending requests. If there are none, the next one wakes the loop.
     func take(into wishes: inout [Wish]) {
         wishes.removeAll(keepingCapacity: true)
         self.state.withLock { state in
@@ -104,7 +105,7 @@ final class Mailbox: Sendable {
         }
     }
 
-    /// So much waits that was never posted here.
+    /// Counts messages restored from disk towards the queue's limits.
     func onRestored(count: Int, bytes: Int) {
         self.state.withLock { state in
             state.count += count
@@ -112,21 +113,21 @@ final class Mailbox: Sendable {
         }
     }
 
-    /// So much waits no longer.
+    /// Stops counting messages that have left the queue.
     func onSent(count: Int, bytes: Int) {
         self.state.withLock { state in
             state.count -= count
             state.bytes -= bytes
         }
-        // With some room at once, so that writers do not wake for each message.
+        // Wait until the queue is half empty, so that publishers do not wake for each message.
         self.resumeWriters { state in
             state.count <= self.limits.count / 2 && state.bytes <= self.limits.bytes / 2
         }
     }
 
-    /// Nothing more is taken.
+    /// Rejects further requests.
     ///
-    /// - Returns: what was not looked at.
+    /// - Returns: the requests that were not handled.
     func close() -> [Wish] {
         let wishes = self.state.withLock { state in
             state.isClosed = true
@@ -134,7 +135,7 @@ final class Mailbox: Sendable {
             return state.wishes
         }
         self.resumeWriters { _ in true }
-        // It holds the client's shell, which holds this.
+        // Break the reference cycle: the closure holds the client's shell, which holds this mailbox.
         self.state.withLock { $0.onWake = nil }
         return wishes
     }

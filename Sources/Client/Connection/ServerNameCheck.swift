@@ -64,7 +64,7 @@ package struct ServerNameCheck {
         return address.withIPBytes { [UInt8]($0) }
     }
 
-    /// Whether a name of a certificate, whose first part may be `*`, is that of a host. (RFC 6125, section 6.4)
+    /// Whether a certificate's name, whose first label may be `*`, matches a host. (RFC 6125, section 6.4)
     static func matches(_ pattern: String, _ host: String) -> Bool {
         let host = host.hasSuffix(".") ? host.dropLast() : host[...]
         let patternParts = pattern.lowercased().split(separator: ".", omittingEmptySubsequences: false)

@@ -2,23 +2,24 @@ import Support
 
 /// Which server is tried next, and after which pause.
 ///
-/// Each server is tried once a round, in random order, without a pause between them. The pause before a round is a random part of a
-/// time that doubles with each round, so that the clients of a server that has gone do not all come at once.
+/// Each round tries every server once, in random order and without pauses. The pause before a round is random, up to a
+/// limit that doubles each round, so that the clients of a failed server do not all reconnect at once.
 struct ServerPlan {
-    /// A connection that has lasted so long ends the row of failures, in seconds.
+    /// A connection that lasts this many seconds resets the backoff.
     static let lastingSeconds = 10.0
     /// Server References are followed without a pause, so their number per round and their length are limited.
     private static let referencesMax: Int = 5
     private static let serversPerReferenceMax: Int = 16
 
     private let servers: [ServerAddress]
-    /// Other members of their cluster. They come last, as not all may be in the client's reach.
+    /// The advertised members of the cluster. They are tried last, because the client may not be able to reach them
+    /// all.
     private var members: [ServerAddress] = []
     private let firstPause: Double
     private let longestPause: Double
-    /// Those that this round has not tried, the next one last.
+    /// The servers that this round has not tried yet, in reverse order.
     private var round: [ServerAddress] = []
-    /// Where the last server has sent the client.
+    /// The servers to which the client was redirected, in reverse order.
     private var named: [ServerAddress] = []
     /// The Server References followed in this round.
     private var references: Set<String> = []
@@ -37,7 +38,7 @@ struct ServerPlan {
         if let server = self.round.popLast() { return (server, 0) }
         self.references = []
         self.round = self.members.shuffled(using: &generator) + self.servers.shuffled(using: &generator)
-        // There is at least one: the configuration was checked.
+        // The round is not empty, because the validated configuration has at least one server.
         let server = self.round.removeLast()
         let pause = self.pause == 0 ? 0 : Double.random(in: 0...self.pause, using: &generator)
         self.pause = self.pause == 0 ? self.firstPause : min(self.pause * 2, self.longestPause)
@@ -52,9 +53,9 @@ struct ServerPlan {
     /// A connection has ended, or an attempt has failed.
     ///
     /// - Parameters:
-    ///   - seconds: how long the server has served the client; nil if it never did.
-    ///   - reference: where an MQTT 5 server sends the client.
-    ///   - members: what it has told of its cluster.
+    ///   - seconds: how long the accepted connection lasted; nil if it was never accepted.
+    ///   - reference: the Server Reference of an MQTT 5 server.
+    ///   - members: the cluster members that the server advertised.
     mutating func onEnded(
         _ server: ServerAddress,
         after seconds: Double?,
@@ -66,7 +67,7 @@ struct ServerPlan {
             self.members = members.filter { !known.contains($0.description) }
         }
         if let seconds, seconds >= Self.lastingSeconds {
-            // The others first: this one may be gone.
+            // Begin a new round without a pause.
             self.round = []
             self.references = []
             self.pause = 0
@@ -78,8 +79,8 @@ struct ServerPlan {
 }
 
 extension ServerAddress {
-    /// Servers that this one names: hosts with ports, between spaces. They are spoken to in the same way, and have certificates with
-    /// the same name.
+    /// Parses a space-separated list of hosts and ports that this server advertised. They inherit its transport and
+    /// certificate name.
     package func others(in text: String) -> [ServerAddress] {
         text.split(separator: " ").compactMap { text in
             guard let place = HostPort(argument: String(text)) else { return nil }

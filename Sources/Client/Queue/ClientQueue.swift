@@ -1,12 +1,12 @@
 import Protocol
 
-/// The messages of an application, within limits: in memory, and with a log also on disk.
+/// The application's outgoing messages. They are kept in memory, and also on disk if there is a log.
 struct ClientQueue: OutgoingQueue {
     private var messages = MessageLine<OutgoingMessage>()
     private(set) var bytes = 0
-    /// Nil if what waits is lost with the process.
+    /// Nil if the queue is only in memory.
     private(set) var log: QueueLog?
-    /// Whether QoS 0 messages are to outlive the process, too.
+    /// Whether QoS 0 messages are written to disk too.
     var logsQoS0 = false
 
     var count: Int { self.messages.count }
@@ -27,7 +27,7 @@ struct ClientQueue: OutgoingQueue {
         return message
     }
 
-    /// Takes out what must not wait any longer.
+    /// Removes and returns the matching messages.
     mutating func removeAll(where isGone: (OutgoingMessage) -> Bool) -> [OutgoingMessage] {
         var removed: [OutgoingMessage] = []
         self.messages.removeAll { message in
@@ -44,7 +44,7 @@ struct ClientQueue: OutgoingQueue {
 
     // MARK: On disk
 
-    /// Goes on where an earlier process has ended: its messages come first.
+    /// Restores an earlier process's messages, ahead of those already queued.
     mutating func begin(_ log: QueueLog, _ earlier: [OutgoingMessage]) {
         self.log = log
         let later = self.messages.all
@@ -78,9 +78,10 @@ struct ClientQueue: OutgoingQueue {
         if self.log != nil { self.log?.remember(changes) }
     }
 
-    /// What is to be written to the disk; nil if there is nothing.
+    /// The next batch to write to disk; nil if there is none.
     ///
-    /// - Parameter clockOffset: see `QueueLog`. Clocks are set now and then, as on a gateway that has none of its own at its start.
+    /// - Parameter clockOffset: see `QueueLog`. It is passed each time because the clock can be set, as on a gateway
+    ///   that boots without a real-time clock.
     mutating func takeBatch(clockOffset: Int64) -> QueueLog.Batch? {
         guard self.log != nil else { return nil }
         self.log?.clockOffset = clockOffset

@@ -1,11 +1,11 @@
-/// Where messages wait for the server, and who hears what became of them. A session asks for the next one whenever it may send.
-/// Owned by the client's event loop.
+/// The source of a session's outgoing messages. The session takes the next one whenever it may send, and reports each
+/// message's progress. Owned by the client's event loop.
 package protocol OutgoingQueue {
-    /// Takes the oldest message that waits. It stays with the session until it is `settled` or `dropped`.
+    /// Takes the oldest queued message. The session holds it until it calls `settled` or `dropped`.
     mutating func next() -> OutgoingMessage?
     /// A message is about to be sent under this packet identifier. Called again if it is sent again.
     mutating func willSend(_ message: OutgoingMessage, packetID: UInt16)
-    /// The server has taken a QoS 2 message over: from now on only its identifier matters.
+    /// The server has sent PUBREC for a QoS 2 message, so only its identifier is still needed.
     mutating func released(packetID: UInt16)
     /// The session is done with the message that had this packet identifier.
     mutating func settled(packetID: UInt16)
@@ -14,7 +14,7 @@ package protocol OutgoingQueue {
 }
 
 extension OutgoingQueue {
-    // What only queues need that outlive the process.
+    // Only persistent queues need these.
     package mutating func willSend(_ message: OutgoingMessage, packetID: UInt16) {}
     package mutating func released(packetID: UInt16) {}
     package mutating func settled(packetID: UInt16) {}

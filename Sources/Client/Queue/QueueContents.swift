@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Support
 
-/// What the files of a queue say: the state in which the last process has ended.
+/// The state of the previous process, as read from a queue's files.
 struct QueueContents {
     struct InFlight {
         var message: OutgoingMessage
@@ -23,19 +23,19 @@ struct QueueContents {
     var finished: Set<UInt16> = []
     var lastNumber: UInt64 = 0
     var files: [File] = []
-    /// How many bytes were no whole batch, as the end of a file that a process was writing when it was killed.
+    /// The number of bytes outside valid batches, such as a write that was cut short when the process was killed.
     var damagedBytes = 0
     /// See `QueueLog`.
     let clockOffset: Int64
 
-    /// Nothing is there yet.
+    /// Creates empty contents.
     init(clockOffset: Int64 = 0) {
         self.clockOffset = clockOffset
     }
 
     // MARK: Batches
 
-    /// The length of a batch and the checksum of what follows.
+    /// The size of a batch's header, which holds the length and checksum of its content.
     static let headBytes = 8
 
     static func finishHead(of batch: inout ByteBuffer) {
@@ -85,7 +85,7 @@ struct QueueContents {
         }
     }
 
-    /// The state after a part of the entries.
+    /// The state that results from the entries read so far.
     private struct Reading {
         let clockOffset: Int64
         var messages: [UInt64: OutgoingMessage] = [:]
@@ -96,7 +96,7 @@ struct QueueContents {
         mutating func read(_ batch: inout ByteBuffer, clientID: String) throws(MQTTError) {
             while let kind = batch.readInteger(as: UInt8.self) {
                 guard let entry = QueueLog.Entry(rawValue: kind), try self.read(entry, &batch, clientID) else {
-                    // The checksum was right, so it was written like this.
+                    // The checksum was correct, so this is an unknown format and not corruption.
                     throw MQTTError(
                         .invalidConfiguration,
                         "the queue files were written by a newer version; use that version or another directory"
@@ -105,7 +105,7 @@ struct QueueContents {
             }
         }
 
-        /// - Returns: false if it is not as this release writes it.
+        /// - Returns: false if the entry is not in this release's format.
         private mutating func read(
             _ entry: QueueLog.Entry,
             _ batch: inout ByteBuffer,
@@ -149,7 +149,7 @@ struct QueueContents {
             case .settled:
                 guard let number = batch.readInteger(as: UInt64.self) else { return false }
                 self.messages[number] = nil
-                // It may have been written to an earlier file, which is gone.
+                // The message may have been in an earlier file that has been deleted.
                 self.lastNumber = max(self.lastNumber, number)
             case .finished:
                 guard let packetID = batch.readInteger(as: UInt16.self) else { return false }

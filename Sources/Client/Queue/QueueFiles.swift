@@ -15,16 +15,16 @@ import Glibc
 import Darwin
 #endif
 
-/// The files of a queue, in a directory of its own. Its functions wait for the disk, so they are not for event loops.
+/// The files of a queue, in their own directory. The methods block, so they must not run on an event loop.
 final class QueueFiles: Sendable {
     private struct State {
         /// Open and locked for as long as the queue is used.
         var lock: Int32
         var file: UInt64 = 0
         var descriptor: Int32 = -1
-        /// So much of the file is valid.
+        /// The number of valid bytes in the current file.
         var length = 0
-        /// The oldest one that may be there.
+        /// The number of the oldest file that may still exist.
         var first: UInt64
     }
 
@@ -33,9 +33,9 @@ final class QueueFiles: Sendable {
 
     // MARK: Opening
 
-    /// Opens a directory, which is made if it is not there, and reads what an earlier process has left.
+    /// Opens or creates the directory, and reads the state that an earlier process left.
     ///
-    /// - Throws: an error that says what is wrong with it.
+    /// - Throws: an error that describes why the directory cannot be used.
     static func open(
         _ directory: String,
         clientID: String,
@@ -77,7 +77,7 @@ final class QueueFiles: Sendable {
 
     deinit { self.end() }
 
-    /// Others may use the directory from now on.
+    /// Closes the files and unlocks the directory.
     func end() {
         self.state.withLock { state in
             for descriptor in [state.descriptor, state.lock] where descriptor >= 0 { close(descriptor) }
@@ -110,7 +110,7 @@ final class QueueFiles: Sendable {
 
     // MARK: Writing
 
-    /// Why a batch is not on the disk. It can be tried again.
+    /// Why a batch could not be written. The write can be retried.
     struct Failure: Error, CustomStringConvertible {
         let description: String
     }
@@ -135,17 +135,17 @@ final class QueueFiles: Sendable {
 
     private func begin(_ file: UInt64, _ state: inout State) throws(Failure) {
         let path = Self.path(self.directory, file)
-        // What a batch has left that did not get as far as this is written over.
+        // Truncate anything that an earlier, failed attempt left in the file.
         let descriptor = Platform.open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw Failure(description: "\(path): \(Self.reason)") }
-        // The new name must be there after a loss of power, too. Some file systems do not support that.
+        // Sync the directory, so that the new file survives a power loss. Some file systems do not support that.
         try? DurableFile.sync(state.lock)
         if state.descriptor >= 0 { close(state.descriptor) }
         (state.file, state.descriptor, state.length) = (file, descriptor, 0)
     }
 }
 
-/// `open` of the system, which takes the mode as one of any number of arguments.
+/// Wraps the system's variadic `open`.
 private enum Platform {
     static func open(_ path: String, _ flags: Int32, _ mode: mode_t) -> Int32 {
         #if canImport(Glibc)

@@ -1,13 +1,14 @@
 import NIOCore
 import Protocol
 
-/// What a new process must know to go on where the last one has ended: the messages that the server does not have, under which
-/// packet identifiers they were sent, and which QoS 2 messages of the server are finished.
+/// Records the state that a restarted process needs: the unacknowledged messages, their packet identifiers, and the
+/// finished incoming QoS 2 messages.
 ///
-/// A value without IO. It says what is to be appended to which file. Files are written in turn and dropped whole, the oldest first,
-/// when none of their messages is needed any more; so each begins with the identifiers that are in use.
+/// A value without I/O, which produces the batches to append to each file. Files are written in sequence, and the
+/// oldest is deleted once none of its messages is needed. Each file therefore begins with the identifiers that are in
+/// use.
 struct QueueLog {
-    /// A part of a file that is valid as a whole or not at all.
+    /// A part of a file that is written atomically: it is either valid as a whole or ignored.
     struct Batch: Sendable {
         var file: UInt64
         var bytes: ByteBuffer
@@ -15,7 +16,7 @@ struct QueueLog {
         var firstNeeded: UInt64
     }
 
-    /// What files hold. The numbers are stored.
+    /// The kinds of entries. The raw values are stored on disk.
     enum Entry: UInt8 {
         /// Version of the format, the client's identifier.
         case header = 0
@@ -34,7 +35,7 @@ struct QueueLog {
     }
 
     static let version: UInt8 = 1
-    /// A file that has grown so large is followed by another one.
+    /// Once a file reaches this size, the next batch begins a new one.
     static let fileBytesMax = 4 << 20
 
     private struct File {
@@ -52,15 +53,16 @@ struct QueueLog {
 
     private let clientID: String
     private let fileBytesMax: Int
-    /// Milliseconds from the zero of the process's clock to 1970: what expires is stored by the time of day.
+    /// The wall-clock time, in milliseconds since 1970, at the monotonic clock's zero. Expiry is stored as wall-clock
+    /// time.
     var clockOffset: Int64
     private var files: [File]
-    /// How large the last file is, with what is to be written to it.
+    /// The size of the last file, including batches that are not written yet.
     private var fileBytes = 0
     private var lastNumber: UInt64
     private var sent: [UInt16: Sent] = [:]
     private var finished: Set<UInt16> = []
-    /// Begins with room for the head of the batch.
+    /// Begins with space for the batch's header.
     private var batch = ByteBuffer()
 
     /// - Parameter contents: what an earlier process has left. Its files stay as they are; the first batch begins a new one.
@@ -100,7 +102,7 @@ struct QueueLog {
 
     private static func write(_ message: Message, into buffer: inout ByteBuffer) {
         var properties = ByteBuffer()
-        // What cannot be encoded is refused when the message is to be sent.
+        // A message whose properties cannot be encoded fails later, when it is sent.
         if message.hasProperties { try? message.properties.encodeForwarded(into: &properties) }
         var topic = message.topic
         topic.withUTF8 { topic in
@@ -169,7 +171,7 @@ struct QueueLog {
         self.files[index].count += difference
     }
 
-    /// Room for the head of a batch, if this is its first entry; and a new file, if the last one is full.
+    /// Before a batch's first entry, reserves its header, and starts a new file if the last one is full.
     private mutating func begin() {
         guard self.batch.writerIndex == 0 else { return }
         self.batch.writeRepeatingByte(0, count: QueueContents.headBytes)
@@ -186,14 +188,14 @@ struct QueueLog {
         for packetID in self.finished { self.batch.writeMultipleIntegers(Entry.finished.rawValue, packetID) }
     }
 
-    /// What is to be written next; nil if there is nothing.
+    /// The next batch to write; nil if there is none.
     mutating func takeBatch() -> Batch? {
         guard self.batch.writerIndex > 0, let last = self.files.last else { return nil }
         var bytes = self.batch
         self.batch = ByteBuffer()
         QueueContents.finishHead(of: &bytes)
         self.fileBytes += bytes.readableBytes
-        // The last file stays, as it has the identifiers.
+        // Always keep the last file, because it has the identifiers that are in use.
         let unneeded = self.files.dropLast().prefix { $0.count == 0 }.count
         self.files.removeFirst(unneeded)
         return Batch(file: last.number, bytes: bytes, firstNeeded: self.files[0].number)

@@ -5,16 +5,16 @@ import Support
 
 /// Writes the log of a queue, one batch after the other. Owned by the client's event loop, which never waits for the disk.
 final class QueueStore {
-    /// After a failure, as of a full disk.
+    /// The delay before a failed write is retried, for example on a full disk.
     private static let pause = TimeAmount.seconds(1)
 
     private let files: QueueFiles
     private let eventLoop: any EventLoop
     private let logger: Logger
     private(set) var isWriting = false
-    /// Waits for the batch that is being written. Set when the client ends.
+    /// Called when the current write has finished. It is set when the client stops.
     private var onIdle: (() -> Void)?
-    /// Who waits until what they have done is on the disk.
+    /// Callbacks that wait for the changes so far to reach the disk.
     var waiters: [@Sendable (Bool) -> Void] = []
 
     init(_ files: QueueFiles, on eventLoop: any EventLoop, _ logger: Logger) {
@@ -56,9 +56,9 @@ final class QueueStore {
         NIOThreadPool.singleton.runIfActive(eventLoop: self.eventLoop) { [files] in try files.write(batch) }
     }
 
-    /// Writes the last batch. Without a further attempt if that fails.
+    /// Writes the last batch, without retrying if that fails.
     ///
-    /// - Returns: done when nobody uses the files any more.
+    /// - Returns: a future that completes when the files are closed.
     func close(_ batch: QueueLog.Batch?) -> EventLoopFuture<Void> {
         let closed = self.eventLoop.makePromise(of: Void.self)
         let write = {

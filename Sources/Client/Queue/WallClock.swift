@@ -6,9 +6,9 @@ import Glibc
 import Darwin
 #endif
 
-/// The time of day, which means something beyond the process.
+/// The wall clock, whose times remain valid across restarts.
 enum WallClock {
-    /// Milliseconds from the zero of `NIODeadline` to 1970.
+    /// The wall-clock time, in milliseconds since 1970, at the zero of `NIODeadline`.
     static var offset: Int64 {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)

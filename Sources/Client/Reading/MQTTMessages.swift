@@ -12,17 +12,18 @@ public struct MQTTMessages: AsyncSequence, Sendable {
 
     public struct AsyncIterator: AsyncIteratorProtocol {
         private let feed: MessageFeed
-        /// Taken from the feed already.
+        /// Messages already taken from the feed.
         private var ready = ReadyMessages()
 
         fileprivate init(_ feed: MessageFeed) {
             self.feed = feed
         }
 
-        /// Whether the next message is there already.
+        /// Whether the next message is available without waiting.
         package var hasNext: Bool { !self.ready.isEmpty || self.feed.hasNext }
 
-        /// The next message if it was taken from the feed already. Spares the call to `next`, which asks for the task's executor.
+        /// The next message, if it was already taken from the feed. This avoids `next`, which looks up the task's
+        /// executor.
         package mutating func nextReady() -> MQTTMessage? { self.ready.popFirst(self.feed.client) }
 
         /// Returns the next message, or `nil` if the sequence has ended or the task is cancelled.
@@ -30,7 +31,7 @@ public struct MQTTMessages: AsyncSequence, Sendable {
 
         /// Returns the next message without leaving the caller's actor, or `nil` at the end.
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(MQTTError) -> MQTTMessage? {
-            // A call to an `async` function elsewhere costs more than all else.
+            // The loop is inline, because a call to another `async` function would cost more than everything else.
             while true {
                 if let message = self.ready.popFirst(self.feed.client) { return message }
                 let end = self.feed.take(into: &self.ready)

@@ -1,13 +1,13 @@
-/// Messages on their way to a reader, in order. They are handed on many at a time, as moving each of them costs more than all
-/// else that is done for it.
+/// An ordered list of messages for a reader. They are passed on in batches, because moving them one by one would cost
+/// more than all their other processing.
 struct MessageBatches {
     typealias Item = MessageFeed.Item
 
     static let batchCount = 64
 
-    /// All but the last one have been full.
+    /// Only the last batch is appended to.
     private var batches: [MessageLine<Item>] = []
-    /// How many have come to the last one.
+    /// The number of messages appended to the last batch.
     private var lastCount = 0
     private(set) var count = 0
     /// How many of them are QoS 0.
@@ -20,7 +20,7 @@ struct MessageBatches {
         if item.arrival == nil { self.countQoS0 += 1 }
         if self.lastCount == Self.batchCount || self.batches.isEmpty {
             var batch = MessageLine<Item>()
-            // Where one has become full, so may the next.
+            // If one batch has filled up, the next probably will too.
             if !self.batches.isEmpty { batch.reserveCapacity(Self.batchCount) }
             self.batches.append(batch)
             self.lastCount = 0
@@ -29,7 +29,7 @@ struct MessageBatches {
         self.lastCount += 1
     }
 
-    /// Takes all messages of another line.
+    /// Moves all messages from `others` to the end of this list.
     mutating func append(_ others: inout Self) {
         guard !others.isEmpty else { return }
         if self.isEmpty {
@@ -51,7 +51,7 @@ struct MessageBatches {
         return item
     }
 
-    /// Takes the first batch, of `batchCount` messages at most. Only if all are QoS 0.
+    /// Takes the first batch, of at most `batchCount` messages. All messages must have QoS 0.
     mutating func popBatch() -> MessageLine<Item> {
         let batch = self.batches.removeFirst()
         self.count -= batch.count
@@ -59,7 +59,7 @@ struct MessageBatches {
         return batch
     }
 
-    /// The message so far behind the first one. Only where messages are added one by one, and none has been taken.
+    /// The message at this offset. Valid only if the messages were appended one by one and none has been removed.
     subscript(offset: Int) -> Item {
         get { self.batches[offset / Self.batchCount][offset % Self.batchCount] }
         _modify { yield &self.batches[offset / Self.batchCount][offset % Self.batchCount] }
@@ -86,6 +86,6 @@ struct MessageBatches {
 
     mutating func removeAll() { self = Self() }
 
-    /// All of them, the first one first.
+    /// All messages, oldest first.
     var all: [Item] { self.batches.flatMap(\.all) }
 }

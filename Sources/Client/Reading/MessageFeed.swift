@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Messages on their way from the client's event loop to one reader. Safe on any thread.
+/// Passes messages from the client's event loop to one reader. Thread-safe.
 final class MessageFeed: Sendable {
     struct Item {
         var message: Message
@@ -11,12 +11,12 @@ final class MessageFeed: Sendable {
 
     fileprivate struct State {
         var items = MessageBatches()
-        /// Whether the connection is not read until there is room.
+        /// Whether the buffer is full, so that the connection must not be read.
         var isHolding = false
         var missed = 0
         var followsGap = false
         var isRead = false
-        /// What the reader has, and has not finished.
+        /// The message that the reader is processing.
         var current: Item?
         var end: Result<Void, MQTTError>?
         var waiting: [CheckedContinuation<Void, Never>] = []
@@ -36,15 +36,15 @@ final class MessageFeed: Sendable {
         self.client = client
     }
 
-    /// How many QoS 0 messages were lost, as too many waited.
+    /// The number of QoS 0 messages dropped because the buffer was full.
     var missed: Int { self.state.withLock { $0.missed } }
 
     var hasNext: Bool { self.state.withLock { !$0.items.isEmpty } }
 
-    /// Whether nothing more must come before the reader has gone on.
+    /// Whether reading from the connection must pause until the reader catches up.
     var isHolding: Bool { self.state.withLock { $0.isHolding } }
 
-    /// Whether somebody wants these messages.
+    /// Whether the application reads this feed.
     var isRead: Bool { self.state.withLock { $0.isRead } }
 
     func setRead() {
@@ -55,7 +55,7 @@ final class MessageFeed: Sendable {
 
     /// Takes all items.
     ///
-    /// - Returns: which of them the server is to be answered now.
+    /// - Returns: the messages that are to be acknowledged immediately.
     func append(_ items: inout MessageBatches) -> [Arrival] {
         let isAnswered = self.options.acknowledging == .onArrival && items.countQoS0 < items.count
         let finished = isAnswered ? items.all.compactMap(\.arrival) : []
@@ -78,11 +78,12 @@ final class MessageFeed: Sendable {
 
     /// The client is connected again.
     ///
-    /// - Parameter first: earlier arrivals are of connections that are gone.
+    /// - Parameter first: arrivals with lower numbers belong to earlier connections.
     func onConnected(hasSession: Bool, first: UInt64) {
         self.state.withLock { state in
             if hasSession {
-                // They come again. Those of QoS 2 do not: the session knows that they are here.
+                // The server redelivers QoS 1 messages. QoS 2 messages are kept, because the session discards their
+                // redeliveries.
                 state.items.removeAll { item in
                     item.arrival.map { $0.qos == .atLeastOnce && $0.number < first } ?? false
                 }
@@ -92,9 +93,9 @@ final class MessageFeed: Sendable {
         }
     }
 
-    /// The reader is gone.
+    /// Empties the feed when its reader has unsubscribed.
     ///
-    /// - Returns: what it has not finished.
+    /// - Returns: the messages that the reader has not acknowledged.
     func abandon() -> [Item] {
         self.state.withLock { state in
             let unfinished = (state.current.map { [$0] } ?? []) + state.items.all
@@ -104,7 +105,7 @@ final class MessageFeed: Sendable {
         }
     }
 
-    /// The reader gets what waits, and then the end.
+    /// Ends the feed. The reader still gets the buffered messages first.
     func end(_ result: Result<Void, MQTTError>) {
         let waiting = self.state.withLock { state in
             if state.end == nil { state.end = result }
@@ -121,13 +122,13 @@ final class MessageFeed: Sendable {
         _ = self.client.post(.finish(arrival, .success, nil))
     }
 
-    /// Takes what is there: several messages if nobody waits to hear that they are done, else one.
+    /// Takes several messages if all buffered ones have QoS 0, and otherwise one.
     ///
-    /// - Returns: the end if there is nothing and nothing more will come.
+    /// - Returns: the feed's result if it is empty and has ended.
     func take(into ready: inout ReadyMessages) -> Result<Void, MQTTError>? {
         var finished: Arrival?
         let (end, goesOn) = self.state.withLock { state -> (Result<Void, MQTTError>?, Bool) in
-            // The reader comes for the next one, so it is done with the last.
+            // Requesting the next message finishes the previous one.
             finished = state.current.take()?.arrival
             guard !state.items.isEmpty else { return (state.end, false) }
             ready.followsGap = state.followsGap
@@ -148,12 +149,12 @@ final class MessageFeed: Sendable {
             return (nil, goesOn)
         }
         if let finished { _ = self.client.post(.finish(finished, .success, nil)) }
-        // The loop looks again at what it may read.
+        // Wake the event loop, so that it resumes reading from the connection.
         if goesOn { _ = self.client.post(.call { _ in }) }
         return end
     }
 
-    /// Waits until there is something to take.
+    /// Waits until a message is available or the feed has ended.
     func wait() async {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
@@ -170,7 +171,7 @@ final class MessageFeed: Sendable {
     }
 }
 
-/// What a reader has taken from its feed and not looked at yet.
+/// The messages that a reader has taken from its feed but not yet consumed.
 struct ReadyMessages {
     var items = MessageLine<MessageFeed.Item>()
     /// The session was lost before the first one.

@@ -18,7 +18,8 @@ public struct ReadingOptions: Hashable, Sendable {
     public var needsAll: Bool
     /// The maximum number of unread QoS 0 messages. Defaults to 10,000. At the limit, the oldest are dropped.
     public var bufferCount: Int
-    /// For a program that only reads: what does not fit is left with the server, which hears nothing of the client meanwhile.
+    /// Whether a full buffer pauses reading from the connection instead of dropping messages. It suits only programs
+    /// that do nothing but read.
     package var holdsConnection = false
 
     public init(

@@ -3,19 +3,19 @@ import Protocol
 /// What client and server have agreed on for one connection.
 struct Agreement: Equatable {
     var version: ProtocolVersion
-    /// How many QoS 1 and 2 messages may be on their way to the server.
+    /// How many QoS 1 and 2 messages may be in flight to the server.
     var sendWindow: Int
-    /// The largest packet that the server takes.
+    /// The largest packet that the server accepts.
     var maximumPacketSize: Int
     var maximumQoS: QoS
     var canRetain: Bool
-    /// The highest topic alias that the server takes.
+    /// The highest topic alias that the server accepts.
     var topicAliasMaximum: UInt16
     var hasSubscriptionIdentifiers: Bool
     /// In seconds; 0 for none.
     var keepAlive: UInt16
 
-    /// - Parameter maximumInflight: what the client wants on its way at most, whatever the server takes.
+    /// - Parameter maximumInflight: the client's own limit, which applies even if the server allows more.
     init(_ answer: ConnAck, version: ProtocolVersion, keepAlive: UInt16, maximumInflight: Int) {
         let limits = answer.properties
         self.version = version

@@ -1,16 +1,16 @@
 import Protocol
 
-/// A message that came at QoS 1 or 2, which its readers are to finish.
+/// An incoming QoS 1 or 2 message, which its readers must finish before it is acknowledged.
 struct Arrival: Hashable, Sendable {
-    /// Counted over all connections.
+    /// A sequence number that continues across connections.
     var number: UInt64
     var packetID: UInt16
     var qos: QoS
 }
 
-/// Which answers the server is owed for its messages. They leave in the order in which the messages came. [MQTT-4.6.0-2]
+/// Tracks the acknowledgements owed to the server, which are sent in the order of the messages. [MQTT-4.6.0-2]
 ///
-/// What came at QoS 2 is given to readers once, also if a connection ends before the answer is out and the server sends it again.
+/// Readers get a QoS 2 message only once, even if a connection ends before its PUBREC and the server redelivers it.
 struct Arrivals {
     private struct Entry {
         var packetID: UInt16
@@ -24,24 +24,24 @@ struct Arrivals {
     private struct Carried {
         var number: UInt64
         var readers: Int
-        /// The server has sent it again: the answer waits there.
+        /// The number of its redelivery, whose entry waits to be acknowledged.
         var again: UInt64?
     }
 
-    /// Those of the present connection that wait for their answer.
+    /// The unacknowledged messages of the current connection.
     private var entries = MessageLine<Entry>()
     /// The number of the first of them.
     private(set) var first: UInt64 = 1
     private var carried: [UInt16: Carried] = [:]
-    /// Of QoS 2 messages.
+    /// The identifiers of finished QoS 2 messages.
     var finished = FinishedIdentifiers()
 
-    /// How many wait for their answer.
+    /// The number of unacknowledged messages.
     var count: Int { self.entries.count }
 
-    /// A message has come.
+    /// Records an incoming message.
     ///
-    /// - Returns: nil if it is one that readers were given already.
+    /// - Returns: nil if it is a QoS 2 message that readers have already received.
     mutating func add(packetID: UInt16, qos: QoS, readers: Int) -> Arrival? {
         let number = self.first + UInt64(self.entries.count)
         if qos == .exactlyOnce {
@@ -88,7 +88,7 @@ struct Arrivals {
         return true
     }
 
-    /// The next answer that may leave.
+    /// The next acknowledgement that may be sent.
     mutating func nextAnswer() -> (kind: AckKind, packetID: UInt16, reason: ReasonCode)? {
         guard !self.entries.isEmpty, self.entries[0].readers <= 0, let entry = self.entries.popFirst() else {
             return nil
@@ -97,7 +97,7 @@ struct Arrivals {
         return (entry.qos == .exactlyOnce ? .pubRec : .pubAck, entry.packetID, entry.reason)
     }
 
-    /// The server forgets the identifier of a QoS 2 message.
+    /// Handles a PUBREL, which frees the identifier of a QoS 2 message.
     ///
     /// - Returns: whether it was known.
     mutating func release(packetID: UInt16) -> Bool {

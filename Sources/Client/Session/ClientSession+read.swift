@@ -10,8 +10,8 @@ import Darwin
 extension ClientSession {
     /// Reads what the server has sent.
     ///
-    /// - Returns: how far it has read: the rest is no whole packet yet.
-    /// - Throws: what the server has done wrong. The connection must be closed.
+    /// - Returns: the offset after the last complete packet.
+    /// - Throws: the server's protocol violation. The connection must then be closed.
     mutating func read(
         _ bytes: RawSpan,
         from start: Int,
@@ -73,7 +73,7 @@ extension ClientSession {
             return
         }
         guard self.inFlight.has(ack.packetID) else {
-            // A second answer, as to a PUBREL that was sent on two connections.
+            // A duplicate acknowledgement, for example of a PUBREL that was sent on two connections.
             if ack.kind == .pubRec {
                 ShortPackets.write(
                     .pubRel,
@@ -93,7 +93,7 @@ extension ClientSession {
         }
         let receipt = self.inFlight.settle(ack.packetID)
         queue.settled(packetID: ack.packetID)
-        // That the server does not know the identifier in a PUBCOMP means that it is done with it.
+        // Packet Identifier Not Found in a PUBCOMP means that the server has already completed the exchange.
         let isRefused = ack.reason.isError && ack.kind != .pubComp
         receipt?.settle(
             isRefused ? .refused(ack.reason, properties) : .delivered(ack.reason, properties)
@@ -113,13 +113,13 @@ extension ClientSession {
                 let named = route.targets.filter { all.subscriptionIdentifiers.contains($0.identifier) }
                 if !named.isEmpty { readers = SubscriptionTable.Route.readers(of: named) }
             }
-            // They are the client's own.
+            // Subscription identifiers are internal to the client.
             all.subscriptionIdentifiers = []
             properties = all
         }
         var arrival: Arrival?
         if view.qos != .atMostOnce {
-            // What nobody wants is for the reader of unclaimed messages.
+            // A message without subscribers goes to the reader of unclaimed messages.
             arrival = self.arrivals.add(packetID: view.packetID, qos: view.qos, readers: max(1, readers.count))
             if arrival == nil { return }
         }
@@ -130,9 +130,10 @@ extension ClientSession {
         self.received.followsLastRoute = readers.count == route.readers.count
     }
 
-    /// A QoS 0 message to the topic of the one before, without properties, is most of what comes fast. It goes where that one went.
+    /// The fast path for the most common high-rate traffic: a QoS 0 message without properties on the previous
+    /// message's topic. It goes to the same readers.
     ///
-    /// - Returns: false if it is another one.
+    /// - Returns: false if the message does not qualify.
     private mutating func addToLast(_ view: PublishView, in bytes: RawSpan) -> Bool {
         guard view.qos == .atMostOnce, self.received.followsLastRoute, self.isLastTopic(view.topic, in: bytes),
             view.properties.isEmpty, let topic = self.lastRoute?.route.topic
@@ -143,7 +144,8 @@ extension ClientSession {
         return true
     }
 
-    /// - Returns: the payload of the next message, or nothing if it gets that later, together with others.
+    /// - Returns: a copy of a large payload. A small one goes to the `PayloadPage`, which later replaces the empty
+    ///   result.
     private mutating func keep(_ payload: UnsafeRawBufferPointer) -> ByteBuffer {
         guard PayloadPage.takes(payload.count) else { return ByteBuffer(bytes: payload) }
         if !self.payloads.add(payload, of: self.received.items.count) {
@@ -156,7 +158,7 @@ extension ClientSession {
     /// Whether there is one subscription identifier and nothing else, as in most messages of MQTT 5.
     private static func isOnlyIdentifier(_ properties: Range<Int>, in bytes: RawSpan) -> Bool {
         bytes.extracting(properties).withUnsafeBytes { bytes in
-            // Its number, and one to four bytes of which all but the last go on.
+            // The property's identifier, then a Variable Byte Integer of one to four bytes.
             bytes.first == 0x0B && (2...5).contains(bytes.count)
                 && bytes.dropFirst().dropLast().allSatisfy { $0 >= 0x80 }
         }
@@ -194,7 +196,7 @@ extension ClientSession {
         self.arrivals.finish(arrival, reason: reason)
     }
 
-    /// Sends the answers whose turn has come.
+    /// Sends the acknowledgements that are due.
     mutating func sendAnswers() {
         guard let agreement else { return }
         while let answer = self.arrivals.nextAnswer() {

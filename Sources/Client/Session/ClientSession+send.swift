@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 
 extension ClientSession {
-    /// Sends what waits, as much as the server takes: first what an earlier connection has left.
+    /// Sends as many messages as the window allows, beginning with retransmissions from earlier connections.
     mutating func sendWaiting(from queue: inout some OutgoingQueue, _ now: NIODeadline) {
         guard let agreement else { return }
         while self.output.readableBytes < Self.outputBytesMax, self.inFlight.sentCount < agreement.sendWindow {
@@ -48,12 +48,12 @@ extension ClientSession {
             return
         }
         let qos = min(entry.message.message.qos, agreement.maximumQoS)
-        // The server may have it already, so that it has expired says nothing of whether it has arrived.
+        // The server may already have the message, so a failure here does not mean that it was not delivered.
         if let error = self.encode(entry.message, qos, entry.packetID, isRepeated: true, agreement, now) {
             self.inFlight.settle(entry.packetID)?.settle(.failed(error))
             queue.settled(packetID: entry.packetID)
         } else {
-            // The server may have lost what it had said of it.
+            // Record the send again, because a server that lost its session has forgotten its PUBREC.
             queue.willSend(entry.message, packetID: entry.packetID)
         }
     }
@@ -67,7 +67,7 @@ extension ClientSession {
         _ agreement: Agreement,
         _ now: NIODeadline
     ) -> MQTTError? {
-        // What is read in place is not copied with its counts of references, which took half of the time.
+        // Read the message in place. Copying it, with its reference counting, took half of the time.
         let version = agreement.version
         var header = PublishHeader(version: version, qos: qos, dup: isRepeated, retain: outgoing.message.retain)
         header.packetID = packetID
@@ -127,7 +127,7 @@ extension ClientSession {
 
     private static func withBytes(of text: String, _ body: (UnsafeRawBufferPointer) -> Void) {
         if text.utf8.withContiguousStorageIfAvailable({ body(UnsafeRawBufferPointer($0)) }) != nil { return }
-        // Text of the system's own kind, as on macOS.
+        // A bridged string, as on macOS, has no contiguous UTF-8.
         var copy = text
         copy.withUTF8 { body(UnsafeRawBufferPointer($0)) }
     }

@@ -1,15 +1,16 @@
 import NIOCore
 import Protocol
 
-/// One MQTT session as its client sees it, across connections: what is on its way, what answers are owed, what was subscribed to.
+/// The client's side of one MQTT session, across connections: messages in flight, acknowledgements owed and
+/// subscriptions.
 ///
-/// A value without sockets, clocks and chance. Each call appends to `output` what the server is to get; what came for readers is in
-/// `received`.
+/// A value without sockets, clocks or randomness. Calls append bytes for the server to `output`, and messages for
+/// readers to `received`.
 struct ClientSession {
-    /// Messages that have come, in order, and who gets them.
+    /// Incoming messages in order, and their readers.
     struct Received {
         var items = MessageBatches()
-        /// So many after each other are for the same readers.
+        /// Runs of consecutive messages that have the same readers.
         var receivers: [(readers: [Int], count: Int)] = []
         /// The last message is for the readers of `lastRoute`, all of them.
         var followsLastRoute = false
@@ -38,16 +39,16 @@ struct ClientSession {
         }
     }
 
-    /// No more than this waits to be written: what was not encoded yet can still expire or be taken back.
+    /// Limits unwritten output, because messages that are not encoded yet can still expire or be withdrawn.
     static let outputBytesMax = 256 * 1024
     static let nothing = ByteBuffer()
 
-    /// For the server, to be written at the end of the turn.
+    /// Bytes for the server, which are written at the end of the event loop's turn.
     var output = ByteBuffer()
     /// For readers, in order.
     var received = Received()
     var payloads = PayloadPage()
-    /// What has come and is not about messages: DISCONNECT and AUTH.
+    /// Received packets that the connection handles: DISCONNECT and AUTH.
     var others: [Packet] = []
     /// Nil while there is no connection.
     var agreement: Agreement?
@@ -55,10 +56,10 @@ struct ClientSession {
     var subscriptions = SubscriptionTable()
     var arrivals = Arrivals()
     var aliases = TopicAliases(maximum: 0)
-    /// Packet identifiers of SUBSCRIBE and UNSUBSCRIBE that have no answer yet.
+    /// The packet identifiers of unacknowledged SUBSCRIBE and UNSUBSCRIBE packets.
     var requests: Set<UInt16> = []
     var lastRoute: (topic: [UInt8], route: SubscriptionTable.Route)?
-    /// How many messages were sent, again or not, and how many have come.
+    /// The numbers of messages sent, including retransmissions, and received.
     var sentCount: UInt64 = 0
     var receivedCount: UInt64 = 0
     let filtersPerPacket: Int
@@ -67,7 +68,7 @@ struct ClientSession {
         self.filtersPerPacket = filtersPerPacket
     }
 
-    /// Goes on where an earlier process has ended. Before the first connection only.
+    /// Restores the state that an earlier process stored. Must be called before the first connection.
     mutating func restore(_ contents: QueueContents) {
         self.inFlight.restore(contents.inFlight)
         self.arrivals.finished = FinishedIdentifiers(contents.finished, keepsChanges: true)
@@ -98,7 +99,7 @@ struct ClientSession {
 
     // MARK: Requests
 
-    /// Asks for what readers want, and ends what they want no longer.
+    /// Sends the pending UNSUBSCRIBE and SUBSCRIBE packets.
     mutating func sendRequests() {
         guard let agreement else { return }
         while true {

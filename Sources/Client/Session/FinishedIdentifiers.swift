@@ -1,4 +1,4 @@
-/// Packet identifiers of QoS 2 messages that readers have finished, until the server forgets them.
+/// The packet identifiers of QoS 2 messages that readers have finished and the server has not released yet.
 struct FinishedIdentifiers {
     enum Change: Hashable {
         case finished(UInt16)
@@ -7,10 +7,10 @@ struct FinishedIdentifiers {
     }
 
     private var identifiers: Set<UInt16>
-    /// What has changed since it was asked last; nil if nobody asks.
+    /// The changes since the last `takeChanges`; nil if they are not recorded.
     private var changes: [Change]?
 
-    /// - Parameter keepsChanges: whether somebody asks for them.
+    /// - Parameter keepsChanges: whether to record changes, for a queue on disk.
     init(_ identifiers: Set<UInt16> = [], keepsChanges: Bool = false) {
         self.identifiers = identifiers
         self.changes = keepsChanges ? [] : nil

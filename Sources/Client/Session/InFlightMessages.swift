@@ -5,34 +5,35 @@ struct InFlightMessages {
     struct Entry {
         let packetID: UInt16
         var message: OutgoingMessage
-        /// The server has taken the message over, and is to forget its identifier.
+        /// The server has sent PUBREC, and the client has responded with PUBREL.
         var isReleased = false
         /// Whether it was sent on the present connection.
         var isSent = true
-        /// It is done, and stays only until those before it are.
+        /// The exchange is complete. The entry stays until all earlier ones are complete too.
         var isSettled = false
     }
 
     private var entries = MessageLine<Entry>()
-    /// How many are on their way on the present connection.
+    /// The number of messages in flight on the current connection.
     private(set) var sentCount = 0
-    /// The first one that was not sent on the present connection.
+    /// The index of the first entry that was not sent on the current connection.
     private var nextToRepeat = 0
     private var lastPacketID: UInt16 = 0
 
     var isEmpty: Bool { self.entries.isEmpty }
-    /// With those that are done and wait for earlier ones.
+    /// Includes settled entries that wait for earlier ones.
     var count: Int { self.entries.count }
 
-    /// Those that are not done.
+    /// The messages whose exchanges are not complete.
     var unsettled: [OutgoingMessage] { self.entries.all.filter { !$0.isSettled }.map(\.message) }
 
-    /// An identifier that none of them has, nor any of the requests that wait for an answer.
+    /// Returns an identifier that is used by neither a message in flight nor a pending request.
     mutating func newPacketID(besides isTaken: (UInt16) -> Bool) -> UInt16 {
         var hasMetOne = false
         while true {
             self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
-            // They are given in turn, so the first one to be met again is that of the oldest message.
+            // Identifiers are assigned in sequence, so after wrapping around, the first one in use is the oldest
+            // message's.
             if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID { hasMetOne = true }
             if hasMetOne, self.offset(of: self.lastPacketID) != nil { continue }
             if !isTaken(self.lastPacketID) { return self.lastPacketID }
@@ -45,7 +46,7 @@ struct InFlightMessages {
         self.nextToRepeat += 1
     }
 
-    /// Takes over what an earlier process has sent.
+    /// Restores the messages that an earlier process had in flight.
     mutating func restore(_ messages: [QueueContents.InFlight]) {
         for message in messages {
             var entry = Entry(packetID: message.packetID, message: message.message)
@@ -64,7 +65,7 @@ struct InFlightMessages {
         self.entries[offset].isReleased = true
     }
 
-    /// - Returns: who is to hear of it.
+    /// - Returns: the receipt to notify.
     mutating func settle(_ packetID: UInt16) -> (any DeliveryReceipt)? {
         guard let offset = self.offset(of: packetID) else { return nil }
         let receipt = self.entries[offset].message.receipt
@@ -77,7 +78,7 @@ struct InFlightMessages {
         return receipt
     }
 
-    /// The connection is gone: all of them will have to be sent again.
+    /// Marks all unsettled messages for retransmission.
     mutating func onDisconnected() {
         self.entries.removeAll { $0.isSettled }
         for offset in 0..<self.entries.count { self.entries[offset].isSent = false }
@@ -85,7 +86,7 @@ struct InFlightMessages {
         self.nextToRepeat = 0
     }
 
-    /// The server knows none of them any more.
+    /// The server has lost the session, so released messages must be published again.
     mutating func onSessionLost() {
         for offset in 0..<self.entries.count { self.entries[offset].isReleased = false }
     }
@@ -103,10 +104,11 @@ struct InFlightMessages {
         return nil
     }
 
-    /// Identifiers are given in turn and few are left out, so a message is where its identifier says, or a little before.
+    /// Identifiers are assigned in sequence with few gaps, so an entry is at or shortly before the offset that its
+    /// identifier implies.
     private func offset(of packetID: UInt16) -> Int? {
         guard !self.entries.isEmpty else { return nil }
-        // Without 0, which is no identifier, there are 65,535.
+        // There are 65,535 identifiers, because 0 is not valid.
         let distance = (Int(packetID) - Int(self.entries[0].packetID) + 65_535) % 65_535
         var offset = min(distance, self.entries.count - 1)
         while offset >= 0 {

@@ -1,14 +1,14 @@
 package import NIOCore
 package import Protocol
 
-/// A message on its way to the server.
+/// A message that is queued for the server or in flight to it.
 package struct OutgoingMessage: Sendable {
     package var message: Message
     /// When it expires; nil for never.
     package var deadline: NIODeadline?
-    /// Hears what becomes of it.
+    /// Is notified of the outcome.
     package var receipt: (any DeliveryReceipt)?
-    /// Its place among the messages of a queue on disk; 0 for none.
+    /// Its sequence number in a queue on disk; 0 if it is not stored.
     var number: UInt64 = 0
 
     package init(_ message: Message, deadline: NIODeadline? = nil, receipt: (any DeliveryReceipt)? = nil) {
@@ -17,13 +17,13 @@ package struct OutgoingMessage: Sendable {
         self.receipt = receipt
     }
 
-    /// How much memory it takes, more or less.
+    /// Its approximate size in memory.
     var bytes: Int { self.message.topic.utf8.count + self.message.payload.readableBytes + 64 }
 }
 
 /// What became of a message.
 package enum DeliveryOutcome: Sendable {
-    /// The server has it, or (QoS 0) it is on its way. Without properties there are none.
+    /// The server has acknowledged it, or it was sent at QoS 0. The properties are nil if there were none.
     case delivered(ReasonCode, Properties?)
     /// The server refuses it.
     case refused(ReasonCode, Properties)
@@ -31,7 +31,7 @@ package enum DeliveryOutcome: Sendable {
     case failed(MQTTError)
 }
 
-/// Is told what became of a message, once. Called on the client's event loop.
+/// Receives the outcome of a message, once, on the client's event loop.
 package protocol DeliveryReceipt: AnyObject, Sendable {
     func settle(_ outcome: DeliveryOutcome)
 }

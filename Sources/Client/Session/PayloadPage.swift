@@ -1,23 +1,23 @@
 import NIOCore
 import Protocol
 
-/// Short payloads of messages that have come together, in one piece of memory: an allocation for each would cost more than all else
-/// that is done for a message.
+/// Collects the short payloads of one read in a single buffer, because an allocation for each would cost more than all
+/// other processing of a message.
 ///
-/// Whoever keeps a message keeps its page. So a page is small.
+/// Keeping a message retains its whole page, so pages are small.
 struct PayloadPage {
     private static let bytesMax = 4096
-    /// What is longer gets memory of its own.
+    /// Longer payloads get their own buffer.
     private static let payloadBytesMax = 512
 
     private var bytes: [UInt8] = []
-    /// The payloads in it, by the places of their messages.
+    /// The payloads in the page, with the indices of their messages.
     private var payloads: [(message: Int, start: Int, count: Int)] = []
 
     static func takes(_ count: Int) -> Bool { count <= Self.payloadBytesMax }
 
     /// - Parameter message: where the message will be in `received`.
-    /// - Returns: false if there is no room. Then the page must be given out first.
+    /// - Returns: false if the page is full. The caller must then call `giveOut` and try again.
     mutating func add(_ payload: UnsafeRawBufferPointer, of message: Int) -> Bool {
         guard self.bytes.count + payload.count <= Self.bytesMax else { return false }
         self.payloads.append((message, self.bytes.count, payload.count))

@@ -1,8 +1,8 @@
 import Protocol
 
-/// What the client wants to receive, and which of its readers get it.
+/// The client's subscriptions, and the readers of each.
 struct SubscriptionTable {
-    /// One topic filter. Several readers may share it: the server knows it once.
+    /// One topic filter. Several readers can share it, with a single subscription at the server.
     fileprivate struct Entry {
         enum State: Equatable {
             case wanted
@@ -12,23 +12,24 @@ struct SubscriptionTable {
         }
 
         var subscription: Subscription
-        /// Comes with the messages of MQTT 5, and tells copies of one message apart.
+        /// The MQTT 5 subscription identifier, which distinguishes the copies of a message that matches several
+        /// filters.
         var identifier: UInt32
         var state = State.wanted
         var readers: [Int]
     }
 
-    /// Who gets the messages of a topic.
+    /// The readers of one topic.
     struct Route {
         struct Target {
             var reader: Int
             var identifier: UInt32
         }
 
-        /// One text for all messages of the topic.
+        /// One string, shared by all messages on the topic.
         var topic: String
         var targets: [Target]
-        /// Each once.
+        /// The targets' readers, without duplicates.
         var readers: [Int]
 
         init(topic: String, targets: [Target]) {
@@ -44,12 +45,12 @@ struct SubscriptionTable {
         }
     }
 
-    /// How many topics are remembered with their readers.
+    /// The maximum number of cached routes.
     private static let routesMax = 1024
 
-    /// By the bytes of the filter: texts that look alike are different filters.
+    /// Keyed by the filter's bytes, because Swift equates strings that MQTT distinguishes.
     private var entries: [[UInt8]: Entry] = [:]
-    /// The filters in the order in which they are to be asked for.
+    /// The filters in the order in which they are subscribed to.
     private var order: [[UInt8]] = []
     private var lastIdentifier: UInt32 = 0
     private var routes: [[UInt8]: Route] = [:]
@@ -66,7 +67,7 @@ struct SubscriptionTable {
             self.ended.removeAll { $0.utf8.elementsEqual(key) }
             if var entry = self.entries[key] {
                 entry.readers.append(reader)
-                // The last one says how the server is to send the messages.
+                // The latest reader's subscription options apply.
                 if entry.subscription != subscription || !entry.isGranted { entry.state = .wanted }
                 entry.subscription = subscription
                 self.entries[key] = entry
@@ -81,7 +82,7 @@ struct SubscriptionTable {
         }
     }
 
-    /// - Parameter keeps: whether the server's session goes on collecting the messages.
+    /// - Parameter keeps: whether the subscriptions remain on the server.
     mutating func remove(reader: Int, keeps: Bool) {
         self.routes = [:]
         for (key, entry) in self.entries where entry.readers.contains(reader) {
@@ -94,7 +95,7 @@ struct SubscriptionTable {
         self.order.removeAll { self.entries[$0] == nil }
     }
 
-    /// What the server has said of a reader's filters.
+    /// The server's response to a reader's filters.
     enum Progress: Equatable {
         case isWaiting
         case isGranted
@@ -102,7 +103,7 @@ struct SubscriptionTable {
         case isRefused(filter: String, ReasonCode)
     }
 
-    /// - Parameter needsAll: whether one that is refused is enough.
+    /// - Parameter needsAll: whether a single refused filter fails the whole subscription.
     func progress(of reader: Int, needsAll: Bool = true) -> Progress {
         var refused: Progress?
         var isGranted = false
@@ -117,14 +118,14 @@ struct SubscriptionTable {
         return .isGranted
     }
 
-    /// Ends what an earlier process has left in the session, unless somebody reads it here.
+    /// Unsubscribes from filters that an earlier process left in the session, unless they have a reader here.
     mutating func end(_ filters: [String]) {
         self.ended += filters.filter { self.entries[Array($0.utf8)] == nil }
     }
 
     // MARK: Requests
 
-    /// The next filters to ask for, so many at most.
+    /// The next SUBSCRIBE, with at most `countMax` filters.
     mutating func nextRequest(packetID: UInt16, agreement: Agreement, countMax: Int) -> Subscribe? {
         var packet = Subscribe(packetID: packetID, subscriptions: [])
         var identifier: UInt32?
@@ -132,7 +133,7 @@ struct SubscriptionTable {
         var bytes = 16
         for key in self.order {
             guard let entry = self.entries[key], entry.state == .wanted else { continue }
-            // A packet has one identifier.
+            // A SUBSCRIBE can have only one subscription identifier.
             if let identifier, identifier != entry.identifier { continue }
             bytes += key.count + 3
             let isFull = packet.subscriptions.count == countMax || bytes > agreement.maximumPacketSize
@@ -146,7 +147,7 @@ struct SubscriptionTable {
         return packet
     }
 
-    /// The next filters that the server is to forget.
+    /// The next UNSUBSCRIBE, with at most `countMax` filters.
     mutating func nextEnding(packetID: UInt16, countMax: Int) -> Unsubscribe? {
         guard !self.ended.isEmpty else { return nil }
         let filters = Array(self.ended.prefix(countMax))
@@ -154,14 +155,14 @@ struct SubscriptionTable {
         return Unsubscribe(packetID: packetID, filters: filters)
     }
 
-    /// - Returns: false if nothing was asked under this identifier.
+    /// - Returns: false if no SUBSCRIBE with this packet identifier is pending.
     mutating func onAnswer(_ answer: SubAck) -> Bool {
         let asked = self.order.filter { self.entries[$0]?.state == .asked(packetID: answer.packetID) }
         guard !asked.isEmpty else { return false }
         for (key, reason) in zip(asked, answer.reasons) {
             self.entries[key]?.state = reason.isError ? .refused(reason) : .granted
         }
-        // A server that leaves some out has not granted them.
+        // A filter without a reason code counts as refused.
         for key in asked.dropFirst(answer.reasons.count) { self.entries[key]?.state = .refused(.unspecifiedError) }
         return true
     }

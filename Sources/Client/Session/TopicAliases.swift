@@ -6,17 +6,17 @@ import Glibc
 import Darwin
 #endif
 
-/// Short numbers for topics that are sent again and again on one connection. (MQTT 5, section 3.3.2.3.4)
+/// The topic aliases that the client has assigned on one connection. (MQTT 5, section 3.3.2.3.4)
 struct TopicAliases {
     /// The property takes three bytes, and can add one each to the Property Length and the Remaining Length.
     static let overheadBytesMax: Int = 5
-    /// A shorter topic takes hardly more than its alias.
+    /// An alias saves almost nothing on a shorter topic.
     private static let topicBytesMin = 8
-    /// What is remembered is bounded, whatever the server takes.
+    /// Bounds the memory for aliases, even if the server allows more.
     private static let countMax = 256
 
     private let maximum: Int
-    /// By bytes: texts that look alike are different topics.
+    /// Keyed by the topic's bytes, because Swift equates strings that MQTT distinguishes.
     private var numbers: [[UInt8]: UInt16] = [:]
     /// The last topic and its number, as most repeated topics follow one another.
     private var lastTopic: [UInt8] = []
@@ -26,7 +26,7 @@ struct TopicAliases {
         self.maximum = min(Int(maximum), Self.countMax)
     }
 
-    /// The number of a topic, and whether the server knows it already; nil if it has none.
+    /// The topic's alias, and whether the server already knows it; nil if the topic gets no alias.
     mutating func alias(of topic: UnsafeRawBufferPointer) -> (number: UInt16, isKnown: Bool)? {
         guard self.maximum > 0, topic.count >= Self.topicBytesMin, let base = topic.baseAddress else { return nil }
         let isLast =

@@ -70,7 +70,7 @@ public struct MQTTClientConfiguration: Sendable {
         self.clientID = clientID
     }
 
-    /// - Throws: an error that names the setting and what it takes.
+    /// - Throws: an error that names the invalid setting and its valid values.
     func validate() throws(MQTTError) {
         func require(_ condition: Bool, _ text: String) throws(MQTTError) {
             if !condition { throw MQTTError(.invalidConfiguration, text) }
@@ -104,7 +104,7 @@ public struct MQTTClientConfiguration: Sendable {
 }
 
 extension MQTTClientConfiguration.Version {
-    /// What is tried first.
+    /// The protocol version that is tried first.
     var first: ProtocolVersion {
         switch self {
         case .v31: .v31

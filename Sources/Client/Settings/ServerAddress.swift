@@ -24,7 +24,7 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
     public var port: Int
     /// The path of the WebSocket request or the Unix socket.
     public var path: String
-    /// The name that its certificate has, if that is not the host: another server has told of this one.
+    /// The name expected in the certificate of an advertised server: that of the server that advertised it.
     var certificateName: String?
 
     public init(_ transport: Transport, host: String = "", port: Int? = nil, path: String? = nil) {

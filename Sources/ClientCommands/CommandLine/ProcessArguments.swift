@@ -55,7 +55,7 @@ package enum ProcessArguments {
         if runtime.isEmpty { return kernel.isEmpty ? nil : kernel }
         // Processor emulators add words in front. Without /proc the kernel's result is empty.
         if kernel.isEmpty || kernel.suffix(runtime.count).elementsEqual(runtime) { return runtime }
-        // The runtime has found the environment.
+        // If all words contain "=", the runtime has mistaken the environment for the arguments.
         return runtime.allSatisfy { $0.contains("=") } ? kernel : nil
     }
 
@@ -66,7 +66,7 @@ package enum ProcessArguments {
         return words.map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Empty on other systems than Linux, where the runtime's result is right.
+    /// Empty on systems other than Linux, where the runtime's result is reliable.
     private static func kernelBytes() -> [UInt8] {
         guard let file = fopen("/proc/self/cmdline", "r") else { return [] }
         defer { fclose(file) }
