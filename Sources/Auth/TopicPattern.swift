@@ -9,10 +9,10 @@ package enum TopicPattern {
         return filter.withUnsafeBytes { TopicFilter.isValid($0) }
     }
 
-    /// Inserts a client's names.
+    /// Substitutes the client identifier for `%c` and the user name for `%u`.
     ///
-    /// A name may be missing, or reach beyond its level: with `+`, `#` or `/` in it, or with `$` at the filter's
-    /// beginning. Then a rule that allows applies to nothing, and one that denies to every name in that level.
+    /// A name may be missing, or unsafe because it contains `+`, `#` or `/`, or would start the filter with `$`. An
+    /// allow rule then matches nothing, and a deny rule matches every name at that level.
     ///
     /// - Returns: nil if the rule applies to nothing.
     package static func filter(_ pattern: [UInt8], clientID: [UInt8], userName: [UInt8]?, isDeny: Bool) -> [UInt8]? {

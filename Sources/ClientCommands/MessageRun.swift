@@ -41,7 +41,7 @@ struct MessageRun {
                 do {
                     try await withTaskExecutorPreference(running.executor) { try await body(running) }
                 } catch let error as MQTTError where error.code == .ended {
-                    // The end was asked for; if it was not, `withClient` throws the cause.
+                    // The client was stopped on request. If it failed instead, `withClient` throws the cause.
                 }
             }
         } catch let error as MQTTError {

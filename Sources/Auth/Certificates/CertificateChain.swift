@@ -9,8 +9,8 @@ enum CertificateChain {
         var issuer: DistinguishedName
     }
 
-    /// - Returns: the chain that begins with `own`, each certificate once, and at the end those that signed none of it.
-    ///   If one cannot be read, the order stays as it was.
+    /// - Returns: the chain that begins with `own`, without duplicates, followed by any unrelated certificates. If a
+    ///   certificate cannot be parsed, the others keep their order.
     static func ordered(_ certificates: [NIOSSLCertificate], from own: NIOSSLCertificate) -> [NIOSSLCertificate] {
         var unique = [own]
         for certificate in certificates where !unique.contains(certificate) { unique.append(certificate) }

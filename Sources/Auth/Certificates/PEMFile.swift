@@ -5,15 +5,15 @@ import SwiftASN1
 /// The blocks of a PEM file (RFC 7468) as they are found in practice: with text around them, indented, with lines of
 /// any length.
 ///
-/// The libraries accept only strict forms, and skip anything else. So blocks are brought into that form. An error in a
-/// block is reported when the block is needed.
+/// The libraries accept only the strict form and skip anything else, so blocks are converted to that form. An error in
+/// a block is reported only when the block is used.
 package struct PEMFile {
     package struct Block {
         /// What the block contains, such as "CERTIFICATE".
         package var label: String
         /// The number of its first line, from 1.
         package var line: Int
-        /// What is between its first and last line; nil if the last one is missing.
+        /// The bytes between the BEGIN and END lines; nil if the END line is missing.
         fileprivate var body: ArraySlice<UInt8>?
 
         /// Whether a passphrase is needed to read it.
@@ -24,14 +24,14 @@ package struct PEMFile {
 
         /// The block in its strict form.
         ///
-        /// - Throws: `AccessFileError` with the line where it begins if it is damaged.
+        /// - Throws: `AccessFileError` with the block's first line if the block is corrupt.
         package func text() throws(AccessFileError) -> String {
             let content: [UInt8] = try self.content()
             guard content.count <= PEMFile.documentBytesMax else { throw self.damaged }
             return PEMDocument(type: self.label, derBytes: content).pemString + "\n"
         }
 
-        /// The same in DER.
+        /// The block's content in DER.
         package func content() throws(AccessFileError) -> [UInt8] {
             guard let body else {
                 throw AccessFileError(
@@ -104,7 +104,7 @@ package struct PEMFile {
             let label = head.prefix { (0x20...0x5A).contains($0) && $0 != UInt8(ascii: "-") }
             var block = Block(label: String(decoding: label.prefix(40), as: UTF8.self), line: line)
             position = label.endIndex
-            // The next dashes must be those of the last line. Line ends around it are not needed.
+            // The next dashes must belong to the END line, which need not be on a line of its own.
             let last = dashes + Array("END ".utf8) + label + dashes
             if bytes[position...].starts(with: dashes),
                 let end = Self.find(dashes, in: bytes[(position + dashes.count)...]),

@@ -1,4 +1,4 @@
-/// Why a certificate, a key or an authority cannot be used; names the file.
+/// Why a certificate, key or CA file cannot be used. The description names the file.
 package struct TLSFileError: Error, Equatable, CustomStringConvertible {
     package let description: String
 

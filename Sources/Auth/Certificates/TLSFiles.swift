@@ -116,8 +116,8 @@ package enum TLSFiles {
         TLSFileError("the \(what) \(path) cannot be used: \(reason)")
     }
 
-    /// The error if a file lacks what it should contain. It says what the file has instead, which often shows that two
-    /// were mixed up.
+    /// The error for a file that lacks the expected content. It lists what the file has instead, which often reveals
+    /// that two files were swapped.
     private static func holdsNo(_ wanted: String, _ what: String, _ path: String, _ file: PEMFile) -> TLSFileError {
         let hint =
             file.blocks.isEmpty

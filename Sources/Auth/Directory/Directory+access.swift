@@ -7,7 +7,7 @@ extension Directory {
 
     package func hasRole(_ name: String) -> Bool { self.index.roles[.role(name)]?.isDeleted == false }
 
-    /// Whether one of the user's roles has not reached this node, so that its rights are unknown.
+    /// Whether one of the user's roles has not reached this node, so that the user's permissions are unknown.
     package func lacksRole(of account: DirectoryAccount) -> Bool {
         account.versions.contains { user in user.roles.contains { self.index.roles[.role($0)] == nil } }
     }

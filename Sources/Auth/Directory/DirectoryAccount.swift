@@ -1,4 +1,4 @@
-/// What all versions of a user allow together.
+/// A user's effective state: the access that all of its concurrent versions allow.
 package struct DirectoryAccount: Equatable, Sendable {
     package let name: String
     /// Zero if the user was never deleted. Otherwise the time of the last deletion by the deleting node's clock,
@@ -13,7 +13,7 @@ package struct DirectoryAccount: Equatable, Sendable {
 
     package var isDisabled: Bool { self.versions.contains { $0.isDisabled } }
 
-    /// The roles that affect the user's rights: those of any version.
+    /// The roles that affect the user's permissions: those of any version.
     package var roles: [String] { TextSet.unique(self.versions.flatMap { $0.roles }) }
 
     /// The distinct hashes, in a stable order. A password must match all of them; if there are none, none is valid.

@@ -132,7 +132,7 @@ package struct DirectoryUserUpdate: Equatable, Codable, Sendable, CustomStringCo
 /// Roles and users to create atomically. Names that the directory has ever held are skipped.
 ///
 /// The batch is refused if a new user has a role that is missing, or that the batch defines differently from the
-/// directory. The user would otherwise get rights that the imported file did not give.
+/// directory. The user would otherwise get permissions that the imported file did not give.
 package struct DirectoryImport: Equatable, Codable, Sendable {
     package struct Role: Equatable, Codable, Sendable {
         package var name: String

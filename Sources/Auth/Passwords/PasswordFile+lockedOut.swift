@@ -2,7 +2,7 @@ package import Logging
 import Support
 
 extension PasswordFile {
-    /// How many users are named one by one: another program's file could fill the log with its users.
+    /// The maximum number of users named in warnings. A file in another program's format could otherwise flood the log.
     private static let toldMax = 20
 
     /// Logs who cannot log in, why, and what to do.
@@ -10,7 +10,7 @@ extension PasswordFile {
         for warning in self.warnings(path) { logger.warning("\(warning)") }
     }
 
-    /// The same as sentences.
+    /// The warnings that `logLockedOut` logs.
     package func warnings(_ path: String) -> [String] {
         guard !self.users.isEmpty else { return ["\(path) contains no users; all password logins will fail"] }
         let named = self.lockedOut.prefix(Self.toldMax).map { entry in

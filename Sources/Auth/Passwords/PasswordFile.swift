@@ -9,7 +9,7 @@ import Support
 public struct PasswordFile: Sendable, CustomStringConvertible {
     /// A user who cannot log in.
     struct LockedOut: Hashable, Sendable {
-        /// Where the user stands, counted from 1.
+        /// The user's line number, counted from 1.
         var line: Int
         var user: String
         /// What is wrong with the hash.
@@ -18,7 +18,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
 
     private enum Line: Sendable {
         case user(String, PasswordHash)
-        /// A user who cannot log in, with the text in the place of the hash.
+        /// A user who cannot log in, with the text of the unusable hash.
         case lockedOut(String, String)
         /// A run of comments and blank lines, with their line endings.
         case other(ArraySlice<UInt8>)
@@ -28,9 +28,9 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
     private static let lockedOutMax: Int = 100_000
 
     private var lines: [Line] = []
-    /// Where a user's line is.
+    /// The index in `lines` of each user.
     private var places: [UserName: Int] = [:]
-    /// Those who could not log in when the text was read.
+    /// The users whose hashes were unusable when the file was parsed.
     private(set) var lockedOut: [LockedOut] = []
 
     /// An empty file.
@@ -53,7 +53,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
             }
             let beginning: ArraySlice<UInt8> = row.bytes[..<colon]
             let name = Self.trimmed(beginning)
-            // No name has a tab, so a tab at the ends does not belong to it.
+            // Names cannot contain tabs, so whitespace that includes a tab is only indentation.
             let user = beginning.contains(UInt8(ascii: "\t")) ? name : String(decoding: beginning, as: UTF8.self)
             do throws(AccessFileError) {
                 try Self.check(user: user)
@@ -74,7 +74,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
             }
         }
         if position < rows.bytes.endIndex { self.lines.append(.other(rows.bytes[position...])) }
-        // An indented line is also for the user without the blanks, unless the file has that user too.
+        // A name with surrounding whitespace also matches without it, unless the file has that user too.
         for (name, place) in indented where self.places[UserName(name)] == nil { self.places[UserName(name)] = place }
     }
 

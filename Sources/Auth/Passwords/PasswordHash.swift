@@ -23,7 +23,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     package enum Form: Hashable, Sendable {
         case scram(SCRAMVerifier)
         case mosquitto(iterations: Int, salt: [UInt8], key: [UInt8])
-        /// Of mosquitto before 2.0.
+        /// The format of mosquitto before 2.0.
         case saltedSHA512(salt: [UInt8], digest: [UInt8])
     }
 
@@ -83,7 +83,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
             self.init(form: .mosquitto(iterations: rounds, salt: salt, key: key), text: text)
         } else if text.hasPrefix("$6$") {
             let parts = hashFields(text.dropFirst(3), separator: "$")
-            // Those of Unix begin alike, and have 86 characters at the end.
+            // Unix `crypt` hashes have the same prefix, but end with 86 characters instead of 88.
             guard parts.count == 2, parts[1].utf8.count == 88, let salt = Base64.decode(parts[0]), !salt.isEmpty,
                 let digest = Base64.decode(parts[1]), digest.count == 64
             else { throw AccessFileError("'$6$' hashes are supported only in mosquitto's format") }
@@ -95,8 +95,8 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// How hashes of other programs begin: of mosquitto since 2.1, of Unix, of Apache. Only these may be
-    /// named in an error. Any other text may be the password itself.
+    /// The prefixes of unsupported hashes from mosquitto 2.1 and later, Unix and Apache. Only these may be quoted in an
+    /// error, because any other text may be the password itself.
     private static let foreignKinds = [
         "$argon2id$", "$argon2i$", "$argon2d$", "$2a$", "$2b$", "$2y$", "$1$", "$5$", "$y$", "$apr1$", "{SHA}",
         "{SSHA}",

@@ -3,15 +3,15 @@ import Support
 
 /// The server's side of one SCRAM-SHA-256 exchange (RFC 5802, RFC 7677), without channel binding.
 ///
-/// A pure value: the nonce and the user's verifier are passed in. For a user who does not exist the exchange is the
-/// same, with a verifier that no password matches, so it does not tell who exists.
+/// A pure value: the nonce and the user's verifier are passed in. An unknown user gets the same exchange, with a
+/// verifier that no password matches, so it does not reveal which users exist.
 package struct SCRAMServer: Sendable {
     package static let method = "SCRAM-SHA-256"
-    /// The longest message taken, in bytes.
+    /// The size limit of a message, in bytes.
     static let messageBytesMax = 8192
 
     package enum Step: Equatable {
-        /// Send this and wait for the answer.
+        /// Send this challenge and wait for the client's response.
         case challenge([UInt8])
         /// The client knows the password. The data proves that the server knows it too.
         case success(user: String, serverFinal: [UInt8])

@@ -2,7 +2,7 @@ import DunlinFiles
 package import JWTKit
 import Support
 
-/// The claims of a token, whatever they are.
+/// The claims of a token, as arbitrary JSON values.
 package struct JWTClaims: JWTPayload {
     package var values: [String: JWTClaimValue]
 
@@ -25,8 +25,8 @@ package struct JWTClaims: JWTPayload {
         case refused(String)
     }
 
-    /// How many seconds the issuer's clock may differ from this one: `exp` counts as so much later, `nbf` as so much
-    /// earlier (RFC 7519, section 4.1).
+    /// The allowed skew of the issuer's clock, in seconds. It is added to `exp` and subtracted from `nbf` (RFC 7519,
+    /// section 4.1).
     static let leewaySeconds: UInt64 = 60
 
     /// Checks the claims of a token whose signature is valid. `iat` is ignored: it tells a token's age, not its
@@ -76,7 +76,7 @@ package struct JWTClaims: JWTPayload {
         return user
     }
 
-    /// The rights in the claims `publ` and `subs`, or in `acl` with `pub`, `sub` and `all`; nil if there are none.
+    /// The permissions in the claims `publ` and `subs`, or in `acl` with `pub`, `sub` and `all`; nil if there are none.
     private var grant: TopicGrant? {
         get throws(AccessFileError) {
             var grant = TopicGrant()
@@ -115,7 +115,7 @@ package struct JWTClaims: JWTPayload {
     }
 }
 
-/// A value of JSON.
+/// A JSON value.
 package enum JWTClaimValue: Codable, Hashable, Sendable {
     case null
     case bool(Bool)
@@ -154,7 +154,7 @@ package enum JWTClaimValue: Codable, Hashable, Sendable {
         }
     }
 
-    /// A time in whole seconds since the Unix epoch; nil if it is no number or does not fit.
+    /// A time in whole seconds since the Unix epoch; nil if the value is not a number or is out of range.
     package var seconds: UInt64? {
         guard case .number(let number) = self, number >= 0 else { return nil }
         return UInt64(exactly: number.rounded(.down))

@@ -86,8 +86,8 @@ package struct JWTKeySet: Sendable {
         if self.keys.count > Self.keysMax { throw AccessFileError("too many JWT keys; the maximum is \(Self.keysMax)") }
     }
 
-    /// The secret is the file's bytes. If these are text with a byte order mark, in UTF-16 or with blanks at the ends,
-    /// whoever signs tokens may use the text without these: that is accepted too.
+    /// Adds the file's bytes as a secret. If they are text with a byte order mark, in UTF-16 or with surrounding
+    /// whitespace, the plain text is accepted too, because the token issuer may use that.
     private mutating func add(secret bytes: [UInt8], _ path: String) throws(AccessFileError) {
         if let secret = try Self.secret(in: FileText.decode(bytes)) { return self.add(hmac: secret) }
         var secret = bytes
@@ -108,7 +108,7 @@ package struct JWTKeySet: Sendable {
         }
     }
 
-    /// The secret of a JSON Web Key; nil if the text is none.
+    /// The secret of a JSON Web Key; nil if the text is not such a key.
     ///
     /// - Throws: `AccessFileError` if it has a public key in place of a secret, or the secret is too short.
     private static func secret(in text: String) throws(AccessFileError) -> [UInt8]? {
@@ -127,7 +127,7 @@ package struct JWTKeySet: Sendable {
         return secret
     }
 
-    /// A secret as somebody has typed it; nil if it is not text.
+    /// The secret as trimmed UTF-8 text; nil if it is not text.
     private static func text(of secret: [UInt8]) -> [UInt8]? {
         var text = FileText.decode(secret).drop(while: \.isWhitespace)
         while text.last?.isWhitespace == true { text.removeLast() }
@@ -145,7 +145,7 @@ package struct JWTKeySet: Sendable {
         }
     }
 
-    /// Takes all public keys of a file, whatever else is in it.
+    /// Adds all public keys of a file, and ignores its other blocks.
     private mutating func add(pem file: PEMFile, _ path: String) throws(AccessFileError) {
         let blocks = file.blocks.filter { $0.label.hasSuffix("PUBLIC KEY") }
         guard blocks.count <= Self.keysMax else {
@@ -158,7 +158,7 @@ package struct JWTKeySet: Sendable {
                 "expected a PEM public key ('-----BEGIN PUBLIC KEY-----') or a JSON Web Key Set"
             )
         }
-        // Takes no key from a certificate: a chain also has those of others.
+        // Keys are not taken from certificates, because a chain also contains the keys of its CAs.
         let command = file.labels.contains("PRIVATE KEY") ? "openssl pkey -pubout" : "openssl x509 -noout -pubkey"
         throw AccessFileError(
             "expected a public key but found \(file.labels); extract the public key with '\(command) -in \(path)'"
@@ -243,7 +243,7 @@ package struct JWTKeySet: Sendable {
         var key: WebKey?
 
         init(from decoder: any Decoder) {
-            // Leaves out what is not a key that we know.
+            // A member that is not a recognizable key is skipped.
             self.key = try? WebKey(from: decoder)
         }
     }
@@ -380,7 +380,7 @@ package struct JWTKeySet: Sendable {
 
     /// Checks a token's signature.
     ///
-    /// - Returns: its claims and the key it was made with; nil if it is not a token of one of the keys.
+    /// - Returns: its claims and the ID of its signing key; nil if none of the keys has signed it.
     package func verify(_ token: [UInt8]) async -> (claims: JWTClaims, keyID: String)? {
         guard let header = Self.header(of: token), !header.hasCriticalExtensions else { return nil }
         for key in self.keys where key.algorithm == header.alg {

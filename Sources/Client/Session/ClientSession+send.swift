@@ -127,7 +127,7 @@ extension ClientSession {
 
     private static func withBytes(of text: String, _ body: (UnsafeRawBufferPointer) -> Void) {
         if text.utf8.withContiguousStorageIfAvailable({ body(UnsafeRawBufferPointer($0)) }) != nil { return }
-        // A bridged string, as on macOS, has no contiguous UTF-8.
+        // A bridged string, as on macOS, may have no contiguous UTF-8.
         var copy = text
         copy.withUTF8 { body(UnsafeRawBufferPointer($0)) }
     }
