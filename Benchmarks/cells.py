@@ -1,31 +1,31 @@
-"""What `compare.py` measures, and how its figures are shown."""
+"""The scenarios ("cells") that `compare.py` measures, and how their results are shown."""
 
 import statistics
 from dataclasses import dataclass, field
 
-# What mqload says of one run.
+# The results that mqload reports for one run.
 Run = dict[str, float]
-# By the names of cell and broker. A broker that is left out of a cell has no entry.
+# Keyed by the names of the scenario and the broker. A broker that skips a scenario has no entry.
 Runs = dict[tuple[str, str], list[Run]]
 
 MEMORY = "rss_bytes_per_connection"
 
 
 def median(runs: list[Run], name: str) -> float:
-    """0 for a figure that mqload does not give, as after a run that failed."""
+    """A value that mqload does not report, as after a failed run, counts as 0."""
     return statistics.median(run.get(name, 0) for run in runs)
 
 
 @dataclass
 class Figure:
-    """One line of the table: processor time, latency or memory, and the rate that belongs to it, by mqload's names."""
+    """One row of the table: mqload's field names for CPU time, latency or memory, and for the matching rate."""
 
     cost: str = "cpu_us_per_unit"
     rate: str = "deliver_rate"
     title: str = ""
-    # At most so much memory, whatever others take.
+    # An absolute memory target, independent of the other brokers.
     kibibytes: int | None = None
-    # A broker may turn a TLS session down, so the cost means little without the share that it resumed.
+    # A broker may decline to resume a TLS session, so the cost means little without the share that it resumed.
     resumes: bool = False
 
     def show(self, runs: list[Run]) -> str:
@@ -39,10 +39,10 @@ class Cell:
     name: str
     title: str
     arguments: str
-    # At most this share of mosquitto's time; None where nothing is asked.
+    # The target, as a maximum share of mosquitto's CPU time, or None.
     target: float | None = None
     figures: list[Figure] = field(default_factory=lambda: [Figure()])
-    # Every message crosses a link between two nodes. mosquitto runs the cell on one broker for orientation.
+    # Every message crosses a link between two nodes. mosquitto runs the scenario on one broker, for reference.
     crosses_link: bool = False
 
     @property
@@ -102,7 +102,7 @@ def transport_cells(seconds: float) -> list[Cell]:
         for flag, title in (("ws", "WebSocket"), ("tls", "TLS"))
         for qos in (0, 1)
     ]
-    # One run gives both: the full handshakes are those by which the clients get their sessions.
+    # One run measures both, because the clients get their TLS sessions from the full handshakes.
     handshakes = [
         Figure("first_connect_cpu_us", "first_connect_rate", "without resumption"),
         Figure(rate="connect_rate", title="with resumption", resumes=True),

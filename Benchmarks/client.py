@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Measures the processor time that clients take for each message, and prints a Markdown table.
+"""Measures the CPU time that clients use for each message, and prints a Markdown table.
 
-`node pub -l` and `node sub`, which are the client library, run in turn with mosquitto's commands, against a node on the
-same machine whose own time does not count. Needs the Python standard library, a release build of node and
-mosquitto-clients.
+`node pub -l` and `node sub`, which use the client library, alternate with mosquitto's commands. They run against a
+node on the same machine, whose own CPU time is not counted. Requires a release build of node and mosquitto-clients.
 
-    Benchmarks/client.py                                all cells, three rounds
-    Benchmarks/client.py --peer 'paho=./paho {port} {qos} {count}'    another publisher, too
+    Benchmarks/client.py                                all scenarios, three rounds
+    Benchmarks/client.py --peer 'paho=./paho {port} {qos} {count}'    adds another publisher
 """
 
 import argparse
@@ -19,9 +18,9 @@ import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 LINE = b"x" * 64 + b"\n"
-# mosquitto_pub ends too early if there are more than 65,535 lines.
+# mosquitto_pub exits too early if there are more than 65,535 lines.
 COUNT = 60_000
-# Ten times as many, so that its start, which takes longer, does not count.
+# Dunlin's client starts more slowly, so it sends ten times as many messages to make that negligible.
 COUNTS = {"Dunlin": 10 * COUNT}
 TOPIC = "plant/line1/temperature"
 
@@ -36,7 +35,7 @@ def start_node(binary: pathlib.Path) -> tuple[subprocess.Popen[str], str]:
 
 
 def processor_seconds(process: subprocess.Popen[bytes]) -> float:
-    """Waits for its end."""
+    """Waits for the process to exit, and returns its CPU time."""
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     assert process.returncode == 0, f"{process.args!r} ended with {process.returncode}"
@@ -44,7 +43,7 @@ def processor_seconds(process: subprocess.Popen[bytes]) -> float:
 
 
 def seconds_so_far(process: subprocess.Popen[bytes]) -> float:
-    """The processor time that all threads of a running process have taken."""
+    """The CPU time that all threads of a running process have used."""
     threads = pathlib.Path(f"/proc/{process.pid}/task").glob("*/schedstat")
     return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
@@ -55,7 +54,7 @@ def publish(command: list[str], lines: pathlib.Path) -> float:
 
 
 def subscribe(command: list[str], publisher: list[str], lines: pathlib.Path) -> float:
-    """The reader's time without its start. It prints its first message when it is there: a retained one."""
+    """The subscriber's CPU time, excluding startup, which ends when it prints a retained message."""
     with subprocess.Popen(command, stdout=subprocess.PIPE) as reader:
         assert reader.stdout
         reader.stdout.readline()
@@ -76,7 +75,7 @@ def lines(directory: pathlib.Path, count: int) -> pathlib.Path:
 def measure(
     options: argparse.Namespace, port: str, directory: pathlib.Path
 ) -> dict[tuple[str, int], dict[str, list[float]]]:
-    """Microseconds a message, by direction, QoS and program."""
+    """Microseconds per message, by direction, QoS and program."""
     programs = {"Dunlin": [str(options.node)], "mosquitto": []}
     found: dict[tuple[str, int], dict[str, list[float]]] = {}
     where = ["-p", port, "-t", TOPIC]
@@ -91,7 +90,7 @@ def measure(
                 flags = [*where, "-q", str(qos)]
                 count = COUNTS.get(name, COUNT)
                 note("send", qos, name, publish([*pub, *flags, "-l"], lines(directory, count)), count)
-                # Of more the node drops some for a reader that does not keep up.
+                # With more messages, the node would drop some for a subscriber that falls behind.
                 count = COUNT
                 subprocess.run([*pub, *where, "-m", "first", "-r"], check=True)
                 reader = [*sub, *flags, "-C", str(count + 1)]

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Measures how soon a node with many clients answers by HTTP, and what that costs its clients.
+"""Measures the HTTP response times of a node with many clients, and the effect of those requests on MQTT latency.
 
-Only the Python standard library, a release build of node and a C compiler for mqload are needed, and about two minutes.
+Requires a release build of node and a C compiler for mqload, and takes about two minutes.
 
     Benchmarks/console.py
 """
@@ -27,9 +27,9 @@ from typing import Any
 from cluster import MQLOAD, ROOT, Node, Report
 
 KEPT, CONNECTED = 100_000, 10_000
-# Messages are timed so often with questions and without, in turn: one p99 says more of the machine than of the node.
+# Latency is measured this often with and without HTTP requests, alternately, because a single p99 is mostly noise.
 ROUNDS = 12
-# What a page that shows the cluster and a list of clients asks for, and what people search.
+# The requests of a console that shows the cluster and a list of clients, and typical searches.
 PATHS = [
     "/metrics",
     "/api/v1/nodes",
@@ -47,7 +47,7 @@ def load(node: Any, *arguments: str) -> list[str]:
 
 
 def latency(node: Any) -> float:
-    """The 99th percentile of messages from one client to another, in milliseconds."""
+    """The 99th percentile of the latency from one client to another, in milliseconds."""
     done = subprocess.run(
         [*load(node, "pair", "-p", "20", "-q", "1", "-r", "2000", "-d", "3"), "--json"], capture_output=True, text=True
     )
@@ -62,7 +62,7 @@ def resident(node: Any) -> int:
 
 @contextlib.contextmanager
 def asking(node: Any, times: dict[str, list[float]]) -> Iterator[None]:
-    """Asks again and again, ten times a second, as a few people who look would do."""
+    """Sends ten requests a second, as a few console users would."""
     command = [sys.executable, __file__, "--ask", node.ready["console"]]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -73,8 +73,8 @@ def asking(node: Any, times: dict[str, list[float]]) -> Iterator[None]:
 
 
 def ask(address: str) -> dict[str, list[float]]:
-    """Asks until the end of the standard input."""
-    # It stands for another machine, and must not take a core from the clients whose messages are timed.
+    """Sends requests until standard input closes."""
+    # This process simulates another machine, and must not take CPU time from the clients that are measured.
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     print(flush=True)
     connection = http.client.HTTPConnection(address, timeout=10)
@@ -96,7 +96,7 @@ def measure(options: argparse.Namespace, report: Report) -> None:
         node = Node(options, pathlib.Path(directory), flags=["--console-port", "0"])
         try:
             storm = ["storm", "--sub-each", "--conn-window", "200"]
-            # One after the other, as a process may not have so many sockets.
+            # Connect in batches, because of the limit on a process's open files.
             for number in range(KEPT // CONNECTED):
                 kept = load(node, *storm, "-c", str(CONNECTED), "--keep", "--hold", "0")
                 subprocess.run([*kept, "--prefix", f"kept{number}-"], check=True, capture_output=True)

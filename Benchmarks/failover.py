@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Measures what copies at a backup cost, and how soon clients of a dead node find their sessions at it.
+"""Measures the cost of replication, and how soon the clients of a dead node resume their sessions on its replica node.
 
-Only the Python standard library, iproute2, a release build of node and a C compiler for mqload are needed; for `vanish`
-also root, for a network that can be torn.
+Requires iproute2, a release build of node and a C compiler for mqload. `vanish` also requires root, to partition the
+network.
 
-    Benchmarks/failover.py                   all figures, in about six minutes
-    Benchmarks/failover.py kill sessions     some of them
+    Benchmarks/failover.py                   all measurements, in about six minutes
+    Benchmarks/failover.py kill sessions     only these
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from cluster import MQLOAD, ROOT, Client, Node, Report, are_in_step, cluster, pa
 
 COPIES = ["--replicas", "1"]
 NO_COPIES = ["--replicas", "0"]
-# Of a session that was there before its node died.
+# The number of messages that are queued for a session before its node dies.
 WAITING = 10
 
 
 def is_in_step(node: Any) -> bool:
-    """Whether the node has a backup that has everything."""
+    """Whether the node has a replica node that is in sync."""
     return any(backup["in_step"] for backup in node.status().get("replicas", {}).get("backups", []))
 
 
@@ -47,7 +47,7 @@ def wait_for_backups(nodes: list[Any]) -> None:
 
 
 def leave_session(node: Any, name: str, place: Any) -> None:
-    """A kept session with messages that wait."""
+    """Leaves a persistent session with queued messages."""
     client = Client(node, name, place)
     client.subscribe(name, qos=1)
     client.close()
@@ -57,7 +57,7 @@ def leave_session(node: Any, name: str, place: Any) -> None:
 def failovers(
     options: argparse.Namespace, rounds: int, data: bool, hosts: list[Any] | None, end: Any
 ) -> Iterator[float]:
-    """Seconds from the end of a node until its client has its session at the other one."""
+    """Seconds from a node's failure until its client has resumed its session on the other node."""
     from support.network import within_namespace
 
     def place_of(node: Any) -> Any:
@@ -110,7 +110,7 @@ def measure_vanish(options: argparse.Namespace, report: Any) -> None:
 
 
 def thread_seconds(process: int) -> dict[str, float]:
-    """The processor time of each event loop, and of all threads that take turns at other work, by their names."""
+    """The CPU time of each event loop and of each thread pool, by name."""
     times: dict[str, float] = {}
     for task in pathlib.Path(f"/proc/{process}/task").iterdir():
         fields = (task / "stat").read_text().rpartition(")")[2].split()
@@ -120,7 +120,7 @@ def thread_seconds(process: int) -> dict[str, float]:
 
 
 def sent_bytes(process: int) -> int:
-    """What the connections that a process opened have sent: those to other nodes."""
+    """The bytes sent on the connections that a process has opened, which are those to other nodes."""
     lines = subprocess.run(["ss", "-tinpOH"], check=True, capture_output=True, text=True).stdout.splitlines()
     sent = [re.search(r"bytes_sent:(\d+)", line) for line in lines if f"pid={process}," in line]
     return sum(int(match[1]) for match in sent if match)
@@ -141,7 +141,7 @@ def build_load() -> None:
 
 
 def measure_cost(options: argparse.Namespace, report: Any) -> None:
-    """QoS 1 to kept sessions: the busiest thread of their node, for a message."""
+    """The CPU time per QoS 1 message to persistent sessions, on the busiest thread of their node."""
     build_load()
     loads = [("10,000 a second", ["-r", "10000"]), ("as fast as it goes", [])]
     for data, (pace, arguments) in itertools.product((True, False), loads):
@@ -172,7 +172,7 @@ def leave_queues(node: Any, count: int) -> None:
 
 
 def measure_queued(options: argparse.Namespace, report: Any) -> None:
-    """The same for clients that are away, so that every message is copied."""
+    """Like `measure_cost`, for offline clients, so that every message is replicated."""
     count, sessions = 300_000, 16
     for data in (True, False):
         costs: dict[bool, list[float]] = {False: [], True: []}
@@ -192,7 +192,7 @@ def measure_queued(options: argparse.Namespace, report: Any) -> None:
 
 
 def measure_latency(options: argparse.Namespace, report: Any) -> None:
-    """PUBLISH to PUBACK of lone messages for a client that is away, without `--data`."""
+    """The time from PUBLISH to PUBACK for single messages to an offline client, without `--data`."""
     for where, index in (("the same", 0), ("another", 1)):
         worst = []
         for flags in (NO_COPIES, COPIES):
@@ -214,7 +214,7 @@ def measure_latency(options: argparse.Namespace, report: Any) -> None:
 
 
 def measure_bytes(options: argparse.Namespace, report: Any) -> None:
-    """An absent client gets the messages too: what all receivers have acknowledged is not copied."""
+    """An offline client gets the messages too, because a message that all receivers acknowledged is not replicated."""
     build_load()
     for what, goal, arguments in [
         ("1 publisher, 300 a second", 50, ["-p", "1", "-r", "300", "-d", "5"]),
@@ -238,7 +238,7 @@ def resident(node: Any) -> int:
 
 
 def measure_memory(options: argparse.Namespace, report: Any) -> None:
-    """Messages of 100 bytes that wait for clients that are away, without `--data`."""
+    """The memory for messages of 100 bytes that are queued for offline clients, without `--data`."""
     count, sessions = 200_000, 100
     grown = {}
     for has_copies in (False, True):
@@ -255,7 +255,7 @@ def measure_memory(options: argparse.Namespace, report: Any) -> None:
 
 
 def leave_sessions(node: Any, count: int, together: int = 500) -> None:
-    """Kept sessions with one subscription each, made many at a time: each waits for the disk and the backup."""
+    """Creates persistent sessions with one subscription each, in batches, because each waits for disk and replica."""
     for first in range(0, count, together):
         sockets = []
         for number in range(first, first + together):
@@ -311,7 +311,7 @@ def measure_sessions(options: argparse.Namespace, report: Any, count: int = 100_
 
 
 def measure_heal(options: argparse.Namespace, report: Any) -> None:
-    """A client changes sides, so the copy of 10,000 sessions is open when the network heals."""
+    """A client changes sides, so a replica of 10,000 sessions has been promoted when the network heals."""
     from support.network import Network, namespaces_possible, within_namespace
 
     if not namespaces_possible():

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures what a node asks of a small machine with an SD card, and prints Markdown tables.
+"""Measures the resources that a node needs on a small machine with an SD card, and prints Markdown tables.
 
 Only the Python standard library, `strip` and a release build of node are needed.
 
@@ -46,7 +46,7 @@ def wear_row(options: argparse.Namespace, directory: pathlib.Path, delay: str, a
     data = tempfile.mkdtemp(dir=directory)
     with ThreadPoolExecutor() as pool, running(options.node, "--data", data, *flags) as node:
         make_sessions(node, 1)
-        # With a restart, the checkpoint that is counted has nothing of making the database in it.
+        # The restart keeps the creation of the database out of the checkpoint that is counted.
         if not node.stop():
             sys.exit(f"the kernel counts no writes in {options.directory}: give a --directory on a disk")
         node.start()
@@ -75,7 +75,7 @@ def measure_wear(options: argparse.Namespace, directory: pathlib.Path) -> None:
 
 def measure_start(options: argparse.Namespace, directory: pathlib.Path) -> None:
     directory = options.keep or directory
-    # The note is written last, so a directory that was filled only in part is not taken for whole.
+    # The marker file is written last, so that a partly filled directory is not mistaken for a complete one.
     data, note = directory / "data", directory / "filled"
     wanted = f"{options.messages:,} for {options.queues:,}"
     if data.exists() and not (note.exists() and note.read_text() == wanted):
@@ -109,11 +109,11 @@ def measure_footprint(options: argparse.Namespace, directory: pathlib.Path) -> N
     stripped = directory / "node"
     subprocess.run(["strip", "-o", stripped, options.node], check=True)
     print(f"| figure | MB |\n|---|---|\n| stripped program | {stripped.stat().st_size / 1e6:.1f} |")
-    # All that a node serves by default, at free ports.
+    # All of a node's default listeners, on free ports.
     defaults = ["--ws-port", "0", "--gossip-port", "0", "--link-port", "0"]
     for title, flags in (("empty node", []), ("empty node with `--data`", ["--data", str(directory / "data")])):
         with running(str(stripped), *defaults, *flags) as node:
-            # What runs once a second shall have run.
+            # Wait until the tasks that run once a second have run.
             time.sleep(1.5)
             for part, field in (("resident", "VmRSS:"), ("of that not from files", "RssAnon:")):
                 print(f"| {title}, {part} | {node.resident_mebibytes(field) * 2**20 / 1e6:.1f} |")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the wake-ups, CPU time and memory of an idle node in a pair, beside an idle mosquitto.
+"""Measures the wake-ups, CPU time and memory of an idle node in a pair, compared with an idle mosquitto.
 
 Requires Linux and a release build of node.
 """

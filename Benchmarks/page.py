@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures the web page of a busy node: how soon each view is there, whether it leaks, and what it costs the clients.
+"""Measures the web console of a busy node: each view's load time, memory leaks, and the effect on MQTT latency.
 
-It needs a release build of node, a C compiler for mqload, Chromium, the Python of the tests for playwright, and about
-a quarter of an hour.
+Requires a release build of node, a C compiler for mqload, Chromium and the tests' Python for playwright, and takes
+about 15 minutes.
 
     .build/venv/bin/python Benchmarks/page.py
 """
@@ -31,14 +31,14 @@ from console import load
 
 CLIENTS, RATE, RETAINED = 10_000, 2000, 1000
 MESSAGES = ["pair", "-p", "20", "-q", "1", "-r", str(RATE)]
-# Of each view its address, and an element that is there only with what the node has said.
+# Each view's address, and an element that appears only once the node's data has arrived.
 VIEWS = {
     "Overview": ("#overview", "td"),
     "Find": ("#find?topic=plant/1&client=sensor", ".find-steps"),
     "Clients": ("#clients?sort=received", "td"),
     "a client": ("#client?id=sensor", "td"),
     "Subscriptions": ("#subscriptions?topic=plant/1", "td"),
-    # It listens to all messages of the load.
+    # This view subscribes to all messages of the load.
     "Topics": ("#topics?filter=bench/%23", "[role=treeitem]"),
     "Retained": ("#retained", "td"),
     "Topics of one sender": ("#topics?filter=bench/pr/1/%23", "[role=treeitem]"),
@@ -60,7 +60,7 @@ OPEN = """async ([address, content]) => {
 
 
 def beside(node: Any, command: list[str]) -> list[str]:
-    """The command on the node's cores."""
+    """Pins the command to the node's cores."""
     return ["taskset", "-c", ",".join(map(str, os.sched_getaffinity(node.process.pid))), *command]
 
 
@@ -77,11 +77,11 @@ def running(command: list[str]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def browser(cores: list[int], directory: pathlib.Path) -> Iterator[Page]:
-    """A tab that stands for another machine: it has other cores, and only the time that nobody else wants."""
+    """A browser tab that simulates another machine: it runs on other cores, at idle priority."""
     starter = directory / "chromium"
     starter.write_text(f'#!/bin/sh\nexec chrt --idle 0 taskset -c {",".join(map(str, cores))} chromium "$@"\n')
     starter.chmod(0o700)
-    # playwright's driver and this script are told of every frame of a WebSocket, so they belong to that machine too.
+    # playwright's driver and this script are notified of every WebSocket frame, so they run on those cores too.
     os.sched_setaffinity(0, cores)
     with (
         sync_playwright() as playwright,
@@ -96,7 +96,7 @@ def show(page: Page, view: str) -> float:
 
 
 def memory(tools: CDPSession) -> tuple[float, float, float]:
-    """KiB of the heap, DOM nodes and listeners that outlive a collection."""
+    """The heap in KiB, the DOM nodes and the listeners that survive a garbage collection."""
     for _ in range(2):
         tools.send("HeapProfiler.collectGarbage")
     counters = tools.send("Memory.getDOMCounters")
@@ -104,7 +104,7 @@ def memory(tools: CDPSession) -> tuple[float, float, float]:
 
 
 def measure_views(page: Page, minutes: float, report: Report) -> None:
-    """Goes round the views in one tab. Memory is read in the same view each time, the last one."""
+    """Cycles through the views in one tab. Memory is always sampled in the last view."""
     tools = page.context.new_cdp_session(page)
     times: dict[str, list[float]] = {view: [] for view in VIEWS}
     samples: list[tuple[float, float, float]] = []
@@ -116,7 +116,7 @@ def measure_views(page: Page, minutes: float, report: Report) -> None:
         samples.append(memory(tools))
     for view, seconds in times.items():
         report.add_times(f"{view} with {CLIENTS:,} clients and {RATE:,} messages a second", 300, seconds, 0.9)
-    # In the first third code is compiled and plots fill.
+    # The first third is the warm-up, in which code is compiled and charts fill.
     third = len(samples) // 3
     for column, what in enumerate(["heap in KiB", "DOM nodes", "listeners"]):
         values = [sample[column] for sample in samples]
@@ -126,10 +126,10 @@ def measure_views(page: Page, minutes: float, report: Report) -> None:
 
 
 def latency(node: Any, page: Page) -> float:
-    """The 99th percentile of messages from one client to another, in milliseconds."""
+    """The 99th percentile of the latency from one client to another, in milliseconds."""
     command = beside(node, load(node, *MESSAGES, "-d", "3", "--warmup", "20", "--json"))
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-        # What the browser tells playwright piles up unless this waits there.
+        # The browser's events accumulate unless this loop waits inside playwright.
         while process.poll() is None:
             page.wait_for_timeout(500)
         output, errors = process.communicate()
@@ -139,7 +139,7 @@ def latency(node: Any, page: Page) -> float:
 
 
 def measure_latency(node: Any, page: Page, rounds: int, report: Report) -> None:
-    """Short rounds in changing order, so that what else the machine does is the same for all."""
+    """Uses short rounds in changing order, so that background load affects all cases equally."""
     cases = ["closed", "Overview", "Clients", "Topics of one sender", "Topics"]
     results: dict[str, list[float]] = {case: [] for case in cases}
     for number in range(rounds):
@@ -161,9 +161,9 @@ def measure_latency(node: Any, page: Page, rounds: int, report: Report) -> None:
 def measure(options: argparse.Namespace, directory: pathlib.Path, report: Report) -> None:
     cores = sorted(os.sched_getaffinity(0))
     half = len(cores) // 2
-    # The node and the load inherit it.
+    # The node and the load generator inherit this affinity.
     os.sched_setaffinity(0, cores[:half])
-    # The load ends by itself, should this be killed.
+    # The load generator stops by itself if this script is killed.
     longest = str(int(60 * options.minutes + 60 * options.rounds + 300))
     node = Node(options, directory, flags=["--console-port", "0"])
     try:

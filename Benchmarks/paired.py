@@ -1,4 +1,4 @@
-"""What pairs of measurements say about two brokers: the median of their ratios, and how sure it is."""
+"""Compares two brokers from paired measurements: the median of their ratios, and its confidence interval."""
 
 import statistics
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ def median_interval(values: Sequence[float], confidence: float = 0.95) -> tuple[
     """
     count = len(values)
     outside = 0
-    # How many values at either end can be left out.
+    # The number of values that can be excluded at each end.
     spare = 0
     while spare <= count // 2 and 2 * (outside + comb(count, spare)) <= (1 - confidence) * 2**count:
         outside += comb(count, spare)
@@ -39,7 +39,7 @@ class Comparison:
         return cls(statistics.median(ratios), *median_interval(ratios))
 
     def is_dearer(self, percent: float) -> bool:
-        """Whether all of the interval lies above the bound. One that only reaches above it shows nothing."""
+        """Whether the whole interval lies above the bound. An interval that contains the bound is inconclusive."""
         return self.low > 1 + percent / 100
 
     def verdict(self, percent: float) -> str:

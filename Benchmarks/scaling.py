@@ -201,7 +201,7 @@ def repeat_request(request: Callable[[int], object], seconds: float) -> list[flo
 def frozen(options: argparse.Namespace) -> Iterator[str]:
     """Response times at one node while an unrelated node is stopped with SIGSTOP.
 
-    The stopped node has no clients and is not the measured node's backup. The scenarios run concurrently from the
+    The stopped node has no clients and is not the measured node's replica node. The scenarios run concurrently from the
     moment it is stopped. Finally the measured node is killed, and another must have all of its retained messages.
     """
     if options.nodes < 3:

@@ -1,4 +1,4 @@
-"""The surface of this build: its sources, and the program that was made of them."""
+"""The public surface of this build, from its sources and its binary."""
 
 import re
 from pathlib import Path
@@ -11,7 +11,7 @@ from swift_library import library
 
 
 def surface_of_this_build() -> Surface:
-    """All that is promised, in the order of its names."""
+    """Every item of the surface, sorted by name."""
     commands = command_line()
     shown = running()
     declared = {
@@ -23,7 +23,7 @@ def surface_of_this_build() -> Surface:
 
 
 def products(package: Path) -> Surface:
-    """What other packages can depend on."""
+    """The products that other packages can depend on."""
     found = re.findall(r'\.(library|executable)\(name: "(\w+)", targets: \[(.*?)\]', package.read_text())
     return {
         f"product {name}": (kind, *(f"has {target}" for target in re.findall(r"\w+", targets)))
@@ -32,11 +32,11 @@ def products(package: Path) -> Surface:
 
 
 def merge(printed: Surface, declared: Surface) -> Surface:
-    """The fields that types declare, and those that a node prints in objects whose names are in no type."""
+    """The fields that types declare, plus those that a node prints in objects with dynamic keys."""
     surface = dict(declared)
     for name, (kind, *_) in printed.items():
         if name in declared:
-            # A number without a fraction is printed like a whole one.
+            # A floating-point number without a fraction is printed like an integer.
             is_right = kind == declared[name][0] or (kind, declared[name][0]) == ("whole number", "number")
         else:
             # A key can contain dots, as the gossip tag `data.id` does.

@@ -1,6 +1,6 @@
 """The fields that commands print with --json, from the types that are encoded.
 
-What a node prints shows only the fields that have a value at that moment; the types have all.
+A node prints only the fields that currently have a value, whereas the types declare all of them.
 """
 
 import re
@@ -42,7 +42,7 @@ class Answers:
                 self.members.setdefault(one.scope, []).append(one)
 
     def surface(self) -> Surface:
-        """The fields of all answers. A question names its command, and has a type `Answer`."""
+        """The fields of all responses. Each request type names its command, and has a nested type `Answer`."""
         surface: Surface = {}
         for scope, members in self.members.items():
             command = next((one for one in members if one.name == f"{scope}.command"), None)
@@ -75,7 +75,7 @@ class Answers:
         kind = kind.removesuffix("?")
         if match := re.fullmatch(r"\[String: (.+)\]", kind):
             surface[path] = ("object", *promises)
-            # Which names are in it only a running node shows.
+            # Only a running node shows which keys the dictionary has.
             self._add(f"{path}.*", f"{match[1]}?", scope, surface)
         elif match := re.fullmatch(r"\[(.+)\]", kind):
             surface[path] = ("list", *promises)
@@ -96,7 +96,7 @@ class Answers:
                 self._add_fields(f"{path}.", name, surface)
 
     def _resolve(self, name: str, scope: str) -> str:
-        """A type as it is called within another one."""
+        """Resolves a type's name as it is written inside `scope`."""
         while True:
             candidate = f"{scope}.{name}" if scope else name
             if candidate in self.types:
@@ -107,7 +107,7 @@ class Answers:
 
 
 def json_answers(sources: Path) -> Surface:
-    """The fields of all commands of the program in a folder `Sources`."""
+    """The JSON fields of all commands, read from a `Sources` folder."""
     folders = ("AdminCommands", "Auth/Directory", "Cluster/Outbox", "Control", "LocalBroker/Clients", "node")
     files = [path for folder in folders for path in sorted((sources / folder).rglob("*.swift"))]
     return Answers([path.read_text() for path in files]).surface()

@@ -1,4 +1,4 @@
-"""What the program `node` says of itself: its command line, its settings, and with which status it ends."""
+"""The command line, settings and exit statuses of the `node` program, as it reports them."""
 
 import json
 import os
@@ -14,13 +14,13 @@ from surface import Surface
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("DUNLIN_NODE", str(ROOT / ".build/test/release/node"))
 
-# To a node DUNLIN_ variables are settings, and those that are there are the tests' own.
+# A node reads DUNLIN_ variables as settings, but those in this environment are meant for the tests.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")}
 PATIENCE = 60.0
 
 
 def run(*arguments: str, environment: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:
-    """Runs the program to its end."""
+    """Runs the program until it exits."""
     return subprocess.run(
         [BINARY, *arguments],
         check=False,
@@ -33,7 +33,7 @@ def run(*arguments: str, environment: dict[str, str] | None = None) -> subproces
 
 
 def command_line() -> Surface:
-    """All commands, and what each takes. The argument parser tells that as JSON for tools that make manuals."""
+    """All commands and their arguments, from the argument parser's JSON help dump."""
     done = run("--experimental-dump-help")
     if done.returncode != 0:
         raise ValueError(f"`node --experimental-dump-help` fails: {done.stderr}")
@@ -41,7 +41,7 @@ def command_line() -> Surface:
 
 
 def command_items(command: dict[str, Any], parent: str) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """A command, its arguments and its commands, as items of the surface."""
+    """A command, its arguments and its subcommands, as items of the surface."""
     name = f"{parent} {command['commandName']}".strip()
     yield f"command {name}", ()
     for argument in command.get("arguments") or []:
@@ -65,7 +65,7 @@ def command_items(command: dict[str, Any], parent: str) -> Iterator[tuple[str, t
 
 
 def settings() -> Surface:
-    """The keys that a file of settings takes, the variables, and the values that hold without both."""
+    """The keys of the settings file, the environment variables, and the defaults."""
     sample = (ROOT / "deploy/dunlin.yaml").read_text()
     text = re.sub(r"^#([a-z][a-z0-9-]+:)", r"\1", sample, flags=re.MULTILINE)
     # The secret excludes the sample's cluster-key-file.
@@ -105,7 +105,7 @@ def _configuration(*arguments: str, environment: dict[str, str] | None = None) -
 
 
 def exits() -> Surface:
-    """With which status commands end that fail, by what is wrong."""
+    """The exit statuses of failing commands, by kind of error."""
     with tempfile.TemporaryDirectory() as folder:
         nowhere = {"DUNLIN_CONTROL_SOCKET": f"{folder}/"}
         missing = f"{folder}/missing/file"

@@ -1,4 +1,4 @@
-"""Adds what is new to the list of what is released: `python Tests/Surface/release.py`, once, when a release is made."""
+"""Adds new items to the list of the released surface. Run `python Tests/Surface/release.py` once for each release."""
 
 import sys
 

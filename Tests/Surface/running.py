@@ -1,4 +1,4 @@
-"""What running nodes print and publish: the line that begins with `ready`, answers to commands, the `$SYS` topics."""
+"""The output of running nodes: the `ready` line, the responses to commands, and the `$SYS` topics."""
 
 import contextlib
 import json
@@ -16,7 +16,7 @@ from http_interface import fetch, http_interface
 from program import BINARY, ENVIRONMENT, PATIENCE, run
 from surface import Surface
 
-# Asked in this order: the last one stops the node.
+# The commands run in this order, because the last one stops the node.
 QUESTIONS = {
     "members": ("members",),
     "status": ("status",),
@@ -71,7 +71,7 @@ class Node:
         return dict(field.split("=", 1) for field in line.split()[1:])
 
     def ask(self, *command: str) -> Any:
-        """The answer to a command, from JSON."""
+        """Runs a command, and returns its parsed JSON response."""
         done = run(*command, "--json", "--node", self.name, environment=self.environment)
         if done.returncode != 0:
             raise RuntimeError(f"`node {' '.join(command)} --json` fails: {done.stderr}")
@@ -86,13 +86,13 @@ class Node:
 
 @contextlib.contextmanager
 def ring() -> Iterator[tuple[Node, Node]]:
-    """Two nodes that are linked and each other's backup. The first has all that a node can have."""
+    """Two linked nodes that replicate to each other. The first has every feature enabled."""
     with tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as stack:
         folder = Path(name)
         key = folder / "keys"
         key.write_text(run("key", "generate").stdout)
         key.chmod(0o600)
-        # A node says what was wrong with a database that it finds damaged.
+        # A corrupt database makes the node report the fields that describe the corruption.
         data = folder / "data"
         data.mkdir()
         (data / "dunlin.db").write_bytes(b"no database" * 100)
@@ -133,13 +133,13 @@ def _has_round_trip(node: Node) -> bool:
 
 
 def _is_whole(status: Any) -> bool:
-    """Whether a node has a link and a backup, both in step."""
+    """Whether a node has a link and a replica node that are both in sync."""
     others = status["links"]["peers"], status["replicas"]["backups"]
     return all(any(other["in_step"] for other in some) for some in others)
 
 
 def running() -> Surface:
-    """All that running nodes show."""
+    """The part of the surface that only running nodes show."""
     surface: Surface = {}
     with ring() as (first, _):
         surface |= {f"ready {field}": () for field in first.ready}
@@ -152,7 +152,7 @@ def running() -> Surface:
 
 
 def fields(path: str, value: Any) -> Surface:
-    """What is in an answer: its fields with their kinds."""
+    """The fields of a response, with their types."""
     surface: Surface = {}
     for name, inner in value.items():
         here = path + name
@@ -181,7 +181,7 @@ def system_topics(address: str) -> Surface:
     with socket.create_connection((host, int(port)), timeout=PATIENCE) as connection, connection.makefile("rb") as file:
         # CONNECT of MQTT 3.1.1 without a client identifier, and SUBSCRIBE to all of them at QoS 0.
         connection.sendall(b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00" + b"\x82\x0b\x00\x01\x00\x06$SYS/#\x00")
-        # All topics are there after an update or two, and each has a new time that the node has been running.
+        # All topics have appeared after one or two updates. Each update has a new uptime.
         while updates < 3:
             if time.monotonic() > deadline:
                 raise RuntimeError("no $SYS topics are published")

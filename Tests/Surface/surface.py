@@ -1,11 +1,11 @@
-"""What of a release programs, scripts and people rely on, and whether another build still has it.
+"""The parts of a release that programs, scripts and people rely on, and whether another build still has them.
 
-A surface is a list of items, each with what is promised of it. As text an item is a line:
+A surface is a list of items, each with its promises. In text form, an item is one line:
 
     option node --mqtt-port | takes port | default 1883
 
-Nothing of a released item may go. More may be promised of it, and there may be more items, but for the few that break
-what works today: `compare` names them.
+A released item must keep all its promises. New promises and items are allowed, except for the few that would break
+existing users, which `compare` reports.
 """
 
 import re
@@ -16,7 +16,7 @@ from pathlib import Path
 
 from swift_source import closing, split
 
-# Item → what is promised of it.
+# Maps each item to its promises.
 Surface = dict[str, tuple[str, ...]]
 
 SEPARATOR = " | "
@@ -30,13 +30,13 @@ def format_item(name: str, promises: Iterable[str]) -> str:
 
 
 def parse(text: str) -> Surface:
-    """The items of a list; lines that begin with # say something about it."""
+    """Parses a list of items. Lines that begin with # are comments."""
     lines = [line.split(SEPARATOR) for line in text.splitlines() if line and not line.startswith("#")]
     return {name: tuple(promises) for name, *promises in lines}
 
 
 def parse_exceptions(text: str) -> Surface:
-    """What may go: whole items, or what is promised of them. Each stands below a comment that says why."""
+    """Parses the items and promises that may be removed. Each must follow a comment that gives the reason."""
     has_reason = False
     for number, line in enumerate(text.splitlines(), 1):
         if line and not line.startswith("#") and not has_reason:
@@ -46,7 +46,7 @@ def parse_exceptions(text: str) -> Surface:
 
 
 def compare(released: Surface, current: Surface, exceptions: Surface | None = None) -> list[str]:
-    """What of the released surface is gone or changed, or is broken by something new: a sentence each."""
+    """Describes each released item that was removed, changed, or broken by an addition."""
     problems = []
     for name, promises in released.items():
         excused = (exceptions or {}).get(name)
@@ -87,7 +87,7 @@ class Callable:
 
 
 def _compatible(name: str, current: Surface) -> tuple[str, ...] | None:
-    """The promises of a function that takes the same calls: one that has got further parameters with defaults."""
+    """The promises of a function that accepts the same calls, because its additional parameters have defaults."""
     released = Callable.of(name)
     if released is None:
         return None
@@ -109,7 +109,7 @@ def _compatible(name: str, current: Surface) -> tuple[str, ...] | None:
 
 
 def _similar(name: str, released: Surface, current: Surface) -> str:
-    """New items that the old one has perhaps become: of the same name with other types."""
+    """New items that may have replaced the old one: those with the same name and different types."""
     stem = re.split(r"[(:]", name)[0]
     new = [
         format_item(other, promises)
@@ -149,7 +149,9 @@ def _harm(released: Surface, current: Surface, added: Surface, exceptions: Surfa
 
 
 def _types_handed_out(surface: Surface) -> set[str]:
-    """Those that programs get values of because they conform to a protocol: in parameters, and in what these hold."""
+    """The types that programs receive by conforming to a protocol: parameter types, and the types
+    that these contain.
+    """
     types = {
         match[3]: name for name in surface if (match := re.match(r"swift (\w+) (struct|class|enum) ([\w.]+)", name))
     }

@@ -8,7 +8,7 @@ from swift_source import TYPES, Declaration, closing, declarations, reexports, s
 
 MODULES: tuple[str, ...] = ("Protocol", "LocalBroker", "Dunlin", "DunlinClient", "DunlinConsole")
 
-# What conforms to the first does so to the others, whether it says so or not.
+# Conforming to each key implies conforming to its values, whether or not that is declared.
 IMPLIED = {
     "Hashable": ("Equatable",),
     "Comparable": ("Equatable",),
@@ -35,12 +35,12 @@ def _exported_texts(sources: Path, module: str) -> list[str]:
 
 
 def public_surface(module: str, texts: list[str]) -> Surface:
-    """The surface of one module, of which these are the files."""
+    """The surface of the module that consists of these files."""
     found = declarations(texts)
     types = {one.name: one for one in found if one.kind in TYPES}
     surface: Surface = {}
     for one in found:
-        # Of a public member of a type that is not public nobody can know.
+        # A public member of a non-public type is not visible to other modules.
         if one.kind == "extension" or not one.is_public or not _is_visible(one.scope, types):
             continue
         name, promises = _item(one)
@@ -66,7 +66,7 @@ def _item(one: Declaration) -> tuple[str, list[str]]:
     prefix = "requirement " if one.is_requirement else ""
     prefix += "static " if one.modifiers & {"static", "class"} else ""
     if one.kind == "protocol":
-        # A protocol that asks for more breaks types that conform, one that asks for less breaks who uses them.
+        # Adding a requirement breaks conforming types, and removing one breaks its callers.
         return f"protocol {one.name}{one.rest}", []
     if one.kind in TYPES:
         is_open = ["may be inherited from"] if "open" in one.modifiers else []
@@ -95,7 +95,7 @@ def _conformances(rest: str) -> list[str]:
 
 
 def _property(one: Declaration) -> list[str]:
-    """Its type, what it is at first, and whether it may be set."""
+    """A property's type, its initial value, and whether it can be set."""
     declared, _, value = (part.strip() for part in one.rest.partition("="))
     kind = declared.removeprefix(":").strip() or _type_of(value)
     observed = re.match(r"\s*(willSet|didSet)\b", one.accessors or "")
@@ -108,7 +108,7 @@ def _property(one: Declaration) -> list[str]:
 
 
 def _type_of(value: str) -> str:
-    """The type of what a property begins with, where none is written; empty if that does not tell."""
+    """Infers a property's type from its initial value. Returns an empty string if that is not possible."""
     if re.fullmatch(r"[\d_]+(?: [*+-] [\d_]+)*", value):
         return "Int"
     if re.fullmatch(r"[\d_]+\.\.\.[\d_]+", value):
@@ -122,14 +122,14 @@ def _type_of(value: str) -> str:
 
 
 def _signature(rest: str) -> tuple[str, list[str]]:
-    """What callers see of a function, and what parameters are that they leave out."""
+    """A function's signature as callers see it, and the default values of its parameters."""
     opening = rest.index("(")
     end = closing(rest, opening)
     parameters, defaults = [], []
     for parameter in split(rest[opening + 1 : end]):
         names, _, kind = parameter.partition(":")
         kind, _, default = (part.strip() for part in kind.partition(" = "))
-        # The second name is the function's own.
+        # The second name is internal to the function.
         label = names.split()[0]
         parameters.append(f"{label}: {kind}")
         if default:

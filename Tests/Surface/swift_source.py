@@ -1,4 +1,4 @@
-"""Reads the declarations of Swift sources: what there is, where it stands and who may use it; not what functions do."""
+"""Parses the declarations in Swift sources, with their scopes and access levels. Function bodies are ignored."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -15,23 +15,23 @@ HEAD = re.compile(
     r"(?P<rest>.*)",
     re.DOTALL,
 )
-# An attribute, with brackets that hold brackets once, or a directive.
+# An attribute, with at most one level of nested parentheses, or a compiler directive.
 PREFIX = re.compile(r"@[\w.]+(?:\((?:[^()]|\([^()]*\))*\))?|#[^\n]*")
 # A re-export of a whole module, as opposed to one of its declarations.
 REEXPORT: re.Pattern[str] = re.compile(r"@_exported\s+(?:public\s+)?import\s+(\w+)\s*$", re.MULTILINE)
-# A line that begins or ends like this belongs to the one before or after it.
+# A line that begins like this continues the previous one. A line that ends like this continues on the next.
 GOES_ON_WITH = re.compile(r"\s*(?:where\b|throws\b|async\b|->|[{.?:]|&&|\|\||[+-] )")
 GOES_ON_AFTER = ("=", ",", ":", "->", "&&", "||", "+", "-")
-# Stands for a string literal while braces and commas are looked for.
+# A placeholder for a string literal, so that its braces and commas are not parsed.
 LITERAL = re.compile("\x01(\\d+)\x01")
 
 
 @dataclass(frozen=True)
 class Declaration:
-    """One declaration; of `case a, b` there are two."""
+    """One declaration. `case a, b` counts as two."""
 
     kind: str
-    # With the types that it is in: `BrokerConfiguration.Rate.burst`.
+    # The name, qualified by its enclosing types: `BrokerConfiguration.Rate.burst`.
     name: str
     # What follows the name, on one line and without the body.
     rest: str
@@ -40,16 +40,16 @@ class Declaration:
     is_requirement: bool
     # Usable by other modules, as far as the declaration itself and its surroundings say.
     is_public: bool
-    # What stands between its braces, if it is a property.
+    # The text between its braces, if it is a property.
     accessors: str | None = None
 
     @property
     def scope(self) -> str:
-        """The type that it is in; empty if there is none."""
+        """The enclosing type, or an empty string."""
         return self.name.rpartition(".")[0]
 
     def inside(self, name: str, rest: str) -> "Declaration":
-        """The same with a name in what has been the name."""
+        """A copy whose name is nested in the current name."""
         return replace(self, name=".".join(filter(None, [self.name, name.strip("`")])), rest=rest.strip())
 
 
@@ -61,7 +61,7 @@ class _Scope:
 
     @property
     def members_are_public(self) -> bool:
-        """Whether what stands in it is public unless it says otherwise."""
+        """Whether its members are public by default."""
         return self.is_public and self.kind in ("protocol", "extension")
 
 
@@ -88,7 +88,7 @@ def reexports(texts: Iterable[str]) -> set[str]:
 
 
 def split(text: str, separator: str = ",") -> list[str]:
-    """Splits where no bracket is open; without empty parts."""
+    """Splits the text outside of brackets, and omits empty parts."""
     parts, depth, begin = [], 0, 0
     for index, character in enumerate(text):
         if character in "([{<":
@@ -102,7 +102,7 @@ def split(text: str, separator: str = ",") -> list[str]:
 
 
 def closing(text: str, opening: int) -> int:
-    """Where the bracket is closed that is opened there."""
+    """The index of the bracket that closes the one at `opening`."""
     pairs = {"(": ")", "{": "}", "[": "]"}
     begin, end = text[opening], pairs[text[opening]]
     depth = 0
@@ -136,7 +136,7 @@ def _strip(text: str) -> _Source:
 
 
 def _after_comment(text: str, index: int) -> int:
-    """Comments of this kind may hold others."""
+    """Block comments can be nested."""
     depth = 0
     for match in re.compile(r"/\*|\*/").finditer(text, index):
         depth += 1 if match[0] == "/*" else -1
@@ -151,7 +151,7 @@ def _after_string(text: str, index: int, quotes: str, hashes: str) -> int:
         if text.startswith(escape + "(", index):
             index += len(escape)
             depth = 0
-            # What is put in may have strings itself.
+            # An interpolation can itself contain strings.
             while True:
                 if text[index] == '"':
                     index = _after_string(text, index + 1, '"', "")
@@ -170,9 +170,10 @@ def _after_string(text: str, index: int, quotes: str, hashes: str) -> int:
 
 
 def _statements(text: str) -> Iterator[tuple[str, str | None]]:
-    """What stands side by side in a scope: each up to its body, and the body.
+    """The statements directly inside a scope, each as its head and its body.
 
-    Attributes are left out, and so is what they keep everybody from using."""
+    Attributes are omitted, as are declarations that an attribute makes unavailable.
+    """
     index = 0
     is_available = True
     while index < len(text):

@@ -36,7 +36,7 @@ DOCUMENT = """{
         ("Messages sent", "Other words", False),
     ],
 )
-def test_changes_to_metrics(old, new, breaks):
+def test_only_incompatible_changes_to_metrics_are_reported(old, new, breaks):
     assert old in METRICS
     assert bool(compare(metrics(METRICS), metrics(METRICS.replace(old, new)))) == breaks
 
@@ -58,7 +58,7 @@ def test_changes_to_metrics(old, new, breaks):
         ("Lists clients", "Other words", False),
     ],
 )
-def test_changes_to_the_api(old, new, breaks):
+def test_only_incompatible_changes_to_the_api_are_reported(old, new, breaks):
     assert old in DOCUMENT
     assert bool(compare(api(json.loads(DOCUMENT)), api(json.loads(DOCUMENT.replace(old, new))))) == breaks
 

@@ -1,4 +1,4 @@
-"""This build has all that is released: see "Compatibility" in CONTRIBUTING.md."""
+"""This build has the whole released surface. See "Compatibility" in CONTRIBUTING.md."""
 
 import pytest
 
@@ -32,6 +32,6 @@ def test_nothing_that_is_released_is_gone_or_changed(released, current, exceptio
         pytest.fail("\n".join(["This build breaks what is released.", *problems, ADVICE]), pytrace=False)
 
 
-def test_exceptions_are_of_what_there_is(released, current, exceptions):
+def test_every_exception_names_a_released_or_current_item(released, current, exceptions):
     unknown = exceptions.keys() - released.keys() - current.keys()
     assert unknown == set(), "neither released nor new: take it out of exceptions.txt"

@@ -1,4 +1,4 @@
-"""What the guard takes for a break, and what not."""
+"""Which changes the compatibility check reports as breaking."""
 
 import pytest
 
@@ -34,12 +34,12 @@ struct Inner {
 
 
 def changes(old, new, text=LIBRARY):
-    """What is said when this text of the library becomes that one."""
+    """The problems that are reported when `old` is replaced by `new` in the library's source."""
     assert text.count(old) == 1, old
     return compare(public_surface("Broker", [text]), public_surface("Broker", [text.replace(old, new)]))
 
 
-def test_the_library_is_read():
+def test_a_librarys_public_declarations_are_parsed():
     assert public_surface("Broker", [LIBRARY]) == parse(
         """
 swift Broker struct Settings | Sendable | Hashable | Equatable
@@ -109,7 +109,7 @@ def test_a_declaration_that_is_gone_or_changed_is_named(old, new, words):
         ),
     ],
 )
-def test_what_breaks_no_program_passes(old, new):
+def test_a_compatible_change_passes(old, new):
     assert changes(old, new) == []
 
 
@@ -135,7 +135,7 @@ struct StatusQuestion: ControlQuestion {
 """
 
 
-def test_the_fields_of_an_answer_are_read():
+def test_the_fields_of_a_response_are_parsed():
     assert Answers([ANSWER]).surface() == parse(
         """
 json status node | text | always there
@@ -203,7 +203,7 @@ def test_a_new_flag_passes():
     assert compare(command(PORT), command(PORT, option("zone"))) == []
 
 
-def test_what_is_excused_may_go_and_nothing_else():
+def test_only_items_listed_as_exceptions_may_be_removed():
     released = parse("topic a | whole number\ntopic b | whole number\ntopic c | whole number | = 1")
     exceptions = parse_exceptions("# It was never published.\ntopic a\n\n# It changes.\ntopic c | = *")
     assert compare(released, parse("topic b | whole number\ntopic c | whole number | = 2"), exceptions) == []

@@ -1,4 +1,4 @@
-"""`scripts/lint` on a tree of its own: whatever is new is checked, without being listed anywhere."""
+"""Runs `scripts/lint` on a temporary tree. New files are checked without being listed anywhere."""
 
 import pathlib
 import shutil
@@ -11,7 +11,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 @pytest.fixture
 def tree(tmp_path):
-    """The checks and their settings, without the files that they check here."""
+    """A tree with the lint scripts and their settings, but none of the repository's other files."""
     for name in ("scripts/common.sh", "scripts/lint", "pyproject.toml", ".shellcheckrc"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name)
@@ -25,7 +25,7 @@ def tree(tmp_path):
 
 
 def lint(tree, name, text):
-    """The exit status with this file in the tree, and all that is said."""
+    """Adds this file to the tree, and returns the exit status and output of `scripts/lint`."""
     file = tree / name
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text)
@@ -64,7 +64,7 @@ def test_a_new_file_with_a_fault_fails(tree, name, text, finding):
 
 
 def test_new_files_without_a_fault_pass(tree):
-    """Also two of one name in different folders."""
+    """This includes two files of the same name in different folders."""
     for folder in ("Benchmarks", "Tests/NewTests"):
         (tree / folder).mkdir(parents=True)
         (tree / folder / "new.py").write_text(TYPED)
@@ -74,7 +74,7 @@ def test_new_files_without_a_fault_pass(tree):
     assert status == 0, output
 
 
-def test_an_older_file_is_left_as_it_is(tree):
+def test_an_exempt_file_is_not_checked(tree):
     status, output = lint(tree, "Benchmarks/compare.py", UNUSED + UNTYPED)
     assert status == 0, output
 

@@ -23,7 +23,7 @@ def load(arguments):
     return figures
 
 
-# A frame has three ways to say its length; the last size also takes several records and reads.
+# A WebSocket frame has three length encodings. The last size also needs several records and reads.
 # There are few large messages, as mosquitto 2.0 takes over a second for each over WebSocket.
 @pytest.mark.parametrize("size, count", [(64, 100), (1024, 20), (70_000, 2)])
 @pytest.mark.parametrize("transport", ["--tls", "--ws"])
@@ -31,7 +31,7 @@ def test_all_messages_arrive(transport, size, count):
     assert load(f"pair -p 2 -n {count} -q 1 -s {size} {transport}")["delivered"] == count
 
 
-def test_clients_come_back_with_their_tls_sessions():
+def test_clients_resume_their_tls_sessions():
     figures = load("storm -c 20 --tls --resume --hold 0")
     assert (figures["connected"], figures["resumed_percent"]) == (20, 100)
     assert figures["first_connect_cpu_us"] > 0

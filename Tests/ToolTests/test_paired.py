@@ -1,4 +1,4 @@
-"""What `compare.py --peer` makes of its measurements."""
+"""The statistics that `compare.py --peer` computes from its measurements."""
 
 import random
 import statistics
@@ -29,27 +29,27 @@ def test_a_lower_confidence_takes_fewer_values():
 
 
 @pytest.mark.parametrize("count", [6, 15, 40])
-def test_it_holds_the_true_median_in_95_of_100_cases(count):
-    """Also with the long tail that other work on the machine gives to measurements."""
+def test_the_interval_contains_the_true_median_in_95_of_100_cases(count):
+    """This holds even with the long tail that other work on the machine adds to measurements."""
     chance = random.Random(16)
     cases = 4000
     held = 0
     for _ in range(cases):
         low, high = median_interval([chance.lognormvariate(0, 0.5) for _ in range(count)])
         held += low <= 1 <= high
-    # 0.95 or more is right; of 4000 cases this many fewer are chance.
+    # The true share is at least 0.95. The margin is four standard deviations for 4,000 cases.
     assert held / cases > 0.95 - 4 * (0.95 * 0.05 / cases) ** 0.5
 
 
 def test_ratios_are_taken_pair_by_pair():
-    """The machine gets three times as slow meanwhile, for both."""
+    """The machine becomes three times slower during the run, for both brokers."""
     theirs = [1 + number / 7 for number in range(15)]
     ours = [1.1 * cost for cost in theirs]
     result = Comparison.of(ours, theirs)
     assert (result.ratio, result.low, result.high) == pytest.approx((1.1, 1.1, 1.1))
 
 
-def test_three_wild_pairs_of_fifteen_change_no_verdict():
+def test_three_outliers_in_fifteen_pairs_do_not_change_the_verdict():
     quiet = [1.0 + number / 10_000 for number in range(12)]
     result = Comparison.of([*quiet, 9, 9, 9], [1] * 15)
     assert result.high < 1.02
@@ -60,7 +60,7 @@ def test_three_wild_pairs_of_fifteen_change_no_verdict():
     "low, high, verdict",
     [(1.021, 1.2, "**yes**"), (1.02, 1.2, "not shown"), (0.9, 1.03, "not shown"), (0.9, 1.02, "no"), (0.3, 0.4, "no")],
 )
-def test_dearer_is_only_what_lies_above_the_bound_as_a_whole(low, high, verdict):
+def test_a_result_is_slower_only_if_its_whole_interval_exceeds_the_bound(low, high, verdict):
     result = Comparison(statistics.mean([low, high]), low, high)
     assert result.verdict(2) == verdict
     assert result.is_dearer(2) == (verdict == "**yes**")

@@ -1,4 +1,4 @@
-"""`scripts/run` with a stand-in for the compiler, because a real build takes many minutes."""
+"""`scripts/run` with a fake compiler, because a real build takes many minutes."""
 
 import os
 import shutil

@@ -285,7 +285,7 @@ def test_the_log_file_is_opened_again_on_sighup(site):
     until(lambda: site.publish("a") and log.exists() and log.read_text(), "the log goes on in a new file")
 
 
-def test_a_listener_with_tls_version_accepts_clients(site, tls):
+def test_tls_version_refuses_older_versions(site, tls):
     site.open(*tls, "tls_version tlsv1.3")
     assert site.publish("a", "--cafile", site.folder / "ca.pem")
     context = ssl.create_default_context(cafile=site.folder / "ca.pem")

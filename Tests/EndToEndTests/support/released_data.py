@@ -147,7 +147,7 @@ UNRELEASED_IDENTIFIER = 77
 QUEUED = [*EARLY, *LATE, UNRELEASED]
 QUEUE_IDENTIFIER = 268_435_455
 
-# They have been sent to their receiver: it has answered nothing, nothing, and PUBREC.
+# These were sent to their receiver, which sent PUBREC for the last one and acknowledged neither of the others.
 UNACKNOWLEDGED = [Message("flight/1", b"one", 1), Message("flight/2", b"two", 2), Message("flight/3", b"three", 2)]
 UNACKNOWLEDGED_IDENTIFIERS = [1, 2, 3]
 
@@ -160,18 +160,18 @@ RETAINED = [
 ]
 CLEARED = Message("retained/cleared", b"x", 1, True)
 
-# Retained messages of which a new subscriber has taken one.
+# Retained messages, of which a new subscriber has received only one.
 OWED = [Message(f"owed/{number}", b"%d" % number, 1, True) for number in range(3)]
 
 WILL_PROPERTIES = ((USER_PROPERTY, ("why", "lost")),)
-# Of a client that was connected to the last, with a second's delay.
+# The will of a client that was still connected at the kill. It has a delay of one second.
 WILL_OF_CONNECTED = Message("wills/connected", b"gone", 1, False, WILL_PROPERTIES)
-# Of a client that was connected to the last and has no session.
+# The will of a client that was still connected at the kill and has no persistent session.
 WILL_OF_GUEST = Message("wills/guest", b"gone", 2, True)
-# Due while no node ran.
+# This will became due while no node was running.
 WILL_OVERDUE = Message("wills/overdue", b"gone", 1)
 OVERDUE_DELAY = 10
-# Waits until the session ends.
+# This will is delayed until the session ends.
 WILL_WAITING = Message("wills/waiting", b"gone", 1, False, WILL_PROPERTIES)
 
 NAME = "kiln-7"
@@ -180,7 +180,7 @@ USER, PASSWORD = "alice", "of no use elsewhere"
 
 
 def flags(folder: Path) -> list[str]:
-    """Those of a node that has its data in this folder, and knows the user."""
+    """The flags of a node with its data in this folder, and a password file that has `USER`."""
     passwords = folder / "passwords"
     command = [BINARY, "passwd", str(passwords), USER, "--iterations", "4096"]
     subprocess.run(command, check=True, input=f"{PASSWORD}\n", text=True, timeout=PATIENCE)
@@ -189,16 +189,16 @@ def flags(folder: Path) -> list[str]:
 
 @dataclass(frozen=True)
 class Delivery:
-    """A message as it comes to a client."""
+    """A message as a client receives it."""
 
     message: Message
     identifier: int
-    # It may have come before.
+    # The DUP flag.
     dup: bool
 
 
 class Session(Raw):
-    """A client whose session is kept, packet by packet."""
+    """A client with a persistent session, controlled packet by packet."""
 
     def __init__(
         self,
@@ -249,7 +249,7 @@ class Session(Raw):
         assert (first, body[: len(beginning)]) == (kind, beginning), f"{first} {body.hex()}"
 
     def publish(self, *messages: Message) -> None:
-        """All the packets that the messages ask for. They are sent at once, so that they are stored at once."""
+        """Completes the exchange for each message. The messages are sent together, so that they are stored together."""
         numbered = [(message, u16(number)) for number, message in enumerate(messages, 1)]
         self.send(b"".join(message.packet(number) for number, message in enumerate(messages, 1)))
         for message, identifier in numbered:
@@ -271,7 +271,7 @@ class Session(Raw):
         return self._delivery(first, body)
 
     def take(self, count: int = 1, seconds: float = PATIENCE) -> list[Delivery]:
-        """The next messages, acknowledged: at QoS 2 up to the end."""
+        """Receives and acknowledges the next messages, and completes their QoS 2 exchanges."""
         taken: list[Delivery] = []
         unreleased: set[bytes] = set()
         while len(taken) < count or unreleased:
@@ -299,12 +299,12 @@ class Session(Raw):
         return Delivery(Message(topic, reader.rest, qos, bool(first & 1), content), identifier, bool(first & 8))
 
     def leave(self, reason: int = 0) -> None:
-        """Says goodbye, and waits until the node has heard it."""
+        """Sends DISCONNECT, and waits until the node closes the connection."""
         self.send(packet(DISCONNECT, bytes([reason]) if reason else b""))
         self.expect_end()
 
     def vanish(self) -> None:
-        """The connection is gone without a word."""
+        """Closes the connection without DISCONNECT."""
         self.socket.close()
 
 
@@ -352,7 +352,7 @@ def write_late(node: Node, partner: Node | None = None) -> None:
     guest = Session(node, "guest", clean=True, expiry=0, will=WILL_OF_GUEST)
     Session(node, "waiting", will=WILL_WAITING, will_delay=LONG).leave(WITH_WILL)
     Session(node, "overdue", will=WILL_OVERDUE, will_delay=OVERDUE_DELAY).leave(WITH_WILL)
-    # What is acknowledged now is stored behind all that came before.
+    # This acknowledgement shows that all earlier changes are stored too.
     other.publish(Message("last", b"", 1, True))
     if partner:
         wait_for_replica_writes(node, partner)
@@ -365,7 +365,7 @@ def write_late(node: Node, partner: Node | None = None) -> None:
 
 
 def write_single(folder: Path, target: Path) -> None:
-    # With one event loop all is stored in the order in which it comes.
+    # With one event loop, changes are stored in the order in which they arrive.
     node = Node(folder, NAME, flags=[*flags(folder), "--shards", "1"]).start()
     try:
         write_early(node)
@@ -404,7 +404,7 @@ def checkpoint(folder: Path) -> None:
 
 
 def save(data: Path, target: Path) -> None:
-    # The index of the log is made anew by whoever opens the database first.
+    # SQLite rebuilds the index of the write-ahead log when it opens the database.
     shutil.copytree(data, target, ignore=shutil.ignore_patterns("*-shm", "*.reserve"))
     print(f"{target}: {sum(path.stat().st_size for path in target.rglob('*'))} bytes")
 
@@ -417,7 +417,7 @@ FIFTY_YEARS = 50 * 365 * 24 * 3600
 
 
 def lasting(message):
-    """The message without its expiry, of which at most fifty years have passed."""
+    """The message without its expiry interval, after checking that at most fifty years of it have passed."""
     left = dict(message.properties).get(EXPIRY, LONG)
     assert LONG - FIFTY_YEARS < left <= LONG
     return replace(message, properties=tuple(one for one in message.properties if one[0] != EXPIRY))

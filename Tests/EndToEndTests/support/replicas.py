@@ -9,7 +9,7 @@ TOPIC = b"\x00\x04kept"
 
 
 def in_step(node):
-    """The names of the backups that have everything."""
+    """The names of the replica nodes that are in sync."""
     return [backup["name"] for backup in status(node).get("replicas", {}).get("backups", []) if backup["in_step"]]
 
 
@@ -35,7 +35,7 @@ def publish(publisher, number):
 
 
 def keep_session(node):
-    """A client that is away, and whose session gets what `publish` sends."""
+    """Leaves an offline session that queues the messages which `publish` sends."""
     with Client(node, "away", clean=False, expiry=3600) as subscriber:
         subscriber.subscribe("kept", 1)
 

@@ -9,7 +9,7 @@ import pytest
 from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, require
 from support.network import namespaces_possible
 
-# In a mount namespace what is written to these folders goes elsewhere. It lasts until standard input ends.
+# A mount namespace redirects writes to these folders. It lasts until standard input closes.
 SETUP = """
 mount -t tmpfs tmpfs "$1"
 for folder in etc usr/local var/lib var/log; do
@@ -20,7 +20,7 @@ echo ready
 read -r _
 """
 
-# There is no systemd to talk to. Before the first start it makes the unit's folder.
+# A fake systemctl, because systemd is not running. Like systemd, it creates the state directory at the first start.
 SYSTEMCTL = """#!/bin/sh
 echo "$*" >>"$0.log"
 [ "$*" != "enable --now dunlin" ] || install -d -o dunlin -g dunlin -m 700 /var/lib/dunlin
@@ -28,8 +28,9 @@ echo "$*" >>"$0.log"
 
 
 class Machine:
-    """This machine, of which a test may change what it likes. `network` is what its commands run in: by default
-    each in one of its own."""
+    """A private view of this machine that a test may change freely. `network` is the command prefix that selects the
+    network namespace. By default, each command gets a new one.
+    """
 
     patience = PATIENCE
 
@@ -56,7 +57,7 @@ class Machine:
     def attempt(self, script, typed=""):
         """Runs commands in the repository's root, as root."""
         path = f"{self._systemctl.parent}:/usr/local/bin:$PATH"
-        # A check looks at the standard ports, which are all free in a network of its own.
+        # `node config --check` tries the standard ports, which are all free in a new network namespace.
         words = [*self.prefix, *self._network, "sh", "-eu", "-c", f'cd "{self._root}"\nPATH="{path}"\n{script}']
         return subprocess.run(
             words, input=typed, capture_output=True, text=True, timeout=self.patience, env=ENVIRONMENT
@@ -71,7 +72,7 @@ class Machine:
         return (self._systemctl.parent / "systemctl.log").read_text().splitlines()
 
     def variables(self):
-        """What systemd would start the node with."""
+        """The environment with which systemd would start the node."""
         unit = self.run("cat /etc/systemd/system/dunlin.service")
         settings = self.run("cat /etc/dunlin/dunlin.env")
         pairs = re.findall(r"^Environment=(\w+)=(.*)$", unit, re.MULTILINE)
@@ -94,7 +95,7 @@ def machine(tmp_path):
 
 
 def documented_steps():
-    """To install, to set up, and to check and restart."""
+    """The manual's command blocks for installing, for setting up, and for checking and restarting."""
     section = (
         (ROOT / "docs/operations/installation.md")
         .read_text()

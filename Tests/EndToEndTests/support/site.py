@@ -83,7 +83,7 @@ class SiteHost(Machine):
         return f" {address}/" in self.run("ip -4 address show dev eth0")
 
     def destroy(self):
-        """Loses the power and the disk."""
+        """Cuts the host's power, as if its disk were lost too."""
         if self._keeper.poll() is not None:
             return
         self.host.ip("link", "set", "eth0", "down")

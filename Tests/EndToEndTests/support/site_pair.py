@@ -109,7 +109,7 @@ class SitePair:
         until(lambda: self.gateways[0].attempt("node check --strict").returncode == 0, "the pair has no alert")
 
     def alerts(self) -> set[tuple[str, str]]:
-        """The kind and node of each."""
+        """The kind and node of each active alert."""
         report = json.loads(self.gateways[0].attempt("node check --json").stdout)
         return {(alert["kind"], alert["node"]) for alert in report["alerts"]}
 

@@ -9,7 +9,7 @@ DAY = 86_400
 
 
 class WallClock:
-    """What a node that is started with `environment` takes for the time of day."""
+    """The time of day as seen by a node that is started with `environment`."""
 
     def __init__(self, directory: pathlib.Path, name: str, ahead: int = 0) -> None:
         self._path = directory / f"{name}.clock"
@@ -17,6 +17,6 @@ class WallClock:
         self.environment = {"LD_PRELOAD": str(library("wallclock")), "WALL_CLOCK_OFFSET": str(self._path)}
 
     def set(self, ahead: int) -> None:
-        """Moves it to so many seconds ahead of the true time."""
+        """Sets the clock to `ahead` seconds after the true time."""
         with open(self._path, "r+b", buffering=0) as file:
             file.write(struct.pack("=q", ahead))

@@ -20,7 +20,7 @@ def compare(*arguments):
 
 
 @pytest.mark.alone
-def test_another_build_runs_in_turn_with_ours_and_is_not_beaten_by_itself(mqload_binary):
+def test_a_peer_build_alternates_with_ours_and_an_identical_build_passes(mqload_binary):
     done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", "900")
     assert done.returncode == 0, done.stderr
     runs = [line.rsplit(" ", 1)[1] for line in done.stderr.splitlines() if line.startswith("pair ")]
@@ -31,7 +31,7 @@ def test_another_build_runs_in_turn_with_ours_and_is_not_beaten_by_itself(mqload
 
 
 @pytest.mark.alone
-def test_a_cell_that_is_dearer_is_told_by_the_exit_status(mqload_binary):
+def test_a_slower_scenario_sets_the_exit_status(mqload_binary):
     # The bound is so low that any broker is above it.
     done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", "-95")
     assert done.returncode == 3, done.stderr
@@ -39,7 +39,7 @@ def test_a_cell_that_is_dearer_is_told_by_the_exit_status(mqload_binary):
 
 
 @pytest.mark.alone
-def test_other_brokers_are_found_out_or_told_by_their_command(mqload_binary):
+def test_other_brokers_are_detected_or_given_by_their_command(mqload_binary):
     peers = [f"--peer=mosquitto={MOSQUITTO}", f"--peer=plain={shlex.quote(MOSQUITTO)} -p {{port}}"]
     done = compare("--cells", "fanin-q0-64", *peers, "--pairs", "6", "--bound", "900")
     assert done.returncode == 0, done.stderr
@@ -57,7 +57,7 @@ def test_other_brokers_are_found_out_or_told_by_their_command(mqload_binary):
         (["--peer", f"released={BINARY}", "--cells", "fan-in"], "no cell matches 'fan-in'"),
     ],
 )
-def test_a_wrong_use_says_what_is_right(arguments, words):
+def test_wrong_arguments_are_explained(arguments, words):
     done = compare(*arguments)
     assert done.returncode in (1, 2)
     assert words in done.stderr
@@ -97,7 +97,7 @@ def test_kept_data_is_used_again_only_for_the_same_messages(tmp_path):
     assert "has other data than 200 for 1" in gateway(*start, "200").stderr
 
 
-def test_the_footprint_is_size_and_memory():
+def test_the_footprint_reports_binary_size_and_memory():
     figures = {title: float(value) for title, value in table(gateway("footprint"))}
     assert figures["stripped program"] > 0
     assert figures["empty node, resident"] > figures["empty node, of that not from files"] > 0

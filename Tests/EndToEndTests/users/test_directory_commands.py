@@ -45,7 +45,7 @@ def refusal(node, *arguments):
     return done.stderr
 
 
-def test_a_user_from_creation_to_deletion(node):
+def test_a_user_can_be_created_changed_and_deleted(node):
     assert "no password" in refusal(node, "user", "add", "ann")
     assert add_user(node, "ann", flags=["--client-id", "desk"]) == []
     assert "ann" in refusal(node, "user", "add", "ann", "--no-password")

@@ -29,7 +29,7 @@ def logs_in(node, name, password):
         return client.packet()[1][1] == 0
 
 
-def test_one_user(node):
+def test_a_generated_password_lets_its_user_log_in(node):
     first = user(node, "add", "press-4", "--generate").stdout.strip()
     assert re.fullmatch("[0-9a-f]{32}", first) and logs_in(node, "press-4", first)
     again = user(node, "add", "press-4", "--generate")

@@ -31,7 +31,7 @@ def test_data_with_users_stays_closed_unless_anonymous_is_set(cluster, tmp_path)
         assert login_code(node) == code
 
 
-def test_enabling_users_node_by_node(cluster, tmp_path):
+def test_users_can_be_enabled_node_by_node(cluster, tmp_path):
     first = secured_node(cluster, tmp_path)
     implicit = secured_node(cluster, tmp_path, join=[first], users=False, ports=FREE)
     explicit = secured_node(cluster, tmp_path, join=[first], users=False, flags=["--anonymous", "private"])

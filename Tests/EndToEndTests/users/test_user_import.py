@@ -186,7 +186,7 @@ def test_an_import_names_the_members_that_it_has_not_reached(cluster, tmp_path):
 
 
 @pytest.mark.full
-def test_100000_users(cluster, tmp_path):
+def test_a_hundred_thousand_users_are_imported(cluster, tmp_path):
     node = secured_node(cluster, tmp_path)
     path = write(tmp_path, clients=[client(f"u{n}", "r") for n in range(100_000)], roles=[role("r", "a")])
     done = subprocess.run(

@@ -1,4 +1,4 @@
-"""The page that every node serves, as people use it: in a browser."""
+"""The web console that every node serves, in a browser."""
 
 import subprocess
 
@@ -18,12 +18,12 @@ pair, browser, page = support.page.pair, support.page.browser, support.page.page
 expect.set_options(timeout=PATIENCE * 1000)
 
 
-def test_all_files_are_in_the_program_and_small(pair):
+def test_all_console_files_are_embedded_in_the_binary_and_small(pair):
     names = [file.name for file in FILES.iterdir()]
     for name in names:
         assert ask(pair[0], f"/{name}" if name != "index.html" else "/") == (200, (FILES / name).read_text())
     assert sum(file.stat().st_size for file in FILES.iterdir()) <= 500_000
-    # By these, what a client has chosen could get into the page as markup.
+    # These APIs could insert client-supplied text into the page as markup.
     for name in names:
         text = (FILES / name).read_text()
         assert not any(way in text for way in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write"]), name
@@ -40,7 +40,7 @@ def check_until(page, text):
 
 
 @pytest.mark.full
-def test_why_a_message_does_not_arrive(pair, page):
+def test_the_find_view_explains_why_a_message_does_not_arrive(pair, page):
     sender, topic = unique("sensor"), f"{unique('plant')}/temperature"
     page.goto(address(pair[0]))
     expect(page.get_by_role("heading", name="Healthy: 2 nodes")).to_be_visible()
@@ -57,7 +57,7 @@ def test_why_a_message_does_not_arrive(pair, page):
             check_until(page, "No delivery problems found")
 
 
-def test_a_client_is_found_seen_at_work_and_thrown_out(pair, page):
+def test_a_client_can_be_found_traced_and_disconnected(pair, page):
     name = unique(f"press {MARKUP}")
     with Client(pair[1], client_id=name) as client:
         page.goto(address(pair[0], "clients"))
@@ -82,7 +82,7 @@ def test_a_client_is_found_seen_at_work_and_thrown_out(pair, page):
         expect(page.get_by_text("by the broker").first).to_be_visible()
 
 
-def test_a_message_goes_out_and_comes_back(pair, page):
+def test_a_message_published_in_the_console_is_received_there(pair, page):
     topic = f"{unique('lab')}/{MARKUP}"
     page.goto(address(pair[0], "publish"))
     page.get_by_label("Subscribe to").fill(f"{topic}/#")
@@ -93,7 +93,7 @@ def test_a_message_goes_out_and_comes_back(pair, page):
     page.get_by_label("Retain", exact=True).check()
     page.get_by_role("button", name="Send", exact=True).click()
     expect(page.get_by_role("cell", name="<b>hot</b>")).to_be_visible()
-    # It is listed with its value, and listened to.
+    # The topic is listed with its value, and the view is subscribed to it.
     page.goto(address(pair[1], "topics"))
     page.get_by_label("Filter topics").fill(topic)
     expect(page.get_by_role("treeitem", name="<b>hot</b>")).to_be_visible()
@@ -103,7 +103,7 @@ def test_a_message_goes_out_and_comes_back(pair, page):
     expect(page.get_by_text("No matching retained messages.")).to_be_visible()
 
 
-def test_whether_a_node_may_be_restarted(pair, page):
+def test_the_node_view_says_whether_a_node_can_be_restarted(pair, page):
     with Client(pair[1], client_id=unique("c")):
         page.goto(address(pair[0], f"node?name={pair[1].name}"))
         expect(page.get_by_text(f"Yes: {pair[0].name} can take over its 1 client.")).to_be_visible()
@@ -135,7 +135,7 @@ def test_a_phone_shows_the_whole_menu(pair, page):
 
 @pytest.mark.full
 @WIDE
-def test_a_client_that_is_not_there_is_no_error(pair, page):
+def test_an_unknown_client_is_not_shown_as_an_error(pair, page):
     page.goto(address(pair[0], "client?id=nobody"))
     expect(page.get_by_text("This client has no connection or session on any node")).to_be_visible()
     page.get_by_label("Topic", exact=True).fill("plant/1")
@@ -145,7 +145,7 @@ def test_a_client_that_is_not_there_is_no_error(pair, page):
 
 @pytest.mark.full
 @WIDE
-def test_a_node_that_goes_between_two_questions_is_no_error(pair, page):
+def test_a_node_that_disappears_between_two_requests_is_not_shown_as_an_error(pair, page):
     nodes = found(pair[0], "nodes")
     nodes["items"][1]["node"]["name"] = "gone"
     page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))

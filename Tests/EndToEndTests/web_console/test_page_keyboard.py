@@ -1,4 +1,4 @@
-"""The six tasks of the page, by the keyboard alone and behind nginx below a path."""
+"""Six operator tasks in the web console, using only the keyboard, behind nginx under a path prefix."""
 
 import re
 import shutil
@@ -34,7 +34,7 @@ def proxy(nodes, tmp_path):
     location = re.search(r"```nginx\n(.*?)```", (ROOT / "docs/guides/web-console.md").read_text(), re.DOTALL)[1]
     location = location.replace("127.0.0.1:7948", nodes[0].ready["console"])
     paths = "".join(f"{kind}_temp_path {kind};" for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])
-    # Bound but not listening: nginx can have the port, and nobody else is given it meanwhile.
+    # The socket is bound but not listening, so nginx can use the port and no other program is assigned it.
     with socket.socket() as reserved:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind(("127.0.0.1", 0))
@@ -49,7 +49,7 @@ def proxy(nodes, tmp_path):
 
 
 class Keys:
-    """Somebody without a mouse."""
+    """A user without a mouse."""
 
     def __init__(self, page):
         self.page = page
@@ -59,7 +59,7 @@ class Keys:
         target = self.page.get_by_role(role, name=name).first
         expect(target).to_be_visible()
         for _ in range(100):
-            # In one step, as live views make their elements anew.
+            # Check in one step, because live views recreate their elements.
             if target.and_(self.page.locator(":focus-visible")).count():
                 return
             self.press(key)
@@ -79,7 +79,7 @@ class Keys:
 
 @pytest.fixture
 def keys(nodes, proxy, page):
-    """Logged in, at the overview."""
+    """A keyboard user who is logged in and at the overview."""
     link = subprocess.check_output([BINARY, "console", "--node", nodes[0].name], text=True, env=around(nodes[0]))
     page.goto(f"{proxy}#{link.strip().split('#')[1]}")
     keys = Keys(page)
@@ -89,7 +89,7 @@ def keys(nodes, proxy, page):
 
 @pytest.mark.full
 @NARROW
-def test_what_is_wrong_with_the_cluster(keys, nodes):
+def test_a_keyboard_user_finds_a_dead_node(keys, nodes):
     nodes[1].kill()
     keys.use("link", "Node n2 is dead", "ArrowDown")
     keys.see("Node n2")
@@ -99,7 +99,7 @@ def test_what_is_wrong_with_the_cluster(keys, nodes):
 
 @pytest.mark.full
 @WIDE
-def test_why_a_sensor_does_not_arrive(keys, nodes):
+def test_a_keyboard_user_finds_why_a_sensors_messages_do_not_arrive(keys, nodes):
     Client(nodes[1], "sensor", expiry=600).drop()
     with Client(nodes[0], MARKUP) as receiver:
         receiver.subscribe("plant/#")
@@ -116,7 +116,7 @@ def test_why_a_sensor_does_not_arrive(keys, nodes):
 
 @pytest.mark.full
 @WIDE
-def test_who_floods_is_kept_out(keys, nodes):
+def test_a_keyboard_user_bans_a_flooding_client(keys, nodes):
     with Client(nodes[0], "calm"), Client(nodes[1], "flood") as flood:
 
         def is_first():
@@ -133,14 +133,14 @@ def test_who_floods_is_kept_out(keys, nodes):
         assert flood.ended.wait(PATIENCE)
     with Client(nodes[0], "flood") as again:
         assert again.connack[0] >= 0x80
-    # The view has been drawn anew when this is there.
+    # This text shows that the view has been redrawn.
     keys.see("This client has no connection or session on any node")
     expect(keys.page.get_by_role("button", name="Disconnect")).to_be_focused()
 
 
 @pytest.mark.full
 @NARROW
-def test_why_a_device_drops_out(keys, nodes):
+def test_a_keyboard_user_finds_why_a_device_disconnects(keys, nodes):
     name = f"forklift {MARKUP}"
     Client(nodes[1], name).drop()
     keys.press("/")
@@ -161,7 +161,7 @@ def test_why_a_device_drops_out(keys, nodes):
 
 @WIDE
 @pytest.mark.full
-def test_a_node_is_drained(keys, nodes):
+def test_a_keyboard_user_drains_a_node(keys, nodes):
     keys.use("link", "n2")
     keys.see("Yes: this node has no clients.")
     keys.use("button", "Drain and stop")
@@ -172,7 +172,7 @@ def test_a_node_is_drained(keys, nodes):
 
 @pytest.mark.full
 @NARROW
-def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
+def test_a_keyboard_user_watches_a_devices_messages_and_publishes_to_it(keys, nodes):
     with Client(nodes[0], unique("oven")) as device:
         device.publish("oven/door", "open", qos=1, retain=True)
         keys.use("link", "Topics")
@@ -191,7 +191,7 @@ def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
 
 @pytest.mark.full
 @WIDE
-def test_the_skip_link_and_a_form_keep_ones_place(keys):
+def test_the_skip_link_and_forms_preserve_the_keyboard_position(keys):
     keys.page.keyboard.type("gc")
     keys.see("No clients yet")
     keys.use("link", "Skip to the content", "Shift+Tab")

@@ -1,4 +1,4 @@
-"""The views of the page that speak MQTT: Topics and Publish."""
+"""The web console's views that use MQTT: Topics and Publish."""
 
 import pytest
 from playwright.sync_api import expect
@@ -37,7 +37,7 @@ def test_a_message_is_sent_with_properties(pair, page):
 
 @pytest.mark.full
 @WIDE
-def test_what_cannot_be_sent_is_explained(pair, page):
+def test_an_invalid_message_is_explained(pair, page):
     page.goto(address(pair[0], "publish"))
     page.get_by_text("Properties", exact=True).click()
     page.locator("[name=format]").select_option("JSON")
@@ -53,7 +53,7 @@ def test_what_cannot_be_sent_is_explained(pair, page):
 
 @pytest.mark.full
 @NARROW
-def test_what_came_is_sent_again_unchanged(pair, page):
+def test_a_received_message_is_republished_unchanged(pair, page):
     topic, payload = unique("raw"), bytes(range(256))
     page.goto(address(pair[0], "publish"))
     subscribe(page, topic)
@@ -91,7 +91,7 @@ def test_a_will_is_published_only_if_asked_for(pair, page):
 
 @pytest.mark.full
 @WIDE
-def test_a_session_goes_on_without_clean_start(pair, page):
+def test_a_session_is_resumed_without_clean_start(pair, page):
     topic = unique("kept")
     page.goto(address(pair[0], "publish"))
     page.get_by_text("Session and will").click()

@@ -1,4 +1,4 @@
-"""The WebSocket by which the page speaks MQTT, without a browser."""
+"""The WebSocket over which the web console uses MQTT, tested without a browser."""
 
 import time
 
@@ -9,12 +9,12 @@ from support.measurements import record
 from support.webframes import BINARY, WebRaw, request, response_head
 from support.wire import PUBACK, SUBACK, Raw, publish, subscribe
 
-# For so many seconds messages collect.
+# The interval in seconds for which messages are batched.
 PACE = 0.05
 
 
 class PageSocket(WebRaw):
-    """It names the host by its address, as the console demands of who has no login."""
+    """Sends the address as the Host header, as the console requires of clients without a login."""
 
     def __init__(self, host):
         Raw.__init__(self, tuple(host.rsplit(":", 1)))
@@ -25,7 +25,7 @@ class PageSocket(WebRaw):
 
 @pytest.fixture
 def ends(cluster):
-    """A device, and a page that listens to it."""
+    """A device, and a console connection that subscribes to its messages."""
     node = cluster.node(ports=FREE)
     with Raw(node.mqtt) as device, PageSocket(node.ready["console"]) as page:
         device.connect("device")
@@ -36,7 +36,7 @@ def ends(cluster):
 
 
 def frames_for(count, device, page):
-    """In how many frames so many messages come, each published when the one before is acknowledged."""
+    """The number of frames in which `count` messages arrive, if each is published after the previous PUBACK."""
     expected, came, frames = b"", b"", 0
     for number in range(count):
         device.send(publish("count", b"%d" % number, qos=1))
@@ -51,7 +51,7 @@ def frames_for(count, device, page):
 
 
 def test_messages_come_in_order_and_in_few_frames(ends):
-    # Right after a request, here SUBSCRIBE, nothing collects.
+    # Nothing is batched right after a request, here SUBSCRIBE.
     calm = time.monotonic() + 2 * PACE
     while time.monotonic() < calm:
         frames_for(1, *ends)
@@ -61,12 +61,12 @@ def test_messages_come_in_order_and_in_few_frames(ends):
     assert frames <= (time.monotonic() - began) / PACE + 3
 
 
-def test_answers_do_not_collect(ends):
+def test_responses_are_not_batched(ends):
     _, page = ends
     times = []
     for _ in range(40):
         began = time.monotonic()
         page.expect_ping()
         times.append(time.monotonic() - began)
-    # A busy machine may hold up most of them.
+    # A busy machine may delay most pings, so the 25th percentile is recorded.
     record("console.ping_p25_seconds", sorted(times)[10])
