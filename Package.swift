@@ -18,8 +18,8 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("ImmutableWeakCaptures"),
 ]
 
-/// Those of tests. A release build has the tests as they are compiled for debugging: the optimizer would need longer for
-/// them than they run.
+/// The settings for tests. They are not optimized even in a release build, because optimizing them would take longer
+/// than running them.
 let testSettings: [SwiftSetting] =
     settings + [
         .unsafeFlags(
@@ -157,7 +157,7 @@ let package = Package(
             path: "Sources/Bridge",
             swiftSettings: settings
         ),
-        // Questions to a running node and their answers.
+        // Control requests to a running node, and their responses.
         .target(
             name: "DunlinControl",
             dependencies: [
@@ -166,7 +166,7 @@ let package = Package(
             path: "Sources/Control",
             swiftSettings: settings
         ),
-        // All of a node, for applications: what its command adds is in the next one.
+        // A complete node, for embedding in applications. The `node` target adds the command line.
         .target(
             name: "Dunlin",
             dependencies: [
@@ -179,7 +179,7 @@ let package = Package(
         .target(name: "CDunlinPage", exclude: ["page", "openapi.json"]),
         // Embeds the sample keepalived.conf.
         .target(name: "CDunlinGateway"),
-        // Answers by HTTP how a node is.
+        // The HTTP server for the web console, the API, health checks and metrics.
         .target(
             name: "DunlinConsole",
             dependencies: [
@@ -236,7 +236,7 @@ let package = Package(
             swiftSettings: settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
         ),
         .testTarget(name: "SupportTests", dependencies: ["Support", nioCore, nioSSL], swiftSettings: testSettings),
-        // What the tests of several modules use.
+        // Utilities shared by the tests of several modules.
         .target(
             name: "TestSupport",
             dependencies: ["Protocol", nioCore, nioPosix, nioSSL, x509, swiftASN1, crypto, logging],

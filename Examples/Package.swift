@@ -1,7 +1,7 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// In a package of your own this is the address of the repository, with the version that you want.
+// In your own package, use the repository's URL and a version instead.
 let dunlin: Package.Dependency =
     if let url = Context.environment["DUNLIN_URL"] {
         .package(url: url, from: "1.0.0")

@@ -1,7 +1,7 @@
 import GRDB
 import LocalBroker
 
-/// The users, with hashes of their passwords and what they may do.
+/// The users, with their password hashes and permissions.
 struct AccountDatabase: Sendable {
     struct Account: Sendable {
         var hash: PasswordHash
@@ -49,7 +49,7 @@ struct AccountDatabase: Sendable {
 
     /// Adds a user, or replaces one.
     func add(_ name: String, password: String, _ grant: TopicGrant) async throws {
-        // Made before the database is locked, as this takes its time.
+        // Hashing is slow, so it is done before the database is locked.
         let hash = try await PasswordHash.hash(password).description
         try await self.queue.write { database in
             try database.execute(sql: "INSERT OR REPLACE INTO account VALUES (?, ?)", arguments: [name, hash])

@@ -1,7 +1,7 @@
 import LocalBroker
 import Protocol
 
-/// Decides who may connect. The broker asks for many clients at the same time, and each waits only for itself.
+/// Authenticates clients. The broker calls it concurrently, so a slow login delays only its own client.
 struct Judge: Authenticator {
     let accounts: AccountDatabase
 
@@ -18,7 +18,7 @@ struct Judge: Authenticator {
         }
     }
 
-    /// Only MQTT 5 clients can be told more than a code.
+    /// Only MQTT 5 clients receive a reason string in addition to the code.
     func explanation(of reason: ReasonCode, for request: AuthenticationRequest) async -> RefusalExplanation? {
         guard reason == .badUserNameOrPassword else { return nil }
         return RefusalExplanation(text: "contact the control room to request an account")

@@ -13,7 +13,8 @@ struct Program {
         let accounts = try AccountDatabase(path: "accounts.db")
         let arguments = CommandLine.arguments
         if arguments.count == 4, arguments[1] == "add" {
-            // Publishes below its own name, and may listen to all. The broker puts the user's name in place of %u.
+            // The user may publish below its own name and subscribe to the whole plant. The broker replaces %u with the
+            // user name.
             let grant = TopicGrant(publish: ["plant/%u/#"], subscribe: ["plant/#"])
             try await accounts.add(arguments[2], password: arguments[3], grant)
             return

@@ -2,7 +2,8 @@ import Dunlin
 import Logging
 import ServiceLifecycle
 
-/// A member of a cluster beside other services of one application. Start it on several hosts, or beside the command `node`:
+/// A cluster node that runs alongside an application's other services. Start it on several hosts, or let it join hosts
+/// that run the `node` command:
 ///
 ///     swift run Member 10.0.0.2 10.0.0.3
 @main struct Member {
@@ -20,7 +21,7 @@ import ServiceLifecycle
     }
 }
 
-/// Says each second that this node is there, to the clients of all nodes.
+/// Publishes this node's member list every second, to the clients of all nodes.
 struct Heartbeat: Service {
     let node: ClusterNode
 

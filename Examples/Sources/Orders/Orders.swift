@@ -1,7 +1,7 @@
 import LocalBroker
 import Protocol
 
-/// A broker that judges orders, and tells who comes and goes.
+/// A broker that validates orders, and prints when clients connect and disconnect.
 ///
 ///     swift run Orders
 ///     mosquitto_sub -t 'orders/#' -F '%t %p %P'
@@ -20,7 +20,7 @@ import Protocol
             message[userProperty: "left"] = "\(left)"
             return .accept
         }
-        // Only the application may listen to everything.
+        // Only the application may subscribe to all topics.
         configuration.hooks.subscribe = { wanted, _ in wanted.filter == "#" ? .refuse(.notAuthorized) : .accept }
 
         try await Broker.withBroker(configuration) { broker in
@@ -29,7 +29,7 @@ import Protocol
     }
 }
 
-/// What is left of each article.
+/// The remaining stock of each article.
 actor Stock {
     private var counts: [String: Int]
 
@@ -37,7 +37,7 @@ actor Stock {
         self.counts = counts
     }
 
-    /// - Returns: what is left then; nil if there is not enough.
+    /// - Returns: the remaining stock; nil if there is not enough.
     func take(_ count: Int, of article: String) -> Int? {
         guard count > 0, let left = self.counts[article], left >= count else { return nil }
         self.counts[article] = left - count

@@ -1,7 +1,8 @@
 import DunlinClient
 import Protocol
 
-/// A machine that takes its orders from a broker, and says what is done. Orders that come while it is off wait for it.
+/// A machine that receives orders from a broker and reports their completion. The broker queues the orders that arrive
+/// while the machine is off.
 ///
 ///     swift run Press gateway-1 gateway-2
 ///     mosquitto_pub -h gateway-1 -q 1 -t orders/press-4 -m "100 bolts"

@@ -2,8 +2,8 @@ import DunlinClient
 import Foundation
 import Protocol
 
-/// Publishes the load of the machine. What the broker does not have yet waits on disk, in "sensor-7.queue": neither an outage nor a
-/// restart loses a value or sends one twice.
+/// Publishes the machine's load. Unacknowledged messages are queued on disk in "sensor-7.queue", so neither an outage
+/// nor a restart loses or duplicates a value.
 ///
 ///     swift run Sensor gateway-1 gateway-2
 ///     mosquitto_sub -h gateway-1 -t 'plant/#'
@@ -17,7 +17,7 @@ import Protocol
             while true {
                 let load = try String(contentsOfFile: "/proc/loadavg", encoding: .utf8).prefix { $0 != " " }
                 let value = "\(Date().timeIntervalSince1970) \(load)"
-                // It is on the disk when this returns.
+                // The message is on disk when this returns.
                 try await client.enqueue(Message("plant/sensor-7", value, qos: .exactlyOnce))
                 print(value)
                 try await Task.sleep(for: .milliseconds(20))
