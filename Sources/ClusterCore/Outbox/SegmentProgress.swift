@@ -5,7 +5,8 @@ import DunlinClusterTypes
 /// Its messages are sent *directly* to their member, and *redirected* to the sessions that may have left that member.
 package struct SegmentProgress: Hashable, Sendable {
     package enum Direct: Hashable, Sendable {
-        /// Only the outbox has the messages. They are *late* unless their member has been linked since they were published.
+        /// Only the outbox has the messages. They are *late* unless their member has been linked since they were
+        /// published.
         case queued(isLate: Bool)
         /// A link has them too, up to this position of its outlet.
         case sent(through: UInt64)
@@ -22,7 +23,7 @@ package struct SegmentProgress: Hashable, Sendable {
         case promotion(NodeID)
     }
 
-    /// The process that the messages are for. Its epoch selects sessions, as `Redirection.formerNode`.
+    /// The process that the messages are for. Its epoch selects the sessions, as `Redirection.formerNode` does.
     package private(set) var member: NodeID
     package private(set) var direct: Direct
     /// The messages for share groups must be given to other members.

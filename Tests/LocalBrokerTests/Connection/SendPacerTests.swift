@@ -100,7 +100,7 @@ struct SendPacerTests {
         #expect(link.queued == 0)
     }
 
-    @Test("the amount follows a link that has become slower")
+    @Test("the window shrinks when the link becomes slower")
     func slower() {
         var link = Link(roundTrip: 20)
         _ = link.run(seconds: 10, speed: 100)

@@ -1,7 +1,7 @@
 import DunlinClusterTypes
 import NIOCore
 
-/// Finishes claims without the answer of one silent peer that cannot have the session.
+/// Finishes claims without the response of one unresponsive peer that cannot have the session.
 extension TakeoverCore {
     /// Exempts a claim from bypasses, for a reason that the directory does not show.
     package mutating func requireAllAnswers(to number: UInt64) {
@@ -47,7 +47,7 @@ extension TakeoverCore {
         // A node makes no claim for an identifier that it has just assigned.
         if claim.isNew, self.directory.hasEvicted || SpecialClientID.mayBeAssigned(clientID) { return false }
         guard let owners = self.directory.owners(of: clientID) else { return true }
-        // Two refused connections are enough to displace the real owner from the directory.
+        // Two refused connections are enough to displace the session's node from the directory.
         if claim.isNew, !claim.message.discards, owners.previous != nil { return false }
         // The peer may have adopted the sessions of a node that is gone.
         return owners.last != peer && owners.previous != peer && claim.asked.contains(owners.last)
@@ -55,7 +55,8 @@ extension TakeoverCore {
 
     /// The epoch of a newer claim that bypassed the peer and crossed the peer's claim.
     ///
-    /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be closed.
+    /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be
+    /// closed.
     func bypassingEpoch(superseding claim: TakeoverMessage.Claim, from peer: String) -> UInt64? {
         guard !claim.isTransfer, let epoch = self.late.epoch(of: claim.clientID, bypassing: peer) else { return nil }
         return (epoch, self.name) > (claim.epoch, peer) ? epoch : nil
