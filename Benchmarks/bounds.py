@@ -35,9 +35,9 @@ BOUNDS = [
     Bound(
         "console.probe_seconds",
         5,
-        "http_api/test_console.py::test_odd_requests_are_answered_and_idle_connections_keep_nobody_out",
+        "http_api/test_console.py::test_unusual_requests_are_answered_and_idle_connections_block_nobody",
     ),
-    Bound("console.ping_p25_seconds", 0.025, "web_console/test_page_socket.py::test_answers_do_not_collect"),
+    Bound("console.ping_p25_seconds", 0.025, "web_console/test_page_socket.py::test_responses_are_not_batched"),
     Bound("deep_queue.extra_memory_mib", 64, "sessions/test_deep_queues.py::test_queues_move_completely"),
     Bound(
         "deep_queue.bystander_puback_seconds",
@@ -82,7 +82,7 @@ BOUNDS = [
     Bound(
         "replication.puback_during_stall_seconds",
         1,
-        "failover/test_failover_second.py::test_a_backup_whose_disk_stalls_does_not_hold_up_its_neighbour",
+        "failover/test_failover_second.py::test_a_replica_node_with_a_stalled_disk_does_not_block_its_primary",
     ),
     Bound("slow_consumers.latency_p99_ratio", 3, "queues/test_slow_consumers.py"),
     Bound("will.delay_lateness_seconds", 4, "protocol/test_black_box.py::test_a_will_waits_for_its_delay"),

@@ -1,4 +1,4 @@
-"""Adds what is new to the records of what is released: run `python Tests/Surface/release.py` once for each release."""
+"""Adds new items to the records of the released surface. Run `python Tests/Surface/release.py` once per release."""
 
 import sys
 

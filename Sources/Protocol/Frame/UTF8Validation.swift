@@ -1,4 +1,5 @@
-/// UTF-8 as MQTT wants it: well formed, no surrogates, no overlong forms [MQTT-1.5.4-1], no U+0000 [MQTT-1.5.4-2].
+/// Validates MQTT strings: well-formed UTF-8 without surrogates or overlong forms [MQTT-1.5.4-1], and without U+0000
+/// [MQTT-1.5.4-2].
 ///
 /// U+FEFF is an ordinary character and kept [MQTT-1.5.4-3]. Control characters and non-characters are allowed, as the
 /// specification leaves them to the receiver and clients do send them, but they are reported.
@@ -12,8 +13,8 @@ package enum UTF8Validation {
         }
     }
 
-    /// Offset from which on the text needs a closer look, as a byte that is not printable ASCII or is a refused
-    /// wildcard comes within the eight bytes that follow; the end of the range if there is none.
+    /// Skips printable ASCII other than refused wildcards. Returns the end of the range, or an offset within eight bytes
+    /// before the first other byte, from which the text needs full validation.
     @inline(__always)
     static func skipPlain(_ bytes: RawSpan, _ range: Range<Int>, refusesWildcards: Bool) -> Int {
         var offset = range.lowerBound
@@ -41,7 +42,8 @@ package enum UTF8Validation {
     /// "#" (0x23) and "+" (0x2B) differ in one bit.
     private static func isWildcard(_ byte: UInt8) -> Bool { byte | 0x08 == 0x2B }
 
-    /// Whether one of eight bytes is not printable ASCII or is a refused wildcard. A false alarm only costs the closer look.
+    /// Whether one of eight bytes is not printable ASCII or is a refused wildcard. A false positive only causes full
+    /// validation.
     private static func isSuspicious(_ word: UInt64, _ refusesWildcards: Bool) -> Bool {
         let ones: UInt64 = 0x0101_0101_0101_0101
         // x + 1 sets the high bit for 0x7F to 0xFE, and x - 0x20 for 0xFF and below 0x20.
@@ -51,7 +53,7 @@ package enum UTF8Validation {
         return marks & 0x8080_8080_8080_8080 != 0
     }
 
-    /// Any text, one character at a time.
+    /// Validates any text, one character at a time.
     ///
     /// - Returns: whether it has a control character or a noncharacter, and where its first wildcard is.
     @inline(never)

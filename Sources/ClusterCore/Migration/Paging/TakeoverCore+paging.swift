@@ -1,12 +1,6 @@
 import NIOCore
 
-/// Copying a deep queue in pages, between the fence and the subscriptions.
-///
-/// No markers exist yet, so new messages join the stored queue at the source. When the copy has caught up, the
-/// migration continues as usual, and the session state contains only the messages that no page has carried.
-///
-/// Only lack of progress times out. The destination detects it; until then, both ends renew once a second the deadlines
-/// of every node that waits for the session.
+/// The messages and timers of paged transfers, which `PagePuller` describes.
 extension TakeoverCore {
     private static let progressInterval: TimeAmount = .seconds(1)
 
@@ -136,7 +130,7 @@ extension TakeoverCore {
 extension TakeoverMessage.Claim {
     /// Whether the client has given up on the connection for which its queue is being paged, and wants that queue here.
     ///
-    /// Such a claim is refused at once, so that the client soon tries the source, which serves it without a transfer. If it
-    /// waited at each node, the queue would follow it from one to the next.
+    /// Such a claim is refused at once, so that the client soon tries the source, which serves it without a transfer.
+    /// If it waited at each node, the queue would follow it from one to the next.
     func isRetry(of paged: TakeoverMessage.Claim) -> Bool { !paged.isTransfer && !self.isTransfer && !self.discards }
 }
