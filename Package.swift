@@ -74,19 +74,28 @@ let package = Package(
         .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
     ],
     targets: [
-        .target(name: "Support", dependencies: [nioCore, nioSSL, crypto, cryptoExtras], swiftSettings: settings),
+        .target(
+            name: "Support",
+            dependencies: [nioCore, nioSSL, crypto, cryptoExtras],
+            path: "Sources/Support/Base",
+            swiftSettings: settings
+        ),
         .target(name: "Protocol", dependencies: [nioCore], swiftSettings: settings),
-        .systemLibrary(name: "CDunlinSQLite", providers: [.apt(["libsqlite3-dev"])]),
+        .systemLibrary(
+            name: "CDunlinSQLite",
+            path: "Sources/Storage/CDunlinSQLite",
+            providers: [.apt(["libsqlite3-dev"])]
+        ),
         .target(
             name: "DunlinFiles",
             dependencies: ["Support", logging],
-            path: "Sources/Files",
+            path: "Sources/Support/Files",
             swiftSettings: settings
         ),
         .target(
             name: "DunlinStorage",
             dependencies: ["DunlinFiles", "Support", "CDunlinSQLite"],
-            path: "Sources/Storage",
+            path: "Sources/Storage/Engine",
             swiftSettings: settings
         ),
         .target(
@@ -101,7 +110,7 @@ let package = Package(
         .target(
             name: "DunlinClusterTypes",
             dependencies: [nioCore],
-            path: "Sources/ClusterTypes",
+            path: "Sources/Cluster/Types",
             swiftSettings: settings
         ),
         .target(
@@ -127,11 +136,16 @@ let package = Package(
             dependencies: ["Support", nioCore, nioPosix, crypto, logging],
             swiftSettings: settings
         ),
-        .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]),
+        .systemLibrary(
+            name: "CZstd",
+            path: "Sources/Cluster/CZstd",
+            pkgConfig: "libzstd",
+            providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]
+        ),
         .target(
             name: "DunlinClusterCore",
             dependencies: ["DunlinClusterTypes", "DunlinStorage", "Protocol", nioCore, dequeModule],
-            path: "Sources/ClusterCore",
+            path: "Sources/Cluster/Core",
             swiftSettings: settings
         ),
         .target(
@@ -140,12 +154,13 @@ let package = Package(
                 "DunlinClusterCore", "LocalBroker", "Protocol", "Gossip", "Support", "CZstd", nioCore, nioPosix, nioSSL,
                 dequeModule, logging,
             ],
+            path: "Sources/Cluster/Runtime",
             swiftSettings: settings
         ),
         .target(
             name: "DunlinBridgeCore",
             dependencies: ["DunlinClient", "Protocol", "Support", nioCore, dequeModule],
-            path: "Sources/BridgeCore",
+            path: "Sources/Bridge/Core",
             swiftSettings: settings
         ),
         .target(
@@ -154,7 +169,7 @@ let package = Package(
                 "DunlinBridgeCore", "DunlinClient", "DunlinFiles", "LocalBroker", "Protocol", "Support", nioCore,
                 nioPosix, nioSSL, logging,
             ],
-            path: "Sources/Bridge",
+            path: "Sources/Bridge/Runtime",
             swiftSettings: settings
         ),
         // Control requests to a running node, and their responses.
@@ -163,7 +178,7 @@ let package = Package(
             dependencies: [
                 "Protocol", "LocalBroker", "Cluster", "Gossip", "Support", nioCore, nioPosix, nioSSL, logging,
             ],
-            path: "Sources/Control",
+            path: "Sources/Management/Control",
             swiftSettings: settings
         ),
         // A complete node, for embedding in applications. The `node` target adds the command line.
@@ -176,21 +191,26 @@ let package = Package(
             swiftSettings: settings
         ),
         // Embeds the web console's assets and the OpenAPI document.
-        .target(name: "CDunlinPage", exclude: ["page", "openapi.json"]),
+        .target(
+            name: "CDunlinConsoleAssets",
+            path: "Sources/Management/CDunlinConsoleAssets",
+            exclude: ["web", "openapi.json"]
+        ),
         // Embeds the sample keepalived.conf.
-        .target(name: "CDunlinGateway"),
+        .target(name: "CDunlinGateway", path: "Sources/node/CDunlinGateway"),
         // The HTTP server for the web console, the API, health checks and metrics.
         .target(
             name: "DunlinConsole",
             dependencies: [
-                "Dunlin", "DunlinControl", "CDunlinPage", "Protocol", "LocalBroker", "Cluster", "Gossip", "Support",
-                nioCore, nioPosix, nioHTTP1, nioSSL, crypto, logging, serviceLifecycle,
+                "Dunlin", "DunlinControl", "CDunlinConsoleAssets", "Protocol", "LocalBroker", "Cluster", "Gossip",
+                "Support", nioCore, nioPosix, nioHTTP1, nioSSL, crypto, logging, serviceLifecycle,
             ],
-            path: "Sources/Console",
+            path: "Sources/Management/Console",
             swiftSettings: settings
         ),
         .systemLibrary(
             name: "CDunlinYAML",
+            path: "Sources/node/CDunlinYAML",
             pkgConfig: "yaml-0.1",
             providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]
         ),
@@ -200,7 +220,7 @@ let package = Package(
                 "DunlinClient", "DunlinFiles", "Protocol", "Support", nioCore, nioPosix, argumentParser, logging,
                 unixSignals,
             ],
-            path: "Sources/ClientCommands",
+            path: "Sources/node/ClientCommands",
             swiftSettings: settings
         ),
         // Authentication services and JWT keys over HTTP. Only `node` links it, so applications need not build the client.
@@ -210,7 +230,7 @@ let package = Package(
                 "DunlinAuth", "DunlinClient", "DunlinFiles", "LocalBroker", "Support", nioCore, nioPosix, nioHTTP1,
                 nioSSL, httpClient, logging,
             ],
-            path: "Sources/HTTPAccess",
+            path: "Sources/node/HTTPAccess",
             swiftSettings: settings
         ),
         // Separate from `node`, so that it is compiled at the same time as DunlinConsole.
@@ -220,7 +240,7 @@ let package = Package(
                 "Dunlin", "DunlinClientCommands", "DunlinControl", "Gossip", "Protocol", "Support", nioCore,
                 argumentParser,
             ],
-            path: "Sources/AdminCommands",
+            path: "Sources/node/AdminCommands",
             swiftSettings: settings
         ),
         .executableTarget(
@@ -231,6 +251,7 @@ let package = Package(
                 "DunlinAdminCommands", "DunlinBridge", "DunlinHTTPAccess", "Protocol", "CDunlinGateway", x509,
                 swiftASN1, crypto, cryptoExtras,
             ],
+            path: "Sources/node/Main",
             // This module handles settings and no messages. It is compiled last and alone, and the optimizer would take
             // four times as long, much of it for copying the large option structures.
             swiftSettings: settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))]

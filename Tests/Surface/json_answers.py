@@ -108,6 +108,13 @@ class Answers:
 
 def json_answers(sources: Path) -> Surface:
     """The JSON fields of all commands, read from a `Sources` folder."""
-    folders = ("AdminCommands", "Auth/Directory", "Cluster/Outbox", "Control", "LocalBroker/Clients", "node")
+    folders = (
+        "node/AdminCommands",
+        "Auth/Directory",
+        "Cluster/Runtime/Outbox",
+        "Management/Control",
+        "LocalBroker/Operations/ClientAdmin",
+        "node/Main",
+    )
     files = [path for folder in folders for path in sorted((sources / folder).rglob("*.swift"))]
     return Answers([path.read_text() for path in files]).surface()

@@ -7,6 +7,19 @@ from surface import Surface
 from swift_source import TYPES, Declaration, closing, declarations, reexports, split
 
 MODULES: tuple[str, ...] = ("Protocol", "LocalBroker", "Dunlin", "DunlinClient", "DunlinConsole")
+# The modules that share a folder with others. Any other is in a folder of its name, without the prefix "Dunlin".
+FOLDERS: dict[str, str] = {
+    "Cluster": "Cluster/Runtime",
+    "DunlinBridge": "Bridge/Runtime",
+    "DunlinBridgeCore": "Bridge/Core",
+    "DunlinClusterCore": "Cluster/Core",
+    "DunlinClusterTypes": "Cluster/Types",
+    "DunlinConsole": "Management/Console",
+    "DunlinControl": "Management/Control",
+    "DunlinFiles": "Support/Files",
+    "DunlinStorage": "Storage/Engine",
+    "Support": "Support/Base",
+}
 
 # Conforming to each key implies conforming to its values, whether or not that is declared.
 IMPLIED = {
@@ -27,7 +40,7 @@ def library(sources: Path) -> Surface:
 
 def _exported_texts(sources: Path, module: str) -> list[str]:
     """The files of a module and of the modules that it re-exports, except those listed under their own names."""
-    folder: Path = sources / (module.removeprefix("Dunlin") or module)
+    folder: Path = sources / FOLDERS.get(module, module.removeprefix("Dunlin") or module)
     texts: list[str] = [path.read_text() for path in sorted(folder.rglob("*.swift"))]
     for other in sorted(reexports(texts).difference(MODULES)):
         texts += _exported_texts(sources, other)

@@ -3,7 +3,7 @@
 import pytest
 
 from surface import compare
-from swift_library import library
+from swift_library import FOLDERS, library
 
 TYPE = "public struct Store { public var size: Int }\n"
 CONFORMANCE = "extension Store: Sendable {}\n"
@@ -11,7 +11,8 @@ EXPORT = "@_exported public import DunlinStorage\n"
 
 
 def surface_of(sources, **folders):
-    for folder, text in folders.items():
+    for name, text in folders.items():
+        folder = FOLDERS.get(f"Dunlin{name}", name)
         (sources / folder).mkdir(parents=True)
         (sources / folder / "File.swift").write_text(text)
     return library(sources)

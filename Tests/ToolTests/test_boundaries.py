@@ -37,39 +37,39 @@ def uses(pattern: str, folder: str) -> list[str]:
     ]
 
 
-@pytest.mark.parametrize("folder", ["Cluster/Link", "ClusterCore/Link", "ClusterCore/Frames"])
+@pytest.mark.parametrize("folder", ["Cluster/Runtime/Link", "Cluster/Core/Link", "Cluster/Core/Frames"])
 def test_transport_names_no_failover_or_migration_type(folder: str) -> None:
     pattern = declared_in(*SOURCES.rglob("Failover"), *SOURCES.rglob("Migration"))
-    assert uses(pattern, "Cluster/Replication"), "the search misses known uses"
+    assert uses(pattern, "Cluster/Runtime/Replication"), "the search misses known uses"
     assert uses(pattern, folder) == []
 
 
 @pytest.mark.parametrize("layer", ["Replication", "Requests", "Check"])
 def test_transport_names_no_type_of_a_higher_layer(layer: str) -> None:
-    assert uses(declared_in(SOURCES / "Cluster" / layer), "Cluster/Link") == []
+    assert uses(declared_in(SOURCES / "Cluster/Runtime" / layer), "Cluster/Runtime/Link") == []
 
 
 def test_higher_layers_add_no_members_to_the_hub() -> None:
     """Through such members the transport could use a higher layer without naming its types."""
-    assert uses("extension LinkHub", "Cluster") == uses("extension LinkHub", "Cluster/Link")
+    assert uses("extension LinkHub", "Cluster") == uses("extension LinkHub", "Cluster/Runtime/Link")
 
 
 @pytest.mark.parametrize("shell", ["Cluster", "Bridge"])
 def test_core_performs_no_io(shell: str) -> None:
     pattern = r"\w*EventLoop\w*|\w*Channel\w*|Logger|NIOPosix"
-    assert uses(pattern, shell), "the search misses known uses"
-    assert uses(pattern, f"{shell}Core") == []
+    assert uses(pattern, f"{shell}/Runtime"), "the search misses known uses"
+    assert uses(pattern, f"{shell}/Core") == []
 
 
 def test_bridge_core_has_no_clock_or_random_generator() -> None:
     pattern = r"now(?=\(\))|ContinuousClock|SystemRandomNumberGenerator|Task"
-    assert uses(pattern, "Bridge"), "the search misses known uses"
-    assert uses(pattern, "BridgeCore") == []
+    assert uses(pattern, "Bridge/Runtime"), "the search misses known uses"
+    assert uses(pattern, "Bridge/Core") == []
 
 
 @pytest.mark.parametrize(
     ("folder", "modules"),
-    [("BridgeCore", "LocalBroker|Cluster|Gossip"), ("Bridge", "Cluster|DunlinControl|Gossip")],
+    [("Bridge/Core", "LocalBroker|Cluster|Gossip"), ("Bridge/Runtime", "Cluster|DunlinControl|Gossip")],
 )
 def test_bridges_import_no_higher_module(folder: str, modules: str) -> None:
     """Such an import compiles whenever the other module happens to have been built first."""
@@ -78,17 +78,25 @@ def test_bridges_import_no_higher_module(folder: str, modules: str) -> None:
     assert uses(pattern, folder) == []
 
 
-BROKER_LAYERS = ["Utilities", "Message", "Routing", "Retained", "Queue", "Access"]
+BROKER_LAYERS = [
+    "Messaging/Utilities",
+    "Messaging/Message",
+    "Messaging/Routing",
+    "Messaging/Retained",
+    "Messaging/Queue",
+    "Security/Access",
+]
 
 
 @pytest.mark.parametrize("layer", BROKER_LAYERS)
 def test_broker_layer_names_no_type_of_a_higher_one(layer: str) -> None:
     """Only the public configuration and its error, whose names are released, may be used from above."""
-    allowed = BROKER_LAYERS[: BROKER_LAYERS.index(layer) + 1]
-    higher = [folder for folder in (SOURCES / "LocalBroker").iterdir() if any(folder.glob("*.swift"))]
-    names = declared_in(*(folder for folder in higher if folder.name not in allowed))
+    broker = SOURCES / "LocalBroker"
+    allowed = {broker / lower for lower in BROKER_LAYERS[: BROKER_LAYERS.index(layer) + 1]}
+    higher = {path.parent for path in swift_files(broker) if allowed.isdisjoint(path.parents)} - {broker}
+    names = declared_in(*higher)
     pattern = rf"(?<![.\"])(?!BrokerConfiguration\b|BrokerError\b)(?:{names})"
-    assert uses(pattern, "LocalBroker/Delivery"), "the search misses known uses"
+    assert uses(pattern, "LocalBroker/Sessions/Delivery"), "the search misses known uses"
     assert uses(pattern, f"LocalBroker/{layer}") == []
 
 

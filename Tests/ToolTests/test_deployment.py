@@ -38,7 +38,7 @@ def test_pods_require_the_secret_that_the_manifest_tells_how_to_create():
 
 def test_the_image_has_the_tag_of_this_version():
     (container,) = OBJECTS["StatefulSet", "dunlin"]["spec"]["template"]["spec"]["containers"]
-    source = MANIFEST.parents[2] / "Sources/LocalBroker/Broker/Broker+Status.swift"
+    source = MANIFEST.parents[2] / "Sources/LocalBroker/Runtime/Broker/Broker+status.swift"
     assert container["image"] == "dunlin:" + re.search(r'let current\b.*"(.+)"', source.read_text())[1]
 
 

@@ -6,160 +6,160 @@
 #pragma clang diagnostic ignored "-Wc23-extensions"
 
 static const unsigned char index_html[] = {
-#embed "page/index.html"
+#embed "web/index.html"
 };
 static const unsigned char icon_svg[] = {
-#embed "page/icon.svg"
+#embed "web/icon.svg"
 };
 static const unsigned char chart_css[] = {
-#embed "page/chart.css"
+#embed "web/chart.css"
 };
 static const unsigned char frame_css[] = {
-#embed "page/frame.css"
+#embed "web/frame.css"
 };
 static const unsigned char log_css[] = {
-#embed "page/log.css"
+#embed "web/log.css"
 };
 static const unsigned char overview_css[] = {
-#embed "page/overview.css"
+#embed "web/overview.css"
 };
 static const unsigned char style_css[] = {
-#embed "page/style.css"
+#embed "web/style.css"
 };
 static const unsigned char table_css[] = {
-#embed "page/table.css"
+#embed "web/table.css"
 };
 static const unsigned char tables_css[] = {
-#embed "page/tables.css"
+#embed "web/tables.css"
 };
 static const unsigned char topic_css[] = {
-#embed "page/topic.css"
+#embed "web/topic.css"
 };
 static const unsigned char topics_css[] = {
-#embed "page/topics.css"
+#embed "web/topics.css"
 };
 static const unsigned char ui_css[] = {
-#embed "page/ui.css"
+#embed "web/ui.css"
 };
 static const unsigned char access_js[] = {
-#embed "page/access.js"
+#embed "web/access.js"
 };
 static const unsigned char alerts_js[] = {
-#embed "page/alerts.js"
+#embed "web/alerts.js"
 };
 static const unsigned char api_js[] = {
-#embed "page/api.js"
+#embed "web/api.js"
 };
 static const unsigned char app_js[] = {
-#embed "page/app.js"
+#embed "web/app.js"
 };
 static const unsigned char bridges_js[] = {
-#embed "page/bridges.js"
+#embed "web/bridges.js"
 };
 static const unsigned char chart_js[] = {
-#embed "page/chart.js"
+#embed "web/chart.js"
 };
 static const unsigned char client_js[] = {
-#embed "page/client.js"
+#embed "web/client.js"
 };
 static const unsigned char clients_js[] = {
-#embed "page/clients.js"
+#embed "web/clients.js"
 };
 static const unsigned char cluster_js[] = {
-#embed "page/cluster.js"
+#embed "web/cluster.js"
 };
 static const unsigned char dom_js[] = {
-#embed "page/dom.js"
+#embed "web/dom.js"
 };
 static const unsigned char editor_js[] = {
-#embed "page/editor.js"
+#embed "web/editor.js"
 };
 static const unsigned char feed_js[] = {
-#embed "page/feed.js"
+#embed "web/feed.js"
 };
 static const unsigned char find_js[] = {
-#embed "page/find.js"
+#embed "web/find.js"
 };
 static const unsigned char format_js[] = {
-#embed "page/format.js"
+#embed "web/format.js"
 };
 static const unsigned char freshness_js[] = {
-#embed "page/freshness.js"
+#embed "web/freshness.js"
 };
 static const unsigned char history_js[] = {
-#embed "page/history.js"
+#embed "web/history.js"
 };
 static const unsigned char json_js[] = {
-#embed "page/json.js"
+#embed "web/json.js"
 };
 static const unsigned char listing_js[] = {
-#embed "page/listing.js"
+#embed "web/listing.js"
 };
 static const unsigned char log_js[] = {
-#embed "page/log.js"
+#embed "web/log.js"
 };
 static const unsigned char mqtt_js[] = {
-#embed "page/mqtt.js"
+#embed "web/mqtt.js"
 };
 static const unsigned char node_js[] = {
-#embed "page/node.js"
+#embed "web/node.js"
 };
 static const unsigned char overview_js[] = {
-#embed "page/overview.js"
+#embed "web/overview.js"
 };
 static const unsigned char payload_views_js[] = {
-#embed "page/payload-views.js"
+#embed "web/payload-views.js"
 };
 static const unsigned char payload_js[] = {
-#embed "page/payload.js"
+#embed "web/payload.js"
 };
 static const unsigned char protobuf_js[] = {
-#embed "page/protobuf.js"
+#embed "web/protobuf.js"
 };
 static const unsigned char protection_js[] = {
-#embed "page/protection.js"
+#embed "web/protection.js"
 };
 static const unsigned char publish_js[] = {
-#embed "page/publish.js"
+#embed "web/publish.js"
 };
 static const unsigned char queue_js[] = {
-#embed "page/queue.js"
+#embed "web/queue.js"
 };
 static const unsigned char retained_js[] = {
-#embed "page/retained.js"
+#embed "web/retained.js"
 };
 static const unsigned char sparkplug_js[] = {
-#embed "page/sparkplug.js"
+#embed "web/sparkplug.js"
 };
 static const unsigned char status_js[] = {
-#embed "page/status.js"
+#embed "web/status.js"
 };
 static const unsigned char subscriptions_js[] = {
-#embed "page/subscriptions.js"
+#embed "web/subscriptions.js"
 };
 static const unsigned char table_js[] = {
-#embed "page/table.js"
+#embed "web/table.js"
 };
 static const unsigned char topic_plots_js[] = {
-#embed "page/topic-plots.js"
+#embed "web/topic-plots.js"
 };
 static const unsigned char topic_js[] = {
-#embed "page/topic.js"
+#embed "web/topic.js"
 };
 static const unsigned char topics_js[] = {
-#embed "page/topics.js"
+#embed "web/topics.js"
 };
 static const unsigned char tree_js[] = {
-#embed "page/tree.js"
+#embed "web/tree.js"
 };
 static const unsigned char treeview_js[] = {
-#embed "page/treeview.js"
+#embed "web/treeview.js"
 };
 static const unsigned char ui_js[] = {
-#embed "page/ui.js"
+#embed "web/ui.js"
 };
 static const unsigned char words_js[] = {
-#embed "page/words.js"
+#embed "web/words.js"
 };
 
 #define TEXT "; charset=utf-8"

@@ -6,11 +6,11 @@
 #pragma clang diagnostic ignored "-Wc23-extensions"
 
 static const unsigned char sample[] = {
-#embed "../../deploy/gateway/keepalived.conf" suffix(, 0)
+#embed "../../../deploy/gateway/keepalived.conf" suffix(, 0)
 };
 
 static const unsigned char drop_in[] = {
-#embed "../../deploy/gateway/keepalived.service.conf" suffix(, 0)
+#embed "../../../deploy/gateway/keepalived.service.conf" suffix(, 0)
 };
 
 const char *dunlin_keepalived_drop_in(void) { return (const char *)drop_in; }

@@ -91,7 +91,7 @@ def test_every_command_is_documented():
 
 
 def test_the_reference_lists_the_reloadable_settings():
-    source = (ROOT / "Sources/node/Reload/SettingsChange.swift").read_text()
+    source = (ROOT / "Sources/node/Main/Reload/SettingsChange.swift").read_text()
     keys = set(re.findall(r'"([a-z0-9-]+)"', re.search(r"reloadableKeys: Set<String> = \[(.*?)\]", source, re.DOTALL)[1]))
     assert keys <= set(settings(run("config")))
     listed = documentation.names(documentation.section("reference/configuration.md", "Reloading"), "reloadable settings")
@@ -99,7 +99,7 @@ def test_the_reference_lists_the_reloadable_settings():
 
 
 def test_the_reference_lists_the_fields_of_a_retained_export():
-    source = (ROOT / "Sources/Control/Import/RetainedRecord.swift").read_text()
+    source = (ROOT / "Sources/Management/Control/Import/RetainedRecord.swift").read_text()
     cases = re.findall(r"case (.*)", re.search(r"enum CodingKeys.*?}", source, re.DOTALL)[0])
     fields = {name.strip('"') for case in cases for name in case.split(" = ")[-1].split(", ")}
     assert documentation.names(documentation.section("reference/admin-commands.md", "Retained"), "field") == fields

@@ -20,7 +20,8 @@ def source_files(*folders):
     return [path for folder in folders for path in (ROOT / folder).rglob("*.swift")]
 
 
-FOLDERS = ("Protocol", "Files", "Storage", "Auth", "LocalBroker", "ClusterCore", "Cluster", "ClientCommands", "node")
+FOLDERS = ("Protocol", "Support/Files", "Storage/Engine", "Auth", "LocalBroker", "Cluster/Core", "Cluster/Runtime",
+           "node/ClientCommands", "node/Main")
 SOURCES = source_files(*(f"Sources/{folder}" for folder in FOLDERS))
 TESTS = {}
 for path in [*source_files("Tests"), *(ROOT / "Tests/EndToEndTests").rglob("*.py")]:

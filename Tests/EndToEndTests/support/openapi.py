@@ -6,7 +6,7 @@ from typing import Any
 
 from jsonschema import Draft202012Validator
 
-SOURCE: Path = Path(__file__).resolve().parents[3] / "Sources/CDunlinPage/openapi.json"
+SOURCE: Path = Path(__file__).resolve().parents[3] / "Sources/Management/CDunlinConsoleAssets/openapi.json"
 DOCUMENT: dict[str, Any] = json.loads(SOURCE.read_text())
 
 

@@ -13,7 +13,7 @@ from support.dunlin import BINARY, PATIENCE, ROOT, require, until
 from support.tiers import full_only
 
 CHROMIUM = shutil.which("chromium")
-FILES = ROOT / "Sources/CDunlinPage/page"
+FILES = ROOT / "Sources/Management/CDunlinConsoleAssets/web"
 # Text that would run a script or change the page if it were interpreted as HTML.
 MARKUP = '<img src=x onerror="document.title=1">&amp;'
 

@@ -1,4 +1,4 @@
-import CDunlinPage
+import CDunlinConsoleAssets
 import LocalBroker
 import NIOHTTP1
 import Support
