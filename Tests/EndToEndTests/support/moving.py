@@ -23,7 +23,6 @@ import time
 
 from support.dunlin import PATIENCE, Node, scaled
 from support.durable import Actor, Flow, Refused
-from support.releases import Releases
 from support.wire import DISCONNECT, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, packet, publish, subscribe, u16
 
 # The packet identifier of subscriptions, which only ask for an answer. Publishers use low ones.
@@ -43,20 +42,6 @@ class Partition:
     sides: dict[Node, int | None]
     start: float
     end: float = float("inf")
-
-
-class SubscriberReleases(Releases):
-    """A subscriber leaves its connections with messages unread. If it has two sessions, their merge must release the packet
-    identifiers of those messages, because the broker cannot know that they were not read."""
-
-    def __init__(self, subscriber: "Subscriber") -> None:
-        super().__init__(subscriber.name)
-        self._subscriber = subscriber
-
-    def check(self, kind: int, body: bytes) -> None:
-        if kind == PUBREL and self._subscriber.is_in_doubt:
-            self.assume_received([int.from_bytes(body[:2], "big")])
-        super().check(kind, body)
 
 
 class Traveller(Actor):
@@ -353,7 +338,6 @@ class Subscriber(Traveller):
 
     def _receive(self, flow, is_done, patience=float("inf")):
         """Until this is so, or nothing has come for so long."""
-        flow.releases = SubscriberReleases(self)
         if self.is_in_doubt:
             # It may be the other one of two sessions, whose packet identifiers mean other messages.
             self._unreleased.clear()
