@@ -16,6 +16,12 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         package var order: ProcessOrder?
         /// Its previous directory, until that is retired.
         package var replaced: RetiredDirectory?
+
+        private enum CodingKeys: String, CodingKey {
+            case epoch, ownEpoch, directory, hasLeft
+            case successor = "successor"
+            case order, replaced
+        }
     }
 
     /// The limit for members, and for retired directories. The oldest are dropped first.

@@ -23,13 +23,13 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
         /// The compressed stream cannot be decoded, or exceeds its limits.
         case compression
         /// The peer has been unresponsive for too long.
-        case silence
+        case silence = "silence"
         /// This node has no link credentials, and the connection came from a public address.
-        case strangerAddress
+        case strangerAddress = "strangerAddress"
         /// Too many unauthenticated connections are open.
-        case tooManyStrangers
+        case tooManyStrangers = "tooManyStrangers"
         /// The peer has closed the link gracefully.
-        case goodbye
+        case goodbye = "goodbye"
     }
 
     package let code: Code

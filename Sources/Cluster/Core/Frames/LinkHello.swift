@@ -56,6 +56,11 @@ package struct LinkHello: Hashable, Sendable {
         /// The replica may lack the last acknowledged changes.
         package var isOld: Bool
 
+        private enum CodingKeys: String, CodingKey {
+            case epoch, batch
+            case isOld = "isOld"
+        }
+
         package init(epoch: UInt64, batch: UInt64, isOld: Bool = false) {
             self.epoch = epoch
             self.batch = batch

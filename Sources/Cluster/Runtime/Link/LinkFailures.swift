@@ -7,7 +7,7 @@ package struct LinkFailures: Hashable, Sendable {
         /// One end failed to authenticate as a member of the cluster.
         case handshake
         /// Connections that did not come from a member, or that the address rule or the connection limit refused.
-        case strangers
+        case strangers = "strangers"
         /// The two ends have no protocol version in common.
         case version
         /// One end did not know the other, or knew it with another boot epoch, or was about to stop.
@@ -15,7 +15,7 @@ package struct LinkFailures: Hashable, Sendable {
         /// The peer's link port could not be reached.
         case unreachable
         /// The peer was unresponsive for too long.
-        case silent
+        case silent = "silent"
         /// A peer violated the protocol.
         case `protocol`
     }

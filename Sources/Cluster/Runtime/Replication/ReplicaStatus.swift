@@ -38,6 +38,11 @@ package struct ReplicaStatus: Sendable, Equatable {
         /// How many sessions are left.
         package var sessions: Int
 
+        private enum CodingKeys: String, CodingKey {
+            case owner = "owner"
+            case sessions
+        }
+
         package init(owner: String, sessions: Int) {
             self.owner = owner
             self.sessions = sessions

@@ -13,6 +13,12 @@ struct DrainVerdict: Encodable, Equatable, Sendable {
     /// The other nodes that accept clients.
     var servers: [String]
 
+    private enum CodingKeys: String, CodingKey {
+        case node, possible, reasons, clients
+        case away = "away"
+        case servers
+    }
+
     /// - Parameters:
     ///   - others: the nodes that have answered.
     ///   - missing: the names of those that have not.

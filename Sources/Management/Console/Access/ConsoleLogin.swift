@@ -18,6 +18,12 @@ struct ConsoleLogin: Decodable {
         var user: String?
         var right: String
         var seconds: Int?
+
+        private enum CodingKeys: String, CodingKey {
+            case token, user
+            case right = "right"
+            case seconds
+        }
     }
 
     static func read(_ body: [UInt8]) throws(ConsoleProblem) -> ConsoleLogin {

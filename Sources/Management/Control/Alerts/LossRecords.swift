@@ -11,6 +11,11 @@ package struct LossRecords: Codable, Equatable, Sendable {
         /// The messages by `DiscardReason`, or by one of the reasons of links and bridges.
         var counts: [String: UInt64] = [:]
         var damage: StorageSection.Damage?
+
+        private enum CodingKeys: String, CodingKey {
+            case kind, subject, since, counts
+            case damage = "damage"
+        }
     }
 
     private static let rejected: String = "rejected"

@@ -9,6 +9,11 @@ package struct BridgeListQuestion: ControlQuestion {
         package var name: String
         /// `silent`, `unlinked` or `failed`.
         package var answer: String
+
+        private enum CodingKeys: String, CodingKey {
+            case name
+            case answer = "answer"
+        }
     }
 
     package struct Answer: Codable, Equatable, Sendable {

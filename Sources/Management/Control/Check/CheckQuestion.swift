@@ -16,7 +16,7 @@ package struct CheckQuestion: ControlQuestion {
 
     package struct Difference: Codable, Equatable, Sendable {
         package enum Kind: String, Codable, CaseIterable, Sendable {
-            case rejected, dead, silent, unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
+            case rejected, dead, silent = "silent", unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
                 backlog, bridge, files, directory, sessions
         }
 

@@ -10,6 +10,12 @@ package struct DisconnectQuestion: ControlQuestion {
     package var keepOut: Int?
     package var endsSession: Bool
 
+    private enum CodingKeys: String, CodingKey {
+        case id
+        case keepOut = "keepOut"
+        case endsSession
+    }
+
     package init(id: String, keepOut: Int? = nil, endsSession: Bool = false) {
         self.id = id
         self.keepOut = keepOut

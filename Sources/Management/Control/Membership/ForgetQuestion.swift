@@ -12,12 +12,17 @@ package struct ForgetQuestion: ControlQuestion {
 
     /// Why a node did not confirm the removal.
     package enum Reason: String, Codable, Sendable {
-        case silent, unlinked, old, failed
+        case silent = "silent", unlinked, old, failed
     }
 
     package struct UnconfirmedNode: Codable, Equatable, Sendable {
         package var name: String
         package var answer: Reason
+
+        private enum CodingKeys: String, CodingKey {
+            case name
+            case answer = "answer"
+        }
     }
 
     package struct Answer: Codable, Equatable, Sendable {

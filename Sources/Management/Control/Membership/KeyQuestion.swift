@@ -33,7 +33,7 @@ package struct KeyQuestion: ControlQuestion {
 
     package struct Entry: Codable, Equatable, Sendable {
         package enum Outcome: String, Codable, Sendable {
-            case done, refused, silent
+            case done, refused, silent = "silent"
         }
 
         package var name: String

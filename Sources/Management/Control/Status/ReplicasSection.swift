@@ -24,6 +24,12 @@ package struct ReplicasSection: StatusSection {
         package var batch: UInt64
         package var sessions: Int
         package var bytes: UInt64
+
+        private enum CodingKeys: String, CodingKey {
+            case owner = "owner"
+            case whole = "whole"
+            case batch, sessions, bytes
+        }
     }
 
     /// A promoted replica, which serves a failed node's sessions on this node.
@@ -31,6 +37,11 @@ package struct ReplicasSection: StatusSection {
         package var owner: String
         /// The number of sessions that it still has.
         package var sessions: Int
+
+        private enum CodingKeys: String, CodingKey {
+            case owner = "owner"
+            case sessions
+        }
     }
 
     /// The configured number of replica nodes.
@@ -51,7 +62,7 @@ package struct ReplicasSection: StatusSection {
     package var ledgerOverflows: UInt64?
 
     package enum CodingKeys: String, CodingKey {
-        case wanted, batch, backups, copies
+        case wanted, batch, backups = "backups", copies = "copies"
         case standIns = "stand_ins"
         case unsafeMessages = "unsafe"
         case aloneSeconds = "alone_seconds"

@@ -23,7 +23,7 @@ package struct StorageSection: StatusSection {
     }
 
     package enum CodingKeys: String, CodingKey {
-        case failing, writes, changes, failures, damage, error
+        case failing, writes, changes, failures, damage = "damage", error
         case writeSeconds = "write_seconds"
         case writtenBytes = "written_bytes"
         case writtenBytesPerDay = "written_bytes_per_day"

@@ -40,6 +40,13 @@ struct Invitation: Codable, Equatable {
     var authorityKey: String?
     var files: [File] = []
 
+    private enum CodingKeys: String, CodingKey {
+        case node, address, members, addresses, alive, directory, environment, yaml, keepalived
+        case authorityCertificate = "authorityCertificate"
+        case authorityKey = "authorityKey"
+        case files
+    }
+
     func encoded() throws -> String {
         let bytes = [UInt8](try JSONEncoder().encode(self))
         let lines: [String] = stride(from: 0, to: bytes.count, by: 57).map {
