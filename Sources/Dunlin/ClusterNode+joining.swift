@@ -23,12 +23,12 @@ extension ClusterNode {
             isFirstNode
             ? .milliseconds(1) : knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipProfile.callsAwaited
         let loadsSessions: Bool = self.configuration.asksForSessions(of: self.broker)
-        let isInStep: Bool = await self.untilEnd(cluster) {
+        let isInSync: Bool = await self.untilEnd(cluster) {
             await self.lifecycle().join(loadsSessions: loadsSessions, patience: patience)
         }
         guard !isUnknown, !self.isEnding else { return }
         await cancelWhenGracefulShutdown { await self.directoryService.awaitFirstExchange() }
-        guard !isInStep, !self.isEnding else { return }
+        guard !isInSync, !self.isEnding else { return }
         let isAlone = await !ring.members().contains { !$0.isLocal && $0.isReachable }
         guard knowsOthers || !isAlone else { return }
         let seconds = NodeLifecycle.syncTimeout.nanoseconds / 1_000_000_000

@@ -45,7 +45,7 @@ extension ClusterNodeStatus.Link {
     fileprivate init(_ peer: LinksSection.Peer) {
         self.name = peer.name
         self.isConnected = peer.state == .connected
-        self.isInStep = peer.inStep
+        self.isInStep = peer.inSync
         self.reason = peer.reason
         self.roundTripMilliseconds = peer.roundTripMilliseconds
         self.queuedMessages = peer.queuedMessages

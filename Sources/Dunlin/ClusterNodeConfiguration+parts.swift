@@ -28,7 +28,7 @@ extension ClusterNodeConfiguration {
 
     /// Whether another node may have adopted the stored sessions. If so, they are loaded only after the peers have been
     /// asked.
-    func asksForSessions(of broker: Broker) -> Bool { self.replicaCount > 0 && broker.hasHadCopies }
+    func asksForSessions(of broker: Broker) -> Bool { self.replicaCount > 0 && broker.hadReplicas }
 
     var replicaConfiguration: ReplicaConfiguration {
         var replicas = ReplicaConfiguration(
@@ -52,7 +52,7 @@ extension ClusterNodeConfiguration {
         broker.defaultName = defaultName
         broker.bridgePolicies = self.bridgePolicies
         if self.replicaCount > 0, case .none = broker.storage {
-            broker.storage = .custom(MemoryStorage.forCopies())
+            broker.storage = .custom(MemoryStorage.forReplication())
             broker.showsStorage = false
         }
         return broker

@@ -120,9 +120,9 @@ struct QueueLogTests {
 
     @Test("after a crash at any byte of the log, QoS 1 arrives and QoS 2 arrives once, both in order")
     func torn() throws {
-        var whole = try Line(Exchange.sent, receives: Exchange.received, killedAfter: 1_000_000)
-        let count = try whole.run()
-        #expect(whole.read == (0..<6).map { "o\($0)" })
+        var complete = try Line(Exchange.sent, receives: Exchange.received, killedAfter: 1_000_000)
+        let count = try complete.run()
+        #expect(complete.read == (0..<6).map { "o\($0)" })
         #expect(count > 300)
         for bytes in 0..<count {
             var line = try Line(Exchange.sent, receives: Exchange.received, killedAfter: bytes)
@@ -137,7 +137,7 @@ struct QueueLogTests {
     }
 
     @Test("a stored message keeps its fields, its properties and its expiry time")
-    func wholeMessage() throws {
+    func completeMessage() throws {
         var message = Message("a/b", "payload", qos: .exactlyOnce, retain: true)
         message.properties.contentType = "text"
         message.properties.messageExpiryInterval = 60

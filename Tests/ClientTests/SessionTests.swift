@@ -102,9 +102,9 @@ struct SessionTests {
 
     @Test("after a connection break at any byte, QoS 1 arrives and QoS 2 arrives once, both in order")
     func breaks() throws {
-        var whole = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: nil)
-        let count = try whole.run()
-        #expect(whole.read == (0..<6).map { "o\($0)" })
+        var complete = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: nil)
+        let count = try complete.run()
+        #expect(complete.read == (0..<6).map { "o\($0)" })
         for bytes in 0..<count {
             var line = Line(sends: Exchange.sent, receives: Exchange.received, breaksAfter: bytes)
             _ = try line.run()

@@ -239,9 +239,9 @@ struct ClusterServiceTests {
     func firstSyncEnds(isLate: Bool) async throws {
         let node = try await TestNode.start("a")
         if isLate { node.cluster.endFirstSync() }
-        async let isInStep = node.cluster.firstSync(within: .hours(1))
+        async let isInSync = node.cluster.firstSync(within: .hours(1))
         if !isLate { node.cluster.endFirstSync() }
-        #expect(await !isInStep)
+        #expect(await !isInSync)
         await node.stop()
     }
 

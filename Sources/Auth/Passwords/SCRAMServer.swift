@@ -76,16 +76,16 @@ package struct SCRAMServer: Sendable {
             }
         }
         let found = verifier(name)
-        let whole = Array(nonce) + Array(self.serverNonce.utf8)
+        let combined = Array(nonce) + Array(self.serverNonce.utf8)
         let first =
-            Array("r=".utf8) + whole + Array(",s=\(Base64.encode(found.salt)),i=\(found.iterations)".utf8)
+            Array("r=".utf8) + combined + Array(",s=\(Base64.encode(found.salt)),i=\(found.iterations)".utf8)
         let comma = [UInt8(ascii: ",")]
         self.state = .awaitingFinal(
             Challenge(
                 user: name,
                 verifier: found,
                 header: Array(parts[0]) + comma + Array(parts[1]) + comma,
-                nonce: whole,
+                nonce: combined,
                 transcript: Array(bare) + comma + first + comma
             )
         )

@@ -212,7 +212,7 @@ final class ClientConnection: ChannelInboundHandler {
         if version == .v5, frame.type == .connAck, frame.end - frame.bodyStart == 2 { version = .v311 }
         let packet = try PacketDecoder.decode(frame, in: span, version: version, from: .server)
         self.buffer.moveReaderIndex(forwardBy: frame.end)
-        if case .auth(let step) = packet, let login { return self.takeStep(step, login) }
+        if case .auth(let step) = packet, let login { return self.onAuth(step, login) }
         guard case .connAck(let answer) = packet else {
             throw ProtocolError(
                 reason: .protocolError,
@@ -268,7 +268,7 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     /// Responds to the server's AUTH challenge.
-    private func takeStep(_ step: Auth, _ login: any EnhancedLogin) {
+    private func onAuth(_ step: Auth, _ login: any EnhancedLogin) {
         let data = step.properties.authenticationData
         self.run({ try await login.answer(to: data) }, then: { self.answer(login.method, $0) })
     }

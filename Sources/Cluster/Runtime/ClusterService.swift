@@ -40,7 +40,7 @@ package final class ClusterService: Sendable {
         /// Set by `makeLinks`.
         var takeover: TakeoverShell?
         /// Nil without replicas.
-        var backups: BackupShell?
+        var replication: ReplicationShell?
         var succession: Succession?
         /// Set in a promoted replica that has handed over its sessions.
         var outboxTransfer: OutboxTransfer?
@@ -138,7 +138,7 @@ package final class ClusterService: Sendable {
                 ring.confirmDead(name: name, epoch: epoch)
             }
         }.get()
-        if configuration.replicas.count > 0 { try await Self.beginCopies(of: broker, bound, configuration) }
+        if configuration.replicas.count > 0 { try await Self.beginReplication(of: broker, bound, configuration) }
         do {
             let rejection: LinkRejection = LinkRejection()
             let address = try await loop.flatSubmit { () -> EventLoopFuture<SocketAddress> in
@@ -251,10 +251,10 @@ package final class ClusterService: Sendable {
         if !self.replicaTags.isEmpty { await self.endStandIns() }
         // Fails only if the loop is gone, and the links with it.
         try? await self.loop.flatSubmit {
-            self.state.value.beginEndingCopies()
+            self.state.value.beginEndingReplication()
             return self.state.value.hub.stop()
         }.get()
-        if !self.replicaTags.isEmpty { await self.endCopies() }
+        if !self.replicaTags.isEmpty { await self.endReplication() }
     }
 
     /// Learns from the known members whether this node's sessions were adopted while it was down. If no member is known
@@ -284,10 +284,10 @@ package final class ClusterService: Sendable {
     /// - Returns: false after a timeout.
     package func firstSync(within timeout: TimeAmount, orAloneFor patience: TimeAmount? = nil) async -> Bool {
         // Fails only if the loop is gone.
-        let isInStep = try? await self.loop.flatScheduleTask(in: .zero) {
-            self.state.value.hub.whenInStep(within: timeout, orAloneFor: patience)
+        let isInSync = try? await self.loop.flatScheduleTask(in: .zero) {
+            self.state.value.hub.whenInSync(within: timeout, orAloneFor: patience)
         }.futureResult.get()
-        guard isInStep == true else { return false }
+        guard isInSync == true else { return false }
         await self.broker.peerRoutesApplied()
         return true
     }
@@ -311,9 +311,9 @@ package final class ClusterService: Sendable {
     /// The cluster membership has changed. Call it on any thread, in the order of the events.
     package func onMembership(_ event: MembershipEvent) {
         self.loop.execute {
-            self.state.value.backups?.noteTags(event)
+            self.state.value.replication?.noteTags(event)
             self.state.value.onMembership(event)
-            self.state.value.backups?.updateMembers()
+            self.state.value.replication?.updateMembers()
         }
     }
 

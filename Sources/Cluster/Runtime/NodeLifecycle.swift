@@ -81,7 +81,7 @@ package struct NodeLifecycle: Sendable {
             within: Self.syncTimeout,
             orAloneFor: loadsSessions ? .zero : patience
         )
-        if !self.delegate.isEnding { await cluster.openLeftCopies(within: Self.syncTimeout) }
+        if !self.delegate.isEnding { await cluster.promoteStoredReplicas(within: Self.syncTimeout) }
         if !self.delegate.isEnding { await cluster.awaitFailoverRoutes(within: Self.failoverTimeout) }
         return isInSync
     }

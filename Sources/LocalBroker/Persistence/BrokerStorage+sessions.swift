@@ -109,7 +109,7 @@ extension BrokerStorage {
             )
         }
         let (last, lastOrphan) = try await self.readMessages(into: sessions)
-        let hasHadPeers: Bool = self.hasHadCopies || !outbox.settings.isEmpty
+        let hasHadPeers: Bool = self.hadReplicas || !outbox.settings.isEmpty
         try await self.forEach(.receipts) { value in
             guard case .receipt(let receipt) = value else { return }
             guard let loading: Loading = sessions[receipt.session] else { return self.submit(.delete(value.key)) }

@@ -71,7 +71,7 @@ struct BrokerStorage: Sendable {
     let keptOut: [StoredKeepOut]
     /// The number of the last replication batch that an earlier process has stored; 0 for none.
     let lastBatch: UInt64
-    let hasHadCopies: Bool
+    let hadReplicas: Bool
     /// Whether any users, roles or bans were stored at the start.
     let hasDirectory: Bool
     /// The boot epoch of the last process that loaded the sessions, and its last batch. The position is nil if no
@@ -238,7 +238,7 @@ struct BrokerStorage: Sendable {
             self.retiredFolders = []
         }
         self.lastBatch = lastBatch?.last(after: lastBootEpoch) ?? 0
-        self.hasHadCopies = lastBatch != nil
+        self.hadReplicas = lastBatch != nil
         let lastUse = use.flatMap { $0.latest == lastBootEpoch ? $0.last : nil } ?? lastBootEpoch
         self.lastBootEpoch = lastUse
         self.isIncomplete = isIncomplete

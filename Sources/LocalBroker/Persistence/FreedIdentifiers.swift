@@ -114,8 +114,8 @@ package struct FormerNodes: Sendable {
         self.other = FormerNode(node: node, batch: batch, messages: [])
     }
 
-    /// - Parameter copied: the packet identifiers of the messages that the replica has.
-    func former(of session: UInt64, copied: [UInt16]) -> FormerNode {
+    /// - Parameter replicated: the packet identifiers of the messages that the replica has.
+    func former(of session: UInt64, replicated: [UInt16]) -> FormerNode {
         var former = self.sessions[session] ?? self.other
         let known = Dictionary(former.messages.map { ($0.packetID, $0.batch) }) { max($0, $1) }
         let latest = former.messages.sorted { $0.batch > $1.batch }
@@ -123,14 +123,14 @@ package struct FormerNodes: Sendable {
         if latest.count > FreedIdentifiers.countOfSession {
             former.batch = max(former.batch, latest[FreedIdentifiers.countOfSession].batch)
         }
-        let copies = copied.map { packetID in
+        let replicatedMessages = replicated.map { packetID in
             let batch = max(known[packetID] ?? 0, self.sessions[session]?.batch ?? self.other.batch)
             let since: UInt64 = self.receipts[session]?[packetID]?.since ?? batch
-            return FormerNode.Message(packetID: packetID, batch: since, isCopied: true)
+            return FormerNode.Message(packetID: packetID, batch: since, isReplicated: true)
         }
-        let taken = Set(copied)
+        let taken = Set(replicated)
         former.messages =
-            copies
+            replicatedMessages
             + latest.prefix(FreedIdentifiers.countOfSession).filter {
                 $0.batch > former.batch && !taken.contains($0.packetID)
             }

@@ -14,7 +14,7 @@ public final class MemoryStorage: Storage {
 
     /// Creates an empty storage for a node that only needs one for replication. It omits retained messages, which the
     /// other nodes already have.
-    package static func forCopies() -> MemoryStorage { MemoryStorage(keepsRetained: false) }
+    package static func forReplication() -> MemoryStorage { MemoryStorage(keepsRetained: false) }
 
     private init(keepsRetained: Bool) {
         self.keepsRetained = keepsRetained

@@ -67,8 +67,8 @@ struct StorageReader {
     }
 
     /// Reads a page if a replica needs one.
-    func readPage(for copies: any StorageCopies) async throws {
-        guard let wanted = copies.wantedPage() else { return }
+    func readPage(for replication: any StorageReplication) async throws {
+        guard let wanted = replication.wantedPage() else { return }
         let values = try await self.storage.read(wanted.table, after: wanted.after, limit: wanted.limit)
         // This is checked before the next write. While clients publish, each write would add values after the last one.
         let isLast =
@@ -77,7 +77,7 @@ struct StorageReader {
             } else {
                 values.isEmpty
             }
-        await copies.onPage(values, isLast: isLast)
+        await replication.onPage(values, isLast: isLast)
     }
 
     /// Finds deliveries of sessions that have ended, and deletes them. Short queues share a write.

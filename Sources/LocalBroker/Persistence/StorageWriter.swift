@@ -15,7 +15,7 @@ import Synchronization
 /// 4. `PendingChanges` combines the changes by key, so that a deletion cancels an insertion that is not written yet.
 ///    The `WriteDelay`, if one is configured, keeps them there for longer.
 /// 5. The task writes them as one *batch*, in one transaction. `StorageSync` decides whether the write is durable.
-/// 6. `CopyFeed` passes the batch to the replicas, if there are any. The task can begin the next write before they have
+/// 6. `ReplicationFeed` passes the batch to the replicas, if there are any. The task can begin the next write before they have
 ///    confirmed it.
 /// 7. The batch's tickets are reported to their shards.
 ///
@@ -48,8 +48,8 @@ final class StorageWriter: Sendable {
         var tickets: [Ticket]
         var reads: [TailRead]
         /// Nil without replication.
-        var feed: CopyFeed?
-        var copied: StoredBatch?
+        var feed: ReplicationFeed?
+        var replicated: StoredBatch?
         var needsSync: Bool
     }
 
@@ -58,7 +58,7 @@ final class StorageWriter: Sendable {
         var schedule: WriteSchedule
         var submissions: SubmissionQueue
         /// Nil without replication.
-        var feed: CopyFeed?
+        var feed: ReplicationFeed?
         /// Changes may already have been written, so a feed that starts now lacks them.
         var hasBegun = false
         /// Nothing is written before `release`.
@@ -339,14 +339,14 @@ final class StorageWriter: Sendable {
                 mustWrite.anything || !pending.isEmpty || !tickets.isEmpty || !reads.isEmpty
             else { return nil }
             var changes = pending.take()
-            let copied = feed?.makeBatch(&changes, isAwaited: !tickets.isEmpty)
-            if let copied { self.cutBatch.store(copied.number, ordering: .relaxed) }
+            let replicated = feed?.makeBatch(&changes, isAwaited: !tickets.isEmpty)
+            if let replicated { self.cutBatch.store(replicated.number, ordering: .relaxed) }
             return Batch(
                 changes: changes,
                 tickets: tickets,
                 reads: reads,
                 feed: feed,
-                copied: copied,
+                replicated: replicated,
                 needsSync: needsSync
             )
         }
@@ -372,7 +372,7 @@ final class StorageWriter: Sendable {
             for ticket in batch.tickets where ticket.postponed == nil {
                 for observer in ticket.writeObservers { observer() }
             }
-            await feed.onWritten(batch.copied, batch.tickets, onDone)
+            await feed.onWritten(batch.replicated, batch.tickets, onDone)
         } else if !batch.tickets.isEmpty {
             onDone(batch.tickets, isStored)
         }
@@ -446,10 +446,10 @@ final class StorageWriter: Sendable {
 
     // MARK: Replication
 
-    private var feed: CopyFeed? { self.state.withLock { $0.feed } }
+    private var feed: ReplicationFeed? { self.state.withLock { $0.feed } }
 
     /// Whether writes are replicated to other nodes.
-    var hasCopies: Bool { self.feed != nil }
+    var hasReplicas: Bool { self.feed != nil }
 
     /// The number of the last batch; nil without replication.
     var lastBatch: UInt64? { self.feed?.lastBatch }
@@ -459,13 +459,13 @@ final class StorageWriter: Sendable {
     /// - Parameter last: the number of the last batch that an earlier process has written.
     /// - Returns: the number that precedes the first replicated batch.
     @discardableResult
-    func setCopies(_ copies: any StorageCopies, after last: UInt64, bootEpoch: UInt64) -> UInt64 {
+    func setReplication(_ replication: any StorageReplication, after last: UInt64, bootEpoch: UInt64) -> UInt64 {
         defer { self.wake() }
         return self.state.withLock { state in
             // Changes that are already written are in no batch. Skipping a number shows existing replicas that they
             // lack them.
             let last = state.hasBegun ? last + 1 : last
-            state.feed = CopyFeed(copies, after: last, bootEpoch: bootEpoch)
+            state.feed = ReplicationFeed(replication, after: last, bootEpoch: bootEpoch)
             self.cutBatch.store(max(1, last), ordering: .relaxed)
             return last
         }
@@ -476,7 +476,7 @@ final class StorageWriter: Sendable {
     private func wantsRead(_ reader: StorageReader) -> Bool {
         let hasWork: Bool =
             reader.hasWaitingReads || self.pending.withLock { !$0.tails.isEmpty }
-            || self.feed?.copies.wantedPage() != nil
+            || self.feed?.replication.wantedPage() != nil
         return hasWork && self.state.withLock { !$0.isClosing }
     }
 
@@ -490,7 +490,7 @@ final class StorageWriter: Sendable {
             try await reader.readWaiting(isStored: isStored)
             if isStored {
                 try await reader.deleteTails(in: self.pending)
-                if let copies = self.feed?.copies { try await reader.readPage(for: copies) }
+                if let replication = self.feed?.replication { try await reader.readPage(for: replication) }
             }
             reader.onSuccess()
         } catch {

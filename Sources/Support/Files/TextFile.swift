@@ -39,13 +39,13 @@ package enum TextFile {
     package static func readLine(descriptor: Int32, bytesMax: Int) throws(Failure) -> String {
         var line: [UInt8] = []
         var byte: UInt8 = 0
-        while !Self.isWhole(line) {
+        while !Self.isComplete(line) {
             let count = Self.read(descriptor, &byte, 1)
             if count < 0, errno == EINTR { continue }
             guard count >= 0 else { throw .last }
             guard count > 0 else { break }
             line.append(byte)
-            guard line.count <= bytesMax || Self.isWhole(line) else { throw .tooLarge(bytesMax: bytesMax) }
+            guard line.count <= bytesMax || Self.isComplete(line) else { throw .tooLarge(bytesMax: bytesMax) }
         }
         var text = FileText.decode(line)
         guard !FileText.isDamaged(text) else { throw .notText }
@@ -54,7 +54,7 @@ package enum TextFile {
     }
 
     /// Whether a line is complete. In UTF-16 a line end has two bytes.
-    private static func isWhole(_ line: [UInt8]) -> Bool {
+    private static func isComplete(_ line: [UInt8]) -> Bool {
         switch line.prefix(2) {
         case [0xFF, 0xFE]: line.count.isMultiple(of: 2) && line.suffix(2) == [0x0A, 0]
         case [0xFE, 0xFF]: line.count.isMultiple(of: 2) && line.suffix(2) == [0, 0x0A]

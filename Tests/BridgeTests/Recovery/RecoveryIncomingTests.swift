@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Incoming QoS 2 on a shared remote session")
 struct RecoveryIncomingTests {
-    private struct Copy {
+    private struct Replica {
         var receipts: Set<UInt16> = []
         var fingerprints = ReceiptFingerprints()
     }
@@ -14,15 +14,15 @@ struct RecoveryIncomingTests {
     private let seeds: Range<UInt64> = 0..<TestEnvironment.scaled(100, full: 1_000)
 
     /// A remote with seven identifiers and a window of three sends to a random copy on each connection.
-    private func delivered(seed: UInt64, copies count: Int, recovers: Bool = true, areEqual: Bool = false) -> [UInt64] {
+    private func delivered(seed: UInt64, replicas count: Int, recovers: Bool = true, areEqual: Bool = false) -> [UInt64] {
         var generator = SplitMix64(seed: seed)
-        var copies = Array(repeating: Copy(), count: count)
+        var replicas = Array(repeating: Replica(), count: count)
         var delivered: [UInt64] = []
         var received: Set<UInt64> = []
         var completed: UInt64 = 0
         while completed < Self.count {
             let side = Int.random(in: 0..<count, using: &generator)
-            copies[side].fingerprints.onConnected()
+            replicas[side].fingerprints.onConnected()
             var requests: [(message: UInt64, isRelease: Bool)] = []
             var answers = requests
             var next = completed
@@ -41,19 +41,19 @@ struct RecoveryIncomingTests {
                 let packetID = UInt16(request.message % 7 + 1)
                 answers.append(request)
                 if request.isRelease {
-                    copies[side].receipts.remove(packetID)
-                    guard copies[side].fingerprints.onRelease(packetID), recovers else { continue }
-                    for stale in copies[side].fingerprints.unresumed {
-                        copies[side].fingerprints.remove(stale)
-                        copies[side].receipts.remove(stale)
+                    replicas[side].receipts.remove(packetID)
+                    guard replicas[side].fingerprints.onRelease(packetID), recovers else { continue }
+                    for stale in replicas[side].fingerprints.unresumed {
+                        replicas[side].fingerprints.remove(stale)
+                        replicas[side].receipts.remove(stale)
                     }
                 } else {
-                    let match = copies[side].fingerprints.onPublish(
+                    let match = replicas[side].fingerprints.onPublish(
                         packetID,
                         fingerprint: areEqual ? 0 : request.message
                     )
-                    if recovers, match == .different { copies[side].receipts.remove(packetID) }
-                    if copies[side].receipts.insert(packetID).inserted { delivered.append(request.message) }
+                    if recovers, match == .different { replicas[side].receipts.remove(packetID) }
+                    if replicas[side].receipts.insert(packetID).inserted { delivered.append(request.message) }
                 }
             }
         }
@@ -61,16 +61,16 @@ struct RecoveryIncomingTests {
     }
 
     @Test("one copy neither loses nor duplicates, even if all payloads are equal", arguments: [false, true])
-    func oneCopy(areEqual: Bool) {
+    func oneReplica(areEqual: Bool) {
         for seed in self.seeds {
-            #expect(self.delivered(seed: seed, copies: 1, areEqual: areEqual) == Array(0..<Self.count), "seed \(seed)")
+            #expect(self.delivered(seed: seed, replicas: 1, areEqual: areEqual) == Array(0..<Self.count), "seed \(seed)")
         }
     }
 
     @Test("two copies lose messages only without fingerprints")
-    func twoCopies() {
+    func twoReplicas() {
         let all = Set(0..<Self.count)
-        for seed in self.seeds { #expect(Set(self.delivered(seed: seed, copies: 2)) == all, "seed \(seed)") }
-        #expect(self.seeds.contains { Set(self.delivered(seed: $0, copies: 2, recovers: false)) != all })
+        for seed in self.seeds { #expect(Set(self.delivered(seed: seed, replicas: 2)) == all, "seed \(seed)") }
+        #expect(self.seeds.contains { Set(self.delivered(seed: $0, replicas: 2, recovers: false)) != all })
     }
 }

@@ -20,7 +20,7 @@ struct RecoveryOutgoingModel {
         var isInherited = true
     }
 
-    struct Copy {
+    struct Replica {
         var queue: [Entry] = []
         var lastPacketID: UInt16 = 0
         var peers = PeerActivity()
@@ -28,8 +28,8 @@ struct RecoveryOutgoingModel {
         var recovery = SessionRecovery(sendsExactlyOnce: true, packetIDMax: RecoveryOutgoingModel.packetIDMax)
 
         /// The stored state in a new process.
-        func loaded(peers: PeerActivity) -> Copy {
-            Copy(queue: self.queue, lastPacketID: self.lastPacketID, peers: peers, isContested: self.isContested)
+        func loaded(peers: PeerActivity) -> Replica {
+            Replica(queue: self.queue, lastPacketID: self.lastPacketID, peers: peers, isContested: self.isContested)
         }
 
         var local: SessionRecovery.LocalState {
@@ -65,38 +65,38 @@ struct RecoveryOutgoingModel {
 
     mutating func random(below limit: Int) -> Int { Int.random(in: 0..<limit, using: &self.generator) }
 
-    mutating func publish(at copy: inout Copy) {
+    mutating func publish(at replica: inout Replica) {
         for _ in 0..<self.random(below: 6) {
-            Self.enqueue(self.published, at: &copy)
+            Self.enqueue(self.published, at: &replica)
             self.published += 1
         }
     }
 
-    static func enqueue(_ message: Int, at copy: inout Copy) {
-        copy.lastPacketID = copy.lastPacketID % Self.packetIDMax + 1
-        copy.queue.append(Entry(packetID: copy.lastPacketID, message: message, isInherited: !copy.peers.isTakeover))
+    static func enqueue(_ message: Int, at replica: inout Replica) {
+        replica.lastPacketID = replica.lastPacketID % Self.packetIDMax + 1
+        replica.queue.append(Entry(packetID: replica.lastPacketID, message: message, isInherited: !replica.peers.isTakeover))
     }
 
-    mutating func connectBriefly(_ copy: inout Copy) { self.connect(&copy, steps: self.random(below: 60)) }
+    mutating func connectBriefly(_ replica: inout Replica) { self.connect(&replica, steps: self.random(below: 60)) }
 
     /// Runs a connection until the queue is empty or `steps` packets have arrived. Returns whether it could publish.
     ///
     /// - Parameter change: a poll result that arrives during the connection.
     @discardableResult
-    mutating func connect(_ copy: inout Copy, steps: Int = .max, change: PeerActivity? = nil) -> Bool {
+    mutating func connect(_ replica: inout Replica, steps: Int = .max, change: PeerActivity? = nil) -> Bool {
         self.now = self.now + .seconds(1)
-        var sweep = copy.recovery.onConnected(
+        var sweep = replica.recovery.onConnected(
             isSessionPresent: true,
-            local: copy.local,
-            peers: copy.peers,
+            local: replica.local,
+            peers: replica.peers,
             now: self.now
         )
         if !self.recovers { sweep = nil }
         if self.refusesSweeps, sweep != nil {
-            copy.recovery.onDisconnected(sweep: sweep, lastHeard: self.now)
+            replica.recovery.onDisconnected(sweep: sweep, lastHeard: self.now)
             return false
         }
-        var fallback = self.recovers ? copy.recovery.fallback : QoSFallback()
+        var fallback = self.recovers ? replica.recovery.fallback : QoSFallback()
         var lowered: Set<UInt16> = []
         let changeStep = change == nil ? 0 : 1 + self.random(below: 60)
         // A request without a message is a PUBREL.
@@ -111,15 +111,15 @@ struct RecoveryOutgoingModel {
         while step < steps || sweep?.hasAnswer == false {
             step += 1
             if let change, step == changeStep {
-                copy.peers = change
-                fallback.isWanted = copy.recovery.doubt(peers: change) != nil
+                replica.peers = change
+                fallback.isWanted = replica.recovery.doubt(peers: change) != nil
             }
             if sweep?.isFinished != false {
-                copy.isContested = copy.recovery.isContested(peers: copy.peers, lastHeard: self.now)
+                replica.isContested = replica.recovery.isContested(peers: replica.peers, lastHeard: self.now)
             }
-            while sweep?.isFinished != false, sent < min(Self.window, copy.queue.count) {
-                let entry = copy.queue[sent]
-                if copy.queue.prefix(sent).contains(where: { $0.packetID == entry.packetID }) { break }
+            while sweep?.isFinished != false, sent < min(Self.window, replica.queue.count) {
+                let entry = replica.queue[sent]
+                if replica.queue.prefix(sent).contains(where: { $0.packetID == entry.packetID }) { break }
                 if !entry.isReceived {
                     guard let lowers = fallback.lowers(entry.packetID, isIdle: sent == 0) else { break }
                     fallback.onSent(entry.packetID)
@@ -142,16 +142,16 @@ struct RecoveryOutgoingModel {
             }
             let answer = answers.removeFirst()
             if answer.isComplete, sweep?.onComplete(answer.packetID) == true { continue }
-            guard let index = copy.queue.firstIndex(where: { $0.packetID == answer.packetID }) else { continue }
+            guard let index = replica.queue.firstIndex(where: { $0.packetID == answer.packetID }) else { continue }
             if answer.isComplete {
-                copy.queue.remove(at: index)
+                replica.queue.remove(at: index)
                 sent -= 1
             } else {
-                copy.queue[index].isReceived = true
+                replica.queue[index].isReceived = true
                 requests.append((answer.packetID, nil))
             }
         }
-        copy.recovery.onDisconnected(sweep: sweep, lastHeard: self.now)
+        replica.recovery.onDisconnected(sweep: sweep, lastHeard: self.now)
         return sweep?.isFinished != false
     }
 

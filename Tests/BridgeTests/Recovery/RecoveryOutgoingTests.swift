@@ -10,17 +10,17 @@ struct RecoveryOutgoingTests {
 
     private let seeds: Range<UInt64> = 0..<TestEnvironment.scaled(100, full: 1_000)
 
-    private func run(_ copy: inout Model.Copy, in model: inout Model) {
+    private func run(_ replica: inout Model.Replica, in model: inout Model) {
         for _ in 0..<3 {
-            model.publish(at: &copy)
-            model.connectBriefly(&copy)
+            model.publish(at: &replica)
+            model.connectBriefly(&replica)
         }
-        model.publish(at: &copy)
-        model.connect(&copy, steps: model.random(below: 12))
+        model.publish(at: &replica)
+        model.connect(&replica, steps: model.random(below: 12))
     }
 
-    private func promote(_ copy: Model.Copy, in model: inout Model, isUnreachable: Bool) -> Model.Copy {
-        var replica = copy.loaded(
+    private func promote(_ original: Model.Replica, in model: inout Model, isUnreachable: Bool) -> Model.Replica {
+        var replica = original.loaded(
             peers: PeerActivity(hasPeers: true, isTakeover: true, isPeerUnreachable: isUnreachable)
         )
         replica.lastPacketID = (replica.lastPacketID + UInt16(model.random(below: 6))) % Model.packetIDMax
@@ -32,12 +32,12 @@ struct RecoveryOutgoingTests {
     func restarts(remote: Model.Remote, hasPeers: Bool) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
-            var copy = Model.Copy()
+            var replica = Model.Replica()
             for _ in 0..<4 {
-                self.run(&copy, in: &model)
-                copy = copy.loaded(peers: PeerActivity(hasPeers: hasPeers))
+                self.run(&replica, in: &model)
+                replica = replica.loaded(peers: PeerActivity(hasPeers: hasPeers))
             }
-            model.connect(&copy)
+            model.connect(&replica)
             #expect(model.delivered == Array(0..<model.published), "seed \(seed)")
         }
     }
@@ -46,7 +46,7 @@ struct RecoveryOutgoingTests {
     func failover(remote: Model.Remote, isUnreachable: Bool) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
-            var original = Model.Copy()
+            var original = Model.Replica()
             self.run(&original, in: &model)
             var replica = self.promote(original, in: &model, isUnreachable: isUnreachable)
             if !isUnreachable { self.run(&replica, in: &model) }
@@ -63,10 +63,10 @@ struct RecoveryOutgoingTests {
     func switching(remote: Model.Remote, startsInDoubt: Bool) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
-            var copy = Model.Copy(peers: PeerActivity(isPeerUnreachable: startsInDoubt))
-            if !startsInDoubt { self.run(&copy, in: &model) }
-            for _ in 0..<8 { model.publish(at: &copy) }
-            model.connect(&copy, change: PeerActivity(isPeerUnreachable: !startsInDoubt))
+            var replica = Model.Replica(peers: PeerActivity(isPeerUnreachable: startsInDoubt))
+            if !startsInDoubt { self.run(&replica, in: &model) }
+            for _ in 0..<8 { model.publish(at: &replica) }
+            model.connect(&replica, change: PeerActivity(isPeerUnreachable: !startsInDoubt))
             #expect(model.delivered == Array(0..<model.published), "seed \(seed)")
         }
     }
@@ -75,14 +75,14 @@ struct RecoveryOutgoingTests {
     func unknownRival(remote: Model.Remote) {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
-            var original = Model.Copy()
+            var original = Model.Replica()
             self.run(&original, in: &model)
-            var copies = [
+            var replicas = [
                 original.loaded(peers: PeerActivity(hasPeers: true, isPeerUnreachable: true)),
                 self.promote(original, in: &model, isUnreachable: false),
             ]
-            for _ in 0..<8 { self.run(&copies[model.random(below: 2)], in: &model) }
-            for side in copies.indices { model.connect(&copies[side]) }
+            for _ in 0..<8 { self.run(&replicas[model.random(below: 2)], in: &model) }
+            for side in replicas.indices { model.connect(&replicas[side]) }
             #expect(model.lost == [], "seed \(seed)")
         }
     }
@@ -92,35 +92,35 @@ struct RecoveryOutgoingTests {
         for seed in self.seeds {
             var model = Model(remote, seed: seed)
             model.refusesSweeps = true
-            var original = Model.Copy()
+            var original = Model.Replica()
             self.run(&original, in: &model)
-            var copies = [original.loaded(peers: PeerActivity(hasPeers: true))]
-            copies.append(self.promote(original, in: &model, isUnreachable: false))
-            for _ in 0..<8 { self.run(&copies[model.random(below: 2)], in: &model) }
-            for side in copies.indices { for _ in 0..<4 { model.connect(&copies[side]) } }
+            var replicas = [original.loaded(peers: PeerActivity(hasPeers: true))]
+            replicas.append(self.promote(original, in: &model, isUnreachable: false))
+            for _ in 0..<8 { self.run(&replicas[model.random(below: 2)], in: &model) }
+            for side in replicas.indices { for _ in 0..<4 { model.connect(&replicas[side]) } }
             #expect(model.lost == [], "seed \(seed)")
         }
     }
 
     private func lostInPartition(_ remote: Model.Remote, seed: UInt64, recovers: Bool) -> Set<Int> {
         var model = Model(remote, seed: seed, recovers: recovers)
-        var original = Model.Copy()
+        var original = Model.Replica()
         self.run(&original, in: &model)
-        var copies = [original, self.promote(original, in: &model, isUnreachable: true)]
+        var replicas = [original, self.promote(original, in: &model, isUnreachable: true)]
         let isolated = PeerActivity(hasPeers: true, isPeerUnreachable: true)
-        copies[0].peers = isolated
+        replicas[0].peers = isolated
         // The original may use whole cycles of identifiers before the replica's first sweep.
-        for _ in 0..<model.random(below: 6) { self.run(&copies[0], in: &model) }
+        for _ in 0..<model.random(below: 6) { self.run(&replicas[0], in: &model) }
         for _ in 0..<model.random(below: 12) {
             let side = model.random(below: 2)
-            if model.random(below: 5) == 0 { copies[side] = copies[side].loaded(peers: isolated) }
-            model.publish(at: &copies[side])
-            model.connectBriefly(&copies[side])
+            if model.random(below: 5) == 0 { replicas[side] = replicas[side].loaded(peers: isolated) }
+            model.publish(at: &replicas[side])
+            model.connectBriefly(&replicas[side])
         }
-        var merged = copies.remove(at: model.random(below: 2))
+        var merged = replicas.remove(at: model.random(below: 2))
         merged.peers = PeerActivity(hasPeers: true, lastContested: model.now + .milliseconds(1))
         if model.random(below: 2) == 0 { merged = merged.loaded(peers: PeerActivity(hasPeers: true)) }
-        for entry in copies[0].queue where !entry.isReceived { Model.enqueue(entry.message, at: &merged) }
+        for entry in replicas[0].queue where !entry.isReceived { Model.enqueue(entry.message, at: &merged) }
         self.run(&merged, in: &model)
         model.connect(&merged)
         return model.lost

@@ -206,10 +206,10 @@ struct ClusterCheckTests {
     }
 
     @Test("a node that lacks an in-sync replica is reported until it has one")
-    func withoutBackup() {
+    func withoutReplicaNode() {
         var reports = Self.reports()
-        reports["b"]?.lacksBackup = true
-        #expect(Self.check(reports).findings == [.withoutBackup("b")])
+        reports["b"]?.lacksReplica = true
+        #expect(Self.check(reports).findings == [.withoutReplica("b")])
         #expect(Self.check(reports, Self.reports()).findings == [])
     }
 

@@ -17,7 +17,7 @@ struct LinkCheckTests {
         }
         for node in nodes {
             #expect(
-                try await node.wait { _, links in links.count == names.count - 1 && links.allSatisfy(\.isInStep) }
+                try await node.wait { _, links in links.count == names.count - 1 && links.allSatisfy(\.isInSync) }
             )
         }
         return nodes

@@ -109,7 +109,7 @@ struct EarlyAdoptionTests {
         ]
         var now: NIODeadline = self.at(.milliseconds(wait - 1))
         for expected in steps {
-            let decided = core.decide(copies: [self.primary], doubtful: doubtful, now: now)
+            let decided = core.decide(replicas: [self.primary], doubtful: doubtful, now: now)
             #expect(decided == expected)
             now = now + TimeAmount.milliseconds(1)
         }
@@ -118,7 +118,7 @@ struct EarlyAdoptionTests {
         } else {
             core.onGone(self.primary, isDead: true, now: now)
         }
-        let last = core.decide(copies: [], now: now)
+        let last = core.decide(replicas: [], now: now)
         let expected: SuccessionCore.Instruction = returns ? .close(self.primary) : .settle(self.primary)
         #expect(last == [expected])
     }
@@ -127,7 +127,7 @@ struct EarlyAdoptionTests {
     func presumedAbsence() {
         var core = SuccessionCore()
         for seconds in [0, 299, 300] as [Int64] {
-            let decided = core.decide(copies: [self.primary], now: self.at(.seconds(seconds)))
+            let decided = core.decide(replicas: [self.primary], now: self.at(.seconds(seconds)))
             let isEarly: Bool = seconds < 300
             #expect(decided.isEmpty == isEarly)
         }

@@ -34,7 +34,7 @@ struct InterruptedFailoverTests {
         // All steps share one turn of the loop, so no timer or link failure comes between them.
         let observed = Mutex<[State]>([])
         let hasRun = try await node.waitForHub { hub in
-            guard hub.isInStep else { return false }
+            guard hub.isInSync else { return false }
             let states = Self.states(of: hub, around: obstacle)
             observed.withLock { $0 = states }
             return true

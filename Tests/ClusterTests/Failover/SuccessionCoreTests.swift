@@ -18,10 +18,10 @@ struct SuccessionCoreTests {
     @Test("a replica is not promoted while its primary lives, and is promoted at once on proof of death")
     func provenDeath() {
         var core = self.core()
-        #expect(core.decide(copies: [self.owner], now: self.start).isEmpty)
+        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
         core.onGone(self.owner, isDead: true, now: self.start)
-        #expect(core.decide(copies: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
-        #expect(core.decide(copies: [], now: self.start + .hours(1)).isEmpty)
+        #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
+        #expect(core.decide(replicas: [], now: self.start + .hours(1)).isEmpty)
     }
 
     @Test("a possibly outdated replica is promoted for a client or after a wait, but not on proof of death")
@@ -30,8 +30,8 @@ struct SuccessionCoreTests {
             var core = self.core()
             core.onGone(self.owner, isDead: true, now: self.start)
             #expect(core.dead == [self.owner])
-            let decide = { (core: inout SuccessionCore, copies: [NodeID], now: NIODeadline) in
-                core.decide(copies: copies, doubtful: [self.owner], now: now)
+            let decide = { (core: inout SuccessionCore, replicas: [NodeID], now: NIODeadline) in
+                core.decide(replicas: replicas, doubtful: [self.owner], now: now)
             }
             #expect(decide(&core, [self.owner], self.start + .milliseconds(100)).isEmpty)
             if comes { core.onClient(of: self.owner, now: self.start + .milliseconds(100)) }
@@ -42,17 +42,17 @@ struct SuccessionCoreTests {
                 #expect(decide(&core, [], self.start + .minutes(30)) == [.settle(self.owner)])
             } else {
                 // The other nodes have confirmed that they have no newer replica.
-                #expect(core.decide(copies: [], now: self.start + .minutes(29)) == [.settle(self.owner)])
+                #expect(core.decide(replicas: [], now: self.start + .minutes(29)) == [.settle(self.owner)])
             }
         }
     }
 
     @Test("promotion waits until there is a complete replica")
-    func noCopy() {
+    func noReplica() {
         var core = self.core()
         core.onGone(self.owner, isDead: true, now: self.start)
-        #expect(core.decide(copies: [], now: self.start).isEmpty)
-        #expect(core.decide(copies: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
+        #expect(core.decide(replicas: [], now: self.start).isEmpty)
+        #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
     }
 
     @Test("an unresponsive primary's replica is promoted when its client connects, or after a wait for proof")
@@ -60,14 +60,14 @@ struct SuccessionCoreTests {
         for comes in [true, false] {
             var core = self.core()
             core.onGone(self.owner, isDead: false, now: self.start)
-            #expect(core.decide(copies: [self.owner], now: self.start + .milliseconds(100)).isEmpty)
+            #expect(core.decide(replicas: [self.owner], now: self.start + .milliseconds(100)).isEmpty)
             let now = self.start + (comes ? .milliseconds(100) : .seconds(2))
             if comes { core.onClient(of: self.owner, now: now) }
-            #expect(core.decide(copies: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
+            #expect(core.decide(replicas: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
             // After half an hour, no node keeps messages for the primary any more.
-            #expect(core.decide(copies: [], now: self.start + .minutes(29)) == [.adopt(self.owner)])
-            #expect(core.decide(copies: [], now: self.start + .minutes(30)) == [.settle(self.owner)])
-            #expect(core.decide(copies: [], now: self.start + .minutes(31)).isEmpty)
+            #expect(core.decide(replicas: [], now: self.start + .minutes(29)) == [.adopt(self.owner)])
+            #expect(core.decide(replicas: [], now: self.start + .minutes(30)) == [.settle(self.owner)])
+            #expect(core.decide(replicas: [], now: self.start + .minutes(31)).isEmpty)
         }
     }
 
@@ -75,10 +75,10 @@ struct SuccessionCoreTests {
     func earlyClient() {
         var core = self.core()
         core.onClient(of: self.owner, now: self.start)
-        #expect(core.decide(copies: [self.owner], now: self.start).isEmpty)
+        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
         core.onGone(self.owner, isDead: false, now: self.start + .seconds(5))
         let now = self.start + .seconds(5)
-        #expect(core.decide(copies: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
+        #expect(core.decide(replicas: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
     }
 
     @Test("a promoted replica is closed when its primary returns")
@@ -86,15 +86,15 @@ struct SuccessionCoreTests {
         var core = self.core()
         core.onGone(self.owner, isDead: false, now: self.start)
         core.onClient(of: self.owner, now: self.start)
-        #expect(core.decide(copies: [self.owner], now: self.start).count == 1)
+        #expect(core.decide(replicas: [self.owner], now: self.start).count == 1)
         core.onAlive(self.owner, goesOn: true)
-        #expect(core.decide(copies: [], now: self.start) == [.close(self.owner)])
-        #expect(core.decide(copies: [self.owner], now: self.start + .hours(1)).isEmpty)
+        #expect(core.decide(replicas: [], now: self.start) == [.close(self.owner)])
+        #expect(core.decide(replicas: [self.owner], now: self.start + .hours(1)).isEmpty)
         // A new replica is promoted only after the previous one has closed.
         core.onGone(self.owner, isDead: true, now: self.start)
-        #expect(core.decide(copies: [self.owner], now: self.start).isEmpty)
+        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
         core.onClosed(self.owner)
-        #expect(core.decide(copies: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
+        #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
     }
 
     @Test(
@@ -106,15 +106,15 @@ struct SuccessionCoreTests {
         core.onGone(self.owner, isDead: true, now: self.start)
         core.onAlive(NodeID(name: "a", epoch: 8), goesOn: goesOn)
         let expected: [SuccessionCore.Instruction] = goesOn ? [] : [.open(self.owner, isOwnerDead: true)]
-        #expect(core.decide(copies: [self.owner], now: self.start) == expected)
+        #expect(core.decide(replicas: [self.owner], now: self.start) == expected)
     }
 
     @Test("a replica that is found at startup waits five minutes for its primary")
     func found() {
         var core = SuccessionCore()
-        #expect(core.decide(copies: [self.owner], now: self.start).isEmpty)
+        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
         #expect(
-            core.decide(copies: [self.owner], now: self.start + .minutes(5)) == [.open(self.owner, isOwnerDead: false)]
+            core.decide(replicas: [self.owner], now: self.start + .minutes(5)) == [.open(self.owner, isOwnerDead: false)]
         )
     }
 }

@@ -6,11 +6,11 @@ import Testing
 @Suite("Which replica node promotes its replica")
 struct SuccessionOrderTests {
     private let owner = NodeID(name: "owner", epoch: 7)
-    private let backups = ["a", "b", "c"].map { NodeID(name: $0, epoch: 1) }
+    private let replicaNodes = ["a", "b", "c"].map { NodeID(name: $0, epoch: 1) }
 
     private func order(at own: String) -> SuccessionOrder {
         var order = SuccessionOrder(own: own)
-        order.onBackups(self.backups, of: self.owner)
+        order.onReplicaNodes(self.replicaNodes, of: self.owner)
         return order
     }
 
@@ -25,14 +25,14 @@ struct SuccessionOrderTests {
     func declined() {
         var order = self.order(at: "b")
         #expect(order.duties == [self.owner])
-        order.onNoCopy(of: self.owner, at: "a")
+        order.onNoReplica(of: self.owner, at: "a")
         #expect(order.isNext(for: self.owner) { _ in true })
     }
 
     @Test("the promotion order survives a restart of the primary")
     func restarted() {
         var order = self.order(at: "b")
-        order.onBackups([], of: NodeID(name: "owner", epoch: 8))
+        order.onReplicaNodes([], of: NodeID(name: "owner", epoch: 8))
         #expect(!order.isNext(for: self.owner) { _ in true })
     }
 }

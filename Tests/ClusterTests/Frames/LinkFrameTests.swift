@@ -142,17 +142,17 @@ enum GoldenFrames {
         (.relayAnswer(.noLink), "02 12 02"),
         (.clocks(LinkClocks(steady: 258, wall: 3)), "11 13 00 00 00 00 00 00 01 02 00 00 00 00 00 00 00 03"),
         (
-            .copy(BatchCopy(generation: 2, batch: 300, page: .init(number: 7, isLast: true))),
+            .replication(ReplicationMessage(generation: 2, batch: 300, page: .init(number: 7, isLast: true))),
             "06 14 02 ac 02 03 07"
         ),
         (
-            .copy(
-                BatchCopy(generation: 2, batch: 300, comparison: .init(table: .messages, isFirst: true, isLast: false))
+            .replication(
+                ReplicationMessage(generation: 2, batch: 300, comparison: .init(table: .messages, isFirst: true, isLast: false))
             ),
             "06 14 02 ac 02 08 13"
         ),
-        (.copied(.copied(CopyPosition(generation: 2, batch: 300, page: 7))), "05 15 02 ac 02 07"),
-        (.copied(.none(.diskShort)), "03 15 00 02"),
+        (.replicated(.replicated(ReplicaPosition(generation: 2, batch: 300, page: 7))), "05 15 02 ac 02 07"),
+        (.replicated(.none(.diskShort)), "03 15 00 02"),
     ]
 }
 
@@ -261,7 +261,7 @@ struct LinkFrameTests {
     func longerReport() throws {
         var report = GoldenFrames.report
         report.wallMilliseconds = 1_760_000_000_000
-        report.lacksBackup = true
+        report.lacksReplica = true
         report.missingReplicas = 2
         report.unsafeBacklog = 300
         var buffer = ByteBuffer()

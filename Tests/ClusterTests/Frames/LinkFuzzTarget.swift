@@ -19,13 +19,13 @@ struct LinkFuzzTarget: FuzzTarget {
         var random = RandomChanges(seed: 1)
         for _ in 0..<20 {
             let changes = (0..<3).map { _ in random.change() }
-            frames.append(.copy(BatchCopy(generation: 1, batch: 2, changes: CopiedChanges.encode(changes))))
+            frames.append(.replication(ReplicationMessage(generation: 1, batch: 2, changes: ReplicatedChanges.encode(changes))))
         }
         var records = ByteBuffer()
         TestRecord.append(qos: 2, groups: ["$share/g/t"], payload: [UInt8](repeating: 1, count: 90), to: &records)
         frames.append(.publish(RecordBatch(count: 1, sequenced: 1, records: records)))
         var report = GoldenFrames.report
-        report.lacksBackup = true
+        report.lacksReplica = true
         frames.append(.checkReport(report))
         let streams: [[UInt8]] = frames.map { Self.encode($0) }
         let withoutLengths: [[UInt8]] = streams.map { Array($0.drop(while: { $0 >= 0x80 }).dropFirst()) }
@@ -74,7 +74,7 @@ struct LinkFuzzTarget: FuzzTarget {
             // The encoder truncates long reasons.
             if report.peers.contains(where: { $0.reason.utf8.count > CheckReport.reasonBytesMax }) { return }
         case .control(let body): try Self.check(control: body)
-        case .copy(let batch): try Self.check(changes: batch.changes)
+        case .replication(let batch): try Self.check(changes: batch.changes)
         case .publish(let batch), .publishOnce(let batch), .retainedRecords(let batch, _): try Self.check(batch: batch)
         default: break
         }
@@ -87,10 +87,10 @@ struct LinkFuzzTarget: FuzzTarget {
     }
 
     private static func check(changes body: ByteBuffer) throws {
-        guard let changes = try? CopiedChanges.decode(body) else { return }
+        guard let changes = try? ReplicatedChanges.decode(body) else { return }
         // The encoder omits settings that are not replicated.
-        let replicated = changes.filter { CopiedChanges.encode([$0]).readableBytes > 0 }
-        let again = try CopiedChanges.decode(CopiedChanges.encode(changes))
+        let replicated = changes.filter { ReplicatedChanges.encode([$0]).readableBytes > 0 }
+        let again = try ReplicatedChanges.decode(ReplicatedChanges.encode(changes))
         try Self.require(again == replicated, "a round trip changes \(replicated)")
     }
 

@@ -40,7 +40,7 @@ struct BarrierTests {
             _ = self.receive(.marker(key, oldOwner: "a"), from: peer)
         }
         _ = self.receive(.state(claim: number, isLast: true, stragglers: stragglers, ByteBuffer()), from: "a")
-        _ = self.core.onWhole(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = self.core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
         return self.core.passBarriers()
     }
 

@@ -37,7 +37,7 @@ struct EarlyRestTests {
         if let newcomer { _ = core.onKnown(newcomer, epoch: 8, now: self.now) }
         let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        _ = core.onWhole(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
         return (core, key)
     }
 

@@ -102,7 +102,7 @@ struct LateOldOwnerTests {
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        #expect(core.onPeerGone("a", hasCopies: true, now: self.now) == [.abandon(number, oldOwner: "a")])
+        #expect(core.onPeerGone("a", hasReplicas: true, now: self.now) == [.abandon(number, oldOwner: "a")])
         _ = core.onStandIn("a~7", of: NodeID(name: "a", epoch: 7), now: self.now)
         #expect(
             core.onLinkUp("a~7", now: self.now).contains {
@@ -115,7 +115,7 @@ struct LateOldOwnerTests {
         "a client waits for the replica of a node that dies before responding only if it was last there",
         arguments: [true, false]
     )
-    func copy(wasThere: Bool) {
+    func replica(wasThere: Bool) {
         var core = TakeoverCore(name: "b", epoch: 0)
         for peer in ["a", "c"] {
             _ = core.onKnown(peer, epoch: 7, now: self.now)
@@ -125,7 +125,7 @@ struct LateOldOwnerTests {
         _ = core.onMessage(.owned([held]), from: wasThere ? "a" : "c", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
-        let isOver = core.onPeerGone("a", hasCopies: true, now: self.now).contains(.finish(number, oldOwners: [], nil))
+        let isOver = core.onPeerGone("a", hasReplicas: true, now: self.now).contains(.finish(number, oldOwners: [], nil))
         #expect(isOver == !wasThere)
         // Neither the node nor a promoted replica of it appears.
         let later = core.onTime(self.now + core.settings.standInTimeout)
@@ -139,7 +139,7 @@ struct LateOldOwnerTests {
         _ = core.onLinkUp("a", now: self.now)
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
-        _ = core.onPeerGone("a", hasCopies: true, now: self.now)
+        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         #expect(actions.last == .install(number, oldOwner: "a", ByteBuffer(integer: UInt32(0))))
@@ -153,7 +153,7 @@ struct LateOldOwnerTests {
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        _ = core.onPeerGone("a", hasCopies: true, now: self.now)
+        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onMessage(.answer(claim: number, .none, epoch: 3), from: "a", now: self.now)
         #expect(actions.last == .finish(number, oldOwners: [], .interrupted))

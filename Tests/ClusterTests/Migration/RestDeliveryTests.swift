@@ -59,7 +59,7 @@ struct RestDeliveryTests {
         _ = core.onMessage(.marker(key, oldOwner: "a"), from: "a", now: self.now)
         let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        _ = core.onWhole(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
         #expect(core.moves.sessions(from: self.a).isEmpty)
         let rest = TakeoverMessage.rest(claim: number, straggler: self.x, isMarked: false, isLast: true, ByteBuffer())
         if arrives { _ = core.onMessage(rest, from: "a", now: self.now) }

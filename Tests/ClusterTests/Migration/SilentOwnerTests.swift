@@ -177,7 +177,7 @@ struct SilentOwnerTests {
             )
         }
         _ = core.onQuiesced(ClaimKey(newOwner: "b", number: number), oldOwner: "a", now: self.start)
-        let last = core.onWhole(number, oldOwner: "a", isReadable: true, now: self.start)
+        let last = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.start)
         #expect(
             last == [
                 .send(.owned([HeldSession(clientID: "o", epoch: 3)]), to: "c"), .finish(number, oldOwners: ["a"], nil),

@@ -20,8 +20,8 @@ struct StandInWaitTests {
         return core
     }
 
-    private func connect(_ core: inout TakeoverCore, copies: [NodeID] = []) -> UInt64 {
-        core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, copies: copies, now: self.now).number
+    private func connect(_ core: inout TakeoverCore, replicas: [NodeID] = []) -> UInt64 {
+        core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, replicas: replicas, now: self.now).number
     }
 
     private func finishes(_ actions: [TakeoverCore.Action], _ number: UInt64) -> Bool {
@@ -32,7 +32,7 @@ struct StandInWaitTests {
     private func cutOff() -> TakeoverCore {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
-        for peer in ["a", "b"] { _ = core.onPeerGone(peer, hasCopies: true, now: self.now) }
+        for peer in ["a", "b"] { _ = core.onPeerGone(peer, hasReplicas: true, now: self.now) }
         return core
     }
 
@@ -60,7 +60,7 @@ struct StandInWaitTests {
             userName: nil,
             discards: false,
             epoch: 9,
-            copies: [self.owner],
+            replicas: [self.owner],
             now: start
         )
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: start)
@@ -80,7 +80,7 @@ struct StandInWaitTests {
             userName: nil,
             discards: false,
             epoch: 9,
-            copies: [self.owner],
+            replicas: [self.owner],
             now: self.now
         )
         if isLinked {
@@ -106,15 +106,15 @@ struct StandInWaitTests {
         let number = self.connect(&core)
         let none = TakeoverMessage.answer(claim: number, .none, epoch: 0)
         _ = core.onMessage(none, from: "b", now: self.now)
-        _ = core.onMessage(.copy(claim: number, owner: NodeID(name: "b", epoch: 7)), from: "a~7", now: self.now)
+        _ = core.onMessage(.replica(claim: number, owner: NodeID(name: "b", epoch: 7)), from: "a~7", now: self.now)
         #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, oldOwners: [], .interrupted))
     }
 
     @Test("a client of a dead primary waits for an unresponsive node, which may hold the replica")
-    func silentBackup() {
+    func unresponsiveReplicaNode() {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
-        _ = core.onPeerGone("a", hasCopies: true, now: self.now)
+        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
         _ = core.onLost("a", now: self.now)
         let number = self.connect(&core)
         #expect(!self.finishes(core.onTime(self.now + core.settings.answerTimeout), number))
@@ -145,7 +145,7 @@ struct StandInWaitTests {
     func waits() {
         var core = self.core()
         let number = self.connect(&core)
-        _ = core.onMessage(.copy(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         #expect(
             !self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
@@ -164,7 +164,7 @@ struct StandInWaitTests {
     @Test("a client that connects to the replica node also waits for the promoted replica")
     func local() {
         var core = TakeoverCore(name: "b", epoch: 0)
-        let number = self.connect(&core, copies: [self.owner])
+        let number = self.connect(&core, replicas: [self.owner])
         #expect(core.movingCount == 1)
         _ = core.onStandIn("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
@@ -177,7 +177,7 @@ struct StandInWaitTests {
     func dismissed() {
         var core = self.core()
         let number = self.connect(&core)
-        _ = core.onMessage(.copy(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now)
         _ = core.onPeerGone("a", now: self.now)
         _ = core.onStandIn("a~7", of: self.owner, now: self.now)
@@ -207,7 +207,7 @@ struct StandInWaitTests {
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 3, now: self.now)
-        _ = core.onPeerGone("a", hasCopies: true, now: self.now)
+        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onLinkUp("a", now: self.now)
         let actions = core.onMessage(subscriptions, from: "a", now: self.now)
@@ -223,7 +223,7 @@ struct StandInWaitTests {
         _ = core.onKnown("b", epoch: 7, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let number = self.connect(&core)
-        _ = core.onMessage(.copy(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         #expect(
             self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
@@ -234,7 +234,7 @@ struct StandInWaitTests {
         var core = self.core()
         let number = self.connect(&core)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.now)
-        _ = core.onMessage(.copy(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         #expect(
             self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
@@ -244,7 +244,7 @@ struct StandInWaitTests {
     func givesUp() {
         var core = self.core()
         let number = self.connect(&core)
-        _ = core.onMessage(.copy(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now)
         let died = self.now + .seconds(1)
         _ = core.onPeerGone("a", now: died)

@@ -54,7 +54,7 @@ struct StragglerTests {
         let stragglers = [straggler ?? self.x]
         let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: stragglers, ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        let actions = core.onWhole(number, oldOwner: "a", isReadable: true, now: self.now)
+        let actions = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
         return (number, actions + core.onStored(number, now: self.now))
     }
 
@@ -80,7 +80,7 @@ struct StragglerTests {
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
         let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        _ = core.onWhole(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
         _ = core.onPeerGone("a", now: self.now)
         if isInTime { _ = core.onKnown("a", epoch: 7, now: self.now) }
         let actions = core.onQuiesced(ClaimKey(newOwner: "b", number: number), oldOwner: "a", now: self.now)
@@ -114,7 +114,7 @@ struct StragglerTests {
         let owner = NodeID(name: "b", epoch: 7)
         #expect(
             actions == [
-                .send(.copy(claim: 8, owner: owner), to: "c"), .leave(key, keepsRoutes: false),
+                .send(.replica(claim: 8, owner: owner), to: "c"), .leave(key, keepsRoutes: false),
                 .fence(ClaimKey(newOwner: "c", number: 8), claim),
             ]
         )
@@ -309,7 +309,7 @@ struct StragglerTests {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(newOwner: "b", number: 5)
         _ = self.send(&core, key)
-        _ = core.onPeerGone("b", hasCopies: true, now: self.now)
+        _ = core.onPeerGone("b", hasReplicas: true, now: self.now)
         _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let owned = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 9)]), from: "b", now: self.now)
@@ -323,13 +323,13 @@ struct StragglerTests {
         "the source keeps waiting for a destination that may be waiting for its replica, unless it restarted",
         arguments: [true, false]
     )
-    func waitsForBackup(isSameProcess: Bool) throws {
+    func waitsForReplicaNode(isSameProcess: Bool) throws {
         var core = self.core("a", knowing: ["b"], takesBack: false)
         let key = ClaimKey(newOwner: "b", number: 5)
         _ = self.send(&core, key)
         // In the second round the process is the same as in the first, but still not the one that claimed.
         for _ in 0..<2 {
-            _ = core.onPeerGone("b", hasCopies: true, now: self.now)
+            _ = core.onPeerGone("b", hasReplicas: true, now: self.now)
             _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
             _ = core.onLinkUp("b", now: self.now)
         }
@@ -415,7 +415,7 @@ struct StragglerTests {
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
         core.departures[key]?.beginCapture(stragglers: [self.x])
         _ = core.onCaptured(key, ByteBuffer(), now: self.now)
-        _ = core.onPeerGone("b", hasCopies: true, now: self.now)
+        _ = core.onPeerGone("b", hasReplicas: true, now: self.now)
         if isProven { _ = core.onLost("b", now: self.now) }
         let actions = core.onOwnedAgain([HeldSession(clientID: "s", epoch: 9)], by: "b", now: self.now)
         let end = TakeoverMessage.rest(claim: 5, straggler: self.x, isMarked: false, isLast: true, ByteBuffer())

@@ -145,7 +145,7 @@ struct TakeoverCoreTests {
         core.onLinkDown("b", now: self.now)
         let later = self.now + core.settings.ownerTimeout
         _ = core.onMessage(.owned([HeldSession(clientID: "t", epoch: 1)]), from: "b", now: later)
-        _ = core.onPeerGone("b", hasCopies: true, now: later)
+        _ = core.onPeerGone("b", hasReplicas: true, now: later)
         _ = core.onLost("b", now: later)
         _ = core.onPeerGone("c", now: later + core.settings.standInTimeout)
         #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)

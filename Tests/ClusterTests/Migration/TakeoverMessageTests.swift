@@ -51,7 +51,7 @@ struct TakeoverMessageTests {
             .rest(claim: 3, straggler: Self.straggler, isMarked: true, isLast: false, ByteBuffer(bytes: [7])),
             "0c 03 00 00 00 00 00 00 00 05 01 78 02 07"
         ),
-        (.copy(claim: 3, owner: Self.straggler), "0d 03 00 00 00 00 00 00 00 05 01 78"),
+        (.replica(claim: 3, owner: Self.straggler), "0d 03 00 00 00 00 00 00 00 05 01 78"),
         (
             .standIn(
                 StandInNotice(
@@ -65,7 +65,7 @@ struct TakeoverMessageTests {
             "0e 00 00 00 00 00 00 00 00 05 01 78 00 00 00 00 00 00 00 06 01 79 1f 0b ac 02 00 01"
         ),
         (.standInOver(Self.straggler, isDone: true), "0f 00 00 00 00 00 00 00 00 05 01 78 01"),
-        (.copiedElsewhere(batch: 300), "11 ac 02"),
+        (.replicatedElsewhere(batch: 300), "11 ac 02"),
         (.barrier(300), "15 ac 02"),
         (.barrierPassed(3, wasStraggler: true), "16 03 01"),
         (.flush(3), "1b 03"),

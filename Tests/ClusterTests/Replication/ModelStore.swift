@@ -29,13 +29,13 @@ struct ModelStore: Equatable {
     }
 
     /// The part of the contents that is replicated.
-    var copied: ModelStore {
-        var copied = self
-        copied.values = self.values.filter { key, _ in
-            if case .setting(let name) = key { return CopiedChanges.isCopied(setting: name) }
-            return CopiedChanges.tables.contains(key.table)
+    var replicated: ModelStore {
+        var replicated = self
+        replicated.values = self.values.filter { key, _ in
+            if case .setting(let name) = key { return ReplicatedChanges.isReplicated(setting: name) }
+            return ReplicatedChanges.tables.contains(key.table)
         }
-        return copied
+        return replicated
     }
 
     /// Orders the keys of a table.

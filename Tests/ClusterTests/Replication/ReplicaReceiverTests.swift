@@ -10,12 +10,12 @@ import Testing
 struct ReplicaReceiverTests {
     private static let change = StorageChange.deleteSession(7)
 
-    private static func position(_ batch: UInt64, _ page: UInt64, generation: UInt64 = 2) -> CopyPosition {
-        CopyPosition(generation: generation, batch: batch, page: page)
+    private static func position(_ batch: UInt64, _ page: UInt64, generation: UInt64 = 2) -> ReplicaPosition {
+        ReplicaPosition(generation: generation, batch: batch, page: page)
     }
 
-    private static func copy(_ batch: UInt64, page: BatchCopy.Page? = nil, generation: UInt64 = 2) -> BatchCopy {
-        BatchCopy(generation: generation, batch: batch, page: page, changes: CopiedChanges.encode([self.change]))
+    private static func message(_ batch: UInt64, page: ReplicationMessage.Page? = nil, generation: UInt64 = 2) -> ReplicationMessage {
+        ReplicationMessage(generation: generation, batch: batch, page: page, changes: ReplicatedChanges.encode([self.change]))
     }
 
     private static func batch(
@@ -28,50 +28,50 @@ struct ReplicaReceiverTests {
     }
 
     /// A receiver whose replica of generation 2 is complete with one page, and has reached batch 5.
-    private static let following = ReplicaReceiver(epoch: 1, applied: position(5, 1), isWhole: true)
+    private static let following = ReplicaReceiver(epoch: 1, applied: position(5, 1), isComplete: true)
 
     @Test("a replica starts with page 1, and is complete once the last page is applied")
     func filling() throws {
         var receiver = ReplicaReceiver(epoch: 1)
-        #expect(receiver.onConnected(epoch: 1) == .none(.noCopy))
+        #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))
         let first = Self.batch(5, 1, isFirst: true)
-        #expect(try receiver.onCopy(Self.copy(5, page: .init(number: 1))) == .apply(first))
-        #expect(receiver.onApplied(first) == .copied(Self.position(5, 1)))
-        #expect(!receiver.isWhole)
-        #expect(try receiver.onCopy(Self.copy(6)) == .apply(Self.batch(6, 1)))
+        #expect(try receiver.onMessage(Self.message(5, page: .init(number: 1))) == .apply(first))
+        #expect(receiver.onApplied(first) == .replicated(Self.position(5, 1)))
+        #expect(!receiver.isComplete)
+        #expect(try receiver.onMessage(Self.message(6)) == .apply(Self.batch(6, 1)))
         let last = Self.batch(6, 2, isLast: true)
-        let page = BatchCopy.Page(number: 2, isLast: true)
-        #expect(try receiver.onCopy(Self.copy(6, page: page)) == .apply(last))
-        #expect(receiver.onApplied(Self.batch(6, 1)) == .copied(Self.position(6, 1)))
-        #expect(!receiver.isWhole)
-        #expect(receiver.onApplied(last) == .copied(Self.position(6, 2)))
-        #expect(receiver.isWhole)
+        let page = ReplicationMessage.Page(number: 2, isLast: true)
+        #expect(try receiver.onMessage(Self.message(6, page: page)) == .apply(last))
+        #expect(receiver.onApplied(Self.batch(6, 1)) == .replicated(Self.position(6, 1)))
+        #expect(!receiver.isComplete)
+        #expect(receiver.onApplied(last) == .replicated(Self.position(6, 2)))
+        #expect(receiver.isComplete)
     }
 
     @Test("a repeated batch or page is confirmed but not applied again")
     func again() throws {
         var receiver = Self.following
-        let here = ReplicaReceiver.Instruction.answer(.copied(Self.position(5, 1)))
-        #expect(try receiver.onCopy(Self.copy(5)) == here)
-        #expect(try receiver.onCopy(Self.copy(5, page: .init(number: 1))) == here)
-        #expect(try receiver.onCopy(BatchCopy(generation: 2, batch: 5)) == here)
-        #expect(try receiver.onCopy(Self.copy(6)) == .apply(Self.batch(6, 1)))
+        let here = ReplicaReceiver.Instruction.answer(.replicated(Self.position(5, 1)))
+        #expect(try receiver.onMessage(Self.message(5)) == here)
+        #expect(try receiver.onMessage(Self.message(5, page: .init(number: 1))) == here)
+        #expect(try receiver.onMessage(ReplicationMessage(generation: 2, batch: 5)) == here)
+        #expect(try receiver.onMessage(Self.message(6)) == .apply(Self.batch(6, 1)))
         // Batch 6 is not confirmed until it has been applied.
-        #expect(receiver.onConnected(epoch: 1) == .copied(Self.position(5, 1)))
-        #expect(try receiver.onCopy(Self.copy(6)) == here)
+        #expect(receiver.onConnected(epoch: 1) == .replicated(Self.position(5, 1)))
+        #expect(try receiver.onMessage(Self.message(6)) == here)
     }
 
     @Test(
         "a missing batch or page invalidates the replica until the primary starts a new one",
         arguments: [
-            copy(7), copy(5, page: .init(number: 3)), copy(6, page: .init(number: 2)),
+            message(7), message(5, page: .init(number: 3)), message(6, page: .init(number: 2)),
         ]
     )
-    func missing(copy: BatchCopy) throws {
+    func missing(message: ReplicationMessage) throws {
         var receiver = Self.following
-        #expect(try receiver.onCopy(copy) == .answer(.none(.missingBatch)))
-        #expect(try receiver.onCopy(Self.copy(6)) == .nothing)
-        let instruction = try receiver.onCopy(Self.copy(8, page: .init(number: 1), generation: 3))
+        #expect(try receiver.onMessage(message) == .answer(.none(.missingBatch)))
+        #expect(try receiver.onMessage(Self.message(6)) == .nothing)
+        let instruction = try receiver.onMessage(Self.message(8, page: .init(number: 1), generation: 3))
         guard case .apply(let batch) = instruction else {
             Issue.record("\(instruction)")
             return
@@ -82,20 +82,20 @@ struct ReplicaReceiverTests {
 
     @Test(
         "a shortage of space makes the node refuse and delete the replica",
-        arguments: [CopyRefusal.diskShort, .memoryShort]
+        arguments: [ReplicaRefusal.diskShort, .memoryShort]
     )
-    func shortage(refusal: CopyRefusal) throws {
+    func shortage(refusal: ReplicaRefusal) throws {
         var receiver = Self.following
-        #expect(try receiver.onCopy(Self.copy(6), shortage: refusal) == .delete(.none(refusal)))
-        #expect(try receiver.onCopy(Self.copy(7)) == .nothing)
+        #expect(try receiver.onMessage(Self.message(6), shortage: refusal) == .delete(.none(refusal)))
+        #expect(try receiver.onMessage(Self.message(7)) == .nothing)
         #expect(receiver.onConnected(epoch: 1, shortage: refusal) == .none(refusal))
     }
 
     @Test("a batch that cannot be stored invalidates the replica, and later ones are not confirmed")
     func failure() throws {
         var receiver = Self.following
-        _ = try receiver.onCopy(Self.copy(6))
-        _ = try receiver.onCopy(Self.copy(7))
+        _ = try receiver.onMessage(Self.message(6))
+        _ = try receiver.onMessage(Self.message(7))
         #expect(receiver.onFailed(.diskShort) == .none(.diskShort))
         #expect(receiver.onApplied(Self.batch(7, 1)) == nil)
     }
@@ -103,35 +103,35 @@ struct ReplicaReceiverTests {
     @Test("a batch in several frames is applied only when all of them have arrived")
     func parts() throws {
         var receiver = Self.following
-        var changes = Self.copy(6).changes
-        var part = BatchCopy(generation: 2, batch: 6, hasMore: true)
+        var changes = Self.message(6).changes
+        var part = ReplicationMessage(generation: 2, batch: 6, hasMore: true)
         part.changes = changes.readSlice(length: 1) ?? ByteBuffer()
-        var rest = BatchCopy(generation: 2, batch: 6)
+        var rest = ReplicationMessage(generation: 2, batch: 6)
         rest.changes = changes
-        #expect(try receiver.onCopy(part) == .answer(.copied(Self.position(5, 1))))
+        #expect(try receiver.onMessage(part) == .answer(.replicated(Self.position(5, 1))))
         // The connection breaks, and the primary sends the batch again from its start.
-        #expect(receiver.onConnected(epoch: 1) == .copied(Self.position(5, 1)))
-        #expect(try receiver.onCopy(part) == .answer(.copied(Self.position(5, 1))))
-        #expect(try receiver.onCopy(rest) == .apply(Self.batch(6, 1)))
+        #expect(receiver.onConnected(epoch: 1) == .replicated(Self.position(5, 1)))
+        #expect(try receiver.onMessage(part) == .answer(.replicated(Self.position(5, 1))))
+        #expect(try receiver.onMessage(rest) == .apply(Self.batch(6, 1)))
     }
 
     @Test("interleaved batches are rejected, and malformed changes invalidate the replica")
     func malformed() throws {
         var receiver = Self.following
-        _ = try receiver.onCopy(BatchCopy(generation: 2, batch: 6, hasMore: true))
-        #expect(throws: LinkError.self) { try receiver.onCopy(Self.copy(5, page: .init(number: 2))) }
+        _ = try receiver.onMessage(ReplicationMessage(generation: 2, batch: 6, hasMore: true))
+        #expect(throws: LinkError.self) { try receiver.onMessage(Self.message(5, page: .init(number: 2))) }
         receiver = Self.following
-        let wrong = BatchCopy(generation: 2, batch: 6, changes: ByteBuffer(bytes: [0xFF]))
-        #expect(throws: LinkError.self) { try receiver.onCopy(wrong) }
-        #expect(receiver.onConnected(epoch: 1) == .none(.noCopy))
+        let wrong = ReplicationMessage(generation: 2, batch: 6, changes: ByteBuffer(bytes: [0xFF]))
+        #expect(throws: LinkError.self) { try receiver.onMessage(wrong) }
+        #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))
     }
 
     @Test("a replica from another boot epoch of the primary is not continued")
     func otherEpoch() throws {
         var receiver = Self.following
-        #expect(receiver.onConnected(epoch: 2) == .none(.noCopy))
-        let copy = Self.copy(1, page: .init(number: 1), generation: 1)
-        guard case .apply(let batch) = try receiver.onCopy(copy) else {
+        #expect(receiver.onConnected(epoch: 2) == .none(.noReplica))
+        let message = Self.message(1, page: .init(number: 1), generation: 1)
+        guard case .apply(let batch) = try receiver.onMessage(message) else {
             Issue.record("the new copy is not begun")
             return
         }
@@ -141,7 +141,7 @@ struct ReplicaReceiverTests {
     @Test("a dismissal from the primary deletes the replica")
     func dismissal() throws {
         var receiver = Self.following
-        #expect(try receiver.onCopy(.dismissal) == .delete(nil))
-        #expect(receiver.onConnected(epoch: 1) == .none(.noCopy))
+        #expect(try receiver.onMessage(.dismissal) == .delete(nil))
+        #expect(receiver.onConnected(epoch: 1) == .none(.noReplica))
     }
 }

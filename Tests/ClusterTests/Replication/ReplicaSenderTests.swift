@@ -9,16 +9,16 @@ import Testing
 @Suite("A primary's replication sender")
 struct ReplicaSenderTests {
     private static let start = NIODeadline.uptimeNanoseconds(0)
-    private static let noCopy = CopyAnswer.none(.noCopy)
+    private static let noReplica = ReplicationResponse.none(.noReplica)
 
     private static func at(_ milliseconds: Int64) -> NIODeadline { self.start + .milliseconds(milliseconds) }
 
-    private static func position(_ batch: UInt64, _ page: UInt64) -> CopyPosition {
-        CopyPosition(generation: 3, batch: batch, page: page)
+    private static func position(_ batch: UInt64, _ page: UInt64) -> ReplicaPosition {
+        ReplicaPosition(generation: 3, batch: batch, page: page)
     }
 
-    private static func batch(_ number: UInt64, _ changes: String = "x") -> BatchCopy {
-        BatchCopy(generation: 3, batch: number, changes: ByteBuffer(string: changes))
+    private static func batch(_ number: UInt64, _ changes: String = "x") -> ReplicationMessage {
+        ReplicationMessage(generation: 3, batch: number, changes: ByteBuffer(string: changes))
     }
 
     /// Limits under which no comparison starts during a test.
@@ -34,14 +34,14 @@ struct ReplicaSenderTests {
     }
 
     /// A sender whose replica is in sync, with all tables empty: page 1 starts the fill and page 2 ends it.
-    private static func inStep(_ limits: ReplicaSender.Limits = Self.quiet) throws -> ReplicaSender {
+    private static func inSync(_ limits: ReplicaSender.Limits = Self.quiet) throws -> ReplicaSender {
         var sender = Self.sender(limits)
-        _ = try sender.onAnswer(Self.noCopy, now: Self.start)
-        _ = sender.onRead(CopyPage([]), now: Self.start)
-        _ = try sender.onAnswer(.copied(Self.position(4, 1)), now: Self.start)
-        for _ in 1..<CopiedChanges.tables.count { _ = sender.onRead(CopyPage([]), now: Self.start) }
-        _ = try sender.onAnswer(.copied(Self.position(4, 2)), now: Self.start)
-        try #require(sender.phase == .inStep)
+        _ = try sender.onAnswer(Self.noReplica, now: Self.start)
+        _ = sender.onRead(ReplicaPage([]), now: Self.start)
+        _ = try sender.onAnswer(.replicated(Self.position(4, 1)), now: Self.start)
+        for _ in 1..<ReplicatedChanges.tables.count { _ = sender.onRead(ReplicaPage([]), now: Self.start) }
+        _ = try sender.onAnswer(.replicated(Self.position(4, 2)), now: Self.start)
+        try #require(sender.phase == .inSync)
         return sender
     }
 
@@ -50,100 +50,100 @@ struct ReplicaSenderTests {
         var sender = Self.sender()
         #expect(sender.onStored(batch: 5, changes: ByteBuffer(string: "x"), now: Self.start) == [])
         #expect(
-            try sender.onAnswer(Self.noCopy, now: Self.start) == [
+            try sender.onAnswer(Self.noReplica, now: Self.start) == [
                 .read(StorageRead(table: .settings, after: nil, limit: 100))
             ]
         )
         // The first page is sent even if there is nothing in it.
         #expect(
-            sender.onRead(CopyPage([]), now: Self.start)
-                == [.send(BatchCopy(generation: 3, batch: 5, page: .init(number: 1)))]
+            sender.onRead(ReplicaPage([]), now: Self.start)
+                == [.send(ReplicationMessage(generation: 3, batch: 5, page: .init(number: 1)))]
         )
         #expect(sender.phase == .filling)
         #expect(sender.onStored(batch: 6, changes: ByteBuffer(string: "x"), now: Self.start) == [.send(Self.batch(6))])
         #expect(
-            try sender.onAnswer(.copied(Self.position(5, 1)), now: Self.start)
+            try sender.onAnswer(.replicated(Self.position(5, 1)), now: Self.start)
                 == [.read(StorageRead(table: .sessions, after: nil, limit: 100))]
         )
         let session = Stored.Session(number: 9, clientID: "c", userName: nil, expirySeconds: 1, disconnectedAt: 0)
-        let page = CopyPage([.session(session)])
+        let page = ReplicaPage([.session(session)])
         #expect(
             sender.onRead(page, now: Self.start)
-                == [.send(BatchCopy(generation: 3, batch: 6, page: .init(number: 2), changes: page.changes))]
+                == [.send(ReplicationMessage(generation: 3, batch: 6, page: .init(number: 2), changes: page.changes))]
         )
-        #expect(try sender.onAnswer(.copied(Self.position(6, 1)), now: Self.start) == [])
+        #expect(try sender.onAnswer(.replicated(Self.position(6, 1)), now: Self.start) == [])
         #expect(
-            try sender.onAnswer(.copied(Self.position(6, 2)), now: Self.start)
+            try sender.onAnswer(.replicated(Self.position(6, 2)), now: Self.start)
                 == [.read(StorageRead(table: .sessions, after: .session(9), limit: 200))]
         )
-        for table in CopiedChanges.tables.dropFirst(2) {
+        for table in ReplicatedChanges.tables.dropFirst(2) {
             let next = StorageRead(table: table, after: nil, limit: 100)
-            #expect(sender.onRead(CopyPage([]), now: Self.start) == [.read(next)])
+            #expect(sender.onRead(ReplicaPage([]), now: Self.start) == [.read(next)])
         }
-        let last = BatchCopy.Page(number: 3, isLast: true)
+        let last = ReplicationMessage.Page(number: 3, isLast: true)
         #expect(
-            sender.onRead(CopyPage([]), now: Self.start) == [.send(BatchCopy(generation: 3, batch: 6, page: last))]
+            sender.onRead(ReplicaPage([]), now: Self.start) == [.send(ReplicationMessage(generation: 3, batch: 6, page: last))]
         )
         #expect(sender.phase == .filling)
-        #expect(try sender.onAnswer(.copied(Self.position(6, 3)), now: Self.start) == [])
-        #expect(sender.phase == .inStep)
+        #expect(try sender.onAnswer(.replicated(Self.position(6, 3)), now: Self.start) == [])
+        #expect(sender.phase == .inSync)
     }
 
     @Test("pages of large values have fewer rows")
     func longValues() {
-        var cursor = CopyCursor(limitMax: 1_000)
-        for _ in 0..<3 { cursor.onRead(CopyPage([])) }
+        var cursor = ReplicaCursor(limitMax: 1_000)
+        for _ in 0..<3 { cursor.onRead(ReplicaPage([])) }
         let long = StoredValue.message(Stored.Message(number: 1, record: Array(repeating: 0, count: 100 << 10)))
-        cursor.onRead(CopyPage([long]))
+        cursor.onRead(ReplicaPage([long]))
         #expect(cursor.next == StorageRead(table: .messages, after: .message(1), limit: 2))
     }
 
     @Test("the last page of a table need not be empty")
     func lastPage() {
-        var cursor = CopyCursor(limitMax: 1_000)
-        cursor.onRead(CopyPage([.setting(Stored.Setting(name: "link/n", value: "1"))], isLast: true))
+        var cursor = ReplicaCursor(limitMax: 1_000)
+        cursor.onRead(ReplicaPage([.setting(Stored.Setting(name: "link/n", value: "1"))], isLast: true))
         #expect(cursor.next == StorageRead(table: .sessions, after: nil, limit: 100))
     }
 
     @Test("pages grow with the bytes written between them, so that the fill catches up")
     func fastWriting() {
         let record = Array(repeating: 0 as UInt8, count: 1 << 10)
-        var cursor = CopyCursor(limitMax: 1_000)
-        for _ in 0..<3 { cursor.onRead(CopyPage([])) }
+        var cursor = ReplicaCursor(limitMax: 1_000)
+        for _ in 0..<3 { cursor.onRead(ReplicaPage([])) }
         for number in 1...9 as ClosedRange<UInt64> {
-            cursor.onRead(CopyPage([.message(Stored.Message(number: number, record: record))]), written: 4 << 20)
+            cursor.onRead(ReplicaPage([.message(Stored.Message(number: number, record: record))]), written: 4 << 20)
         }
         #expect(cursor.next.map { 7_000...8_192 ~= $0.limit } == true)
     }
 
     @Test("after a reconnect, only the batches that the replica lacks are sent again")
     func resuming() throws {
-        var sender = try Self.inStep()
+        var sender = try Self.inSync()
         for number in 5...7 as ClosedRange<UInt64> {
             _ = sender.onStored(batch: number, changes: ByteBuffer(string: "x"), now: Self.start)
         }
         sender.onDisconnected(now: Self.start)
         #expect(sender.onStored(batch: 8, changes: ByteBuffer(string: "x"), now: Self.start) == [])
         #expect(
-            try sender.onAnswer(.copied(Self.position(6, 2)), now: Self.at(1_000))
+            try sender.onAnswer(.replicated(Self.position(6, 2)), now: Self.at(1_000))
                 == [.send(Self.batch(7)), .send(Self.batch(8))]
         )
-        #expect(sender.copied.batch == 6)
-        #expect(sender.phase == .inStep)
+        #expect(sender.confirmed.batch == 6)
+        #expect(sender.phase == .inSync)
     }
 
     @Test(
         "a replica that lacks a batch that is no longer buffered is abandoned",
         arguments: [
-            CopyAnswer.copied(CopyPosition(generation: 3, batch: 4, page: 2)), .none(.noCopy),
-            .copied(CopyPosition(generation: 2, batch: 9, page: 2)),
-            .copied(CopyPosition(generation: 3, batch: 9, page: 2)),
+            ReplicationResponse.replicated(ReplicaPosition(generation: 3, batch: 4, page: 2)), .none(.noReplica),
+            .replicated(ReplicaPosition(generation: 2, batch: 9, page: 2)),
+            .replicated(ReplicaPosition(generation: 3, batch: 9, page: 2)),
         ]
     )
-    func missing(answer: CopyAnswer) throws {
-        var sender = try Self.inStep()
+    func missing(answer: ReplicationResponse) throws {
+        var sender = try Self.inSync()
         _ = sender.onStored(batch: 5, changes: ByteBuffer(), now: Self.start)
-        _ = try sender.onAnswer(.copied(Self.position(5, 2)), now: Self.start)
+        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.start)
         sender.onDisconnected(now: Self.start)
         #expect(try sender.onAnswer(answer, now: Self.start) == [.givenUp(.missingBatch)])
         #expect(sender.phase == .none)
@@ -152,22 +152,22 @@ struct ReplicaSenderTests {
 
     @Test("a replica that confirms nothing for two seconds is abandoned, even if it reconnects")
     func silence() throws {
-        var sender = try Self.inStep()
+        var sender = try Self.inSync()
         _ = sender.onStored(batch: 5, changes: ByteBuffer(), now: Self.at(100))
         _ = sender.onStored(batch: 6, changes: ByteBuffer(), now: Self.at(200))
-        _ = try sender.onAnswer(.copied(Self.position(5, 2)), now: Self.at(1_000))
+        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.at(1_000))
         #expect(sender.onTime(Self.at(2_999)) == [])
         sender.onDisconnected(now: Self.at(2_999))
-        _ = try sender.onAnswer(.copied(Self.position(5, 2)), now: Self.at(2_999))
+        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.at(2_999))
         #expect(sender.onTime(Self.at(3_000)) == [.givenUp(.silent)])
     }
 
     @Test("an idle replica is sent an empty batch, and is abandoned if it does not respond")
     func idle() throws {
-        var sender = try Self.inStep()
+        var sender = try Self.inSync()
         #expect(sender.onTime(Self.at(999)) == [])
         #expect(sender.onTime(Self.at(1_000)) == [.send(Self.batch(4, ""))])
-        _ = try sender.onAnswer(.copied(Self.position(4, 2)), now: Self.at(1_001))
+        _ = try sender.onAnswer(.replicated(Self.position(4, 2)), now: Self.at(1_001))
         #expect(sender.onTime(Self.at(1_999)) == [])
         #expect(sender.onTime(Self.at(2_000)) == [.send(Self.batch(4, ""))])
         #expect(sender.onTime(Self.at(4_000)) == [.givenUp(.silent)])
@@ -182,13 +182,13 @@ struct ReplicaSenderTests {
 
     @Test("storage writes must wait while 8 MiB are unconfirmed")
     func full() throws {
-        var sender = try Self.inStep()
+        var sender = try Self.inSync()
         let changes = ByteBuffer(repeating: 0, count: 5 << 20)
         _ = sender.onStored(batch: 5, changes: changes, now: Self.start)
         #expect(!sender.isFull)
         _ = sender.onStored(batch: 6, changes: changes, now: Self.start)
         #expect(sender.isFull)
-        _ = try sender.onAnswer(.copied(Self.position(5, 2)), now: Self.start)
+        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.start)
         #expect(!sender.isFull)
     }
 
@@ -196,7 +196,7 @@ struct ReplicaSenderTests {
     func parts() throws {
         var limits = ReplicaSender.Limits()
         limits.frameBytes = 2
-        var sender = try Self.inStep(limits)
+        var sender = try Self.inSync(limits)
         var parts = [Self.batch(5, "ab"), Self.batch(5, "cd"), Self.batch(5, "e")]
         parts[0].hasMore = true
         parts[1].hasMore = true
@@ -206,32 +206,32 @@ struct ReplicaSenderTests {
 
     @Test(
         "a refusal makes the primary abandon the replica",
-        arguments: [CopyRefusal.missingBatch, .diskShort, .unwilling, .different]
+        arguments: [ReplicaRefusal.missingBatch, .diskShort, .unwilling, .different]
     )
-    func refusal(refusal: CopyRefusal) throws {
-        var sender = try Self.inStep()
+    func refusal(refusal: ReplicaRefusal) throws {
+        var sender = try Self.inSync()
         #expect(try sender.onAnswer(.none(refusal), now: Self.start) == [.givenUp(.refused(refusal))])
     }
 
     @Test("no fill starts on a node without space")
-    func noRoom() throws {
+    func noSpace() throws {
         var sender = Self.sender()
         #expect(try sender.onAnswer(.none(.memoryShort), now: Self.start) == [.givenUp(.refused(.memoryShort))])
     }
 
     @Test("a confirmation beyond the last batch sent is an error")
     func impossible() throws {
-        var sender = try Self.inStep()
-        #expect(throws: LinkError.self) { try sender.onAnswer(.copied(Self.position(5, 2)), now: Self.start) }
-        let later = CopyPosition(generation: 4, batch: 1, page: 1)
-        #expect(throws: LinkError.self) { try sender.onAnswer(.copied(later), now: Self.start) }
+        var sender = try Self.inSync()
+        #expect(throws: LinkError.self) { try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.start) }
+        let later = ReplicaPosition(generation: 4, batch: 1, page: 1)
+        #expect(throws: LinkError.self) { try sender.onAnswer(.replicated(later), now: Self.start) }
     }
 
     @Test("a confirmation for an earlier generation is ignored")
     func earlierGeneration() throws {
-        var sender = try Self.inStep()
-        let earlier = CopyPosition(generation: 2, batch: 9, page: 9)
-        #expect(try sender.onAnswer(.copied(earlier), now: Self.start) == [])
-        #expect(sender.copied == Self.position(4, 2))
+        var sender = try Self.inSync()
+        let earlier = ReplicaPosition(generation: 2, batch: 9, page: 9)
+        #expect(try sender.onAnswer(.replicated(earlier), now: Self.start) == [])
+        #expect(sender.confirmed == Self.position(4, 2))
     }
 }

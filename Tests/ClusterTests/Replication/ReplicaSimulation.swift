@@ -11,15 +11,15 @@ struct ReplicaSimulation {
     /// An operation for a member's replica store.
     private enum Job {
         case apply(ReplicaReceiver.Batch)
-        case compare(CopyComparison)
+        case compare(ReplicaComparison)
     }
 
     /// A member and the connection to it.
     private struct Node {
         var receiver = ReplicaReceiver(epoch: 1)
-        var copy = ModelStore()
+        var replica = ModelStore()
         /// How far the replica has come.
-        var position: CopyPosition?
+        var position: ReplicaPosition?
         /// The operations that the store has not yet run.
         var pending: [Job] = []
         var isWanted = false
@@ -34,13 +34,13 @@ struct ReplicaSimulation {
     /// An item that the storage writer has submitted and the primary's loop has not yet taken.
     private enum Handed {
         case stored(UInt64, ByteBuffer)
-        case page(CopyPage, generation: UInt64)
+        case page(ReplicaPage, generation: UInt64)
     }
 
     private var random: RandomChanges
     private var hasFaults = true
     private var now = NIODeadline.uptimeNanoseconds(0)
-    private var owner: BackupSet
+    private var owner: ReplicaSet
     private var nodes = ["b": Node(), "c": Node()]
     private var store = ModelStore()
     private var batch: UInt64 = 7
@@ -50,7 +50,7 @@ struct ReplicaSimulation {
     private var reads: [(read: StorageRead, generation: UInt64)] = []
     private(set) var released: UInt64 = 7
     /// How often a replica came into sync, and how often one was abandoned.
-    private(set) var inStepCount = 0
+    private(set) var inSyncCount = 0
     private(set) var givenUpCount = 0
     /// How many pages were compared, and how many of them differed.
     private(set) var comparedCount = 0
@@ -64,9 +64,9 @@ struct ReplicaSimulation {
         limits.pageCountMax = 20
         limits.comparisonDistance = .milliseconds(20)
         limits.comparisonPause = .milliseconds(20)
-        self.owner = BackupSet(owner: .init(name: "a"), count: 1, stored: self.batch, limits: limits)
+        self.owner = ReplicaSet(owner: .init(name: "a"), count: 1, stored: self.batch, limits: limits)
         for _ in 0..<100 { self.store.apply([self.random.change()]) }
-        self.history[self.batch] = self.store.copied
+        self.history[self.batch] = self.store.replicated
     }
 
     /// Runs `steps` steps with faults, and then runs without faults until a replica has everything.
@@ -85,11 +85,11 @@ struct ReplicaSimulation {
 
     /// Deletes a row from an in-sync replica, and runs until there is a correct replica again.
     mutating func loseValue() throws {
-        let names = self.owner.phases.filter { $0.phase == .inStep }.map(\.name)
+        let names = self.owner.phases.filter { $0.phase == .inSync }.map(\.name)
         let name = try #require(names.first)
-        let keys = try #require(self.nodes[name]).copy.values.keys.filter { $0.table != .settings }
+        let keys = try #require(self.nodes[name]).replica.values.keys.filter { $0.table != .settings }
         let key = try #require(keys.min { "\($0)" < "\($1)" })
-        self.nodes[name]?.copy.apply([.delete(key)])
+        self.nodes[name]?.replica.apply([.delete(key)])
         try self.settle()
     }
 
@@ -110,8 +110,8 @@ struct ReplicaSimulation {
     private var isSettled: Bool {
         !self.owner.isAlone && self.released == self.batch && self.handed.isEmpty
             && self.owner.phases.allSatisfy { name, phase in
-                phase == .inStep && self.nodes[name]?.receiver.applied?.batch == self.batch
-                    && self.nodes[name]?.copy == self.store.copied
+                phase == .inSync && self.nodes[name]?.receiver.applied?.batch == self.batch
+                    && self.nodes[name]?.replica == self.store.replicated
             }
     }
 
@@ -140,8 +140,8 @@ struct ReplicaSimulation {
         changes.append(.put(.setting(Stored.Setting(name: "clock", value: "\(self.batch)"))))
         self.batch += 1
         self.store.apply(changes)
-        self.history[self.batch] = self.store.copied
-        self.handed.append(.stored(self.batch, CopiedChanges.encode(changes)))
+        self.history[self.batch] = self.store.replicated
+        self.handed.append(.stored(self.batch, ReplicatedChanges.encode(changes)))
     }
 
     private mutating func read() {
@@ -150,7 +150,7 @@ struct ReplicaSimulation {
         // A storage may give fewer values than it was asked for.
         let values = self.store.page(read.table, after: read.after, limit: self.random.number(1...read.limit))
         let isLast = values.last.map { self.store.page(read.table, after: $0.key, limit: 1).isEmpty } ?? true
-        self.handed.append(.page(CopyPage(values, isLast: isLast), generation: generation))
+        self.handed.append(.page(ReplicaPage(values, isLast: isLast), generation: generation))
     }
 
     private mutating func hand() throws {
@@ -163,7 +163,7 @@ struct ReplicaSimulation {
         }
     }
 
-    private mutating func carryOut(_ instructions: [BackupSet.Instruction]) throws {
+    private mutating func carryOut(_ instructions: [ReplicaSet.Instruction]) throws {
         for instruction in instructions {
             switch instruction {
             case .connect(let name): self.nodes[name]?.isWanted = true
@@ -174,12 +174,12 @@ struct ReplicaSimulation {
                 }
                 self.nodes[name]?.isWanted = false
                 self.disconnect(name)
-            case .send(let copy, let name):
+            case .send(let message, let name):
                 guard self.nodes[name]?.isConnected == true else { continue }
-                self.nodes[name]?.toNode.append(Self.bytes(.copy(copy)))
+                self.nodes[name]?.toNode.append(Self.bytes(.replication(message)))
             case .read(let read, let generation): self.reads.append((read, generation))
-            case .copied(let through): self.check(through)
-            case .inStep: self.inStepCount += 1
+            case .replicated(let through): self.check(through)
+            case .inSync: self.inSyncCount += 1
             case .givenUp: self.givenUpCount += 1
             }
         }
@@ -189,14 +189,14 @@ struct ReplicaSimulation {
     private mutating func check(_ through: UInt64) {
         #expect(through > self.released && through <= self.batch)
         self.released = through
-        for (name, phase) in self.owner.phases where phase == .inStep {
+        for (name, phase) in self.owner.phases where phase == .inSync {
             guard let node = self.nodes[name], !node.isEmpty else { continue }
             guard let applied = node.receiver.applied else {
                 // The member has refused the replica since, and the primary is about to learn that.
                 continue
             }
             #expect(applied.batch >= through)
-            #expect(node.copy == self.history[applied.batch])
+            #expect(node.replica == self.history[applied.batch])
         }
     }
 
@@ -205,7 +205,7 @@ struct ReplicaSimulation {
     private mutating func connect(_ name: String) {
         guard var node = self.nodes[name], node.isWanted, !node.isConnected else { return }
         node.isConnected = true
-        node.toOwner = [Self.bytes(.copied(node.receiver.onConnected(epoch: 1)))]
+        node.toOwner = [Self.bytes(.replicated(node.receiver.onConnected(epoch: 1)))]
         self.nodes[name] = node
     }
 
@@ -218,18 +218,18 @@ struct ReplicaSimulation {
 
     private mutating func deliverToNode(_ name: String) throws {
         guard var node = self.nodes[name], !node.toNode.isEmpty else { return }
-        guard case .copy(let copy) = try Self.frame(node.toNode.removeFirst()) else { return }
-        let shortage: CopyRefusal? = self.hasFaults && self.random.number(0...9_999) == 0 ? .diskShort : nil
-        switch try node.receiver.onCopy(copy, shortage: shortage) {
+        guard case .replication(let message) = try Self.frame(node.toNode.removeFirst()) else { return }
+        let shortage: ReplicaRefusal? = self.hasFaults && self.random.number(0...9_999) == 0 ? .diskShort : nil
+        switch try node.receiver.onMessage(message, shortage: shortage) {
         case .nothing: break
-        case .answer(let answer): node.toOwner.append(Self.bytes(.copied(answer)))
+        case .answer(let answer): node.toOwner.append(Self.bytes(.replicated(answer)))
         case .apply(let batch): node.pending.append(.apply(batch))
         case .compare(let page): node.pending.append(.compare(page))
         case .delete(let answer):
             node.pending = []
-            node.copy = ModelStore()
+            node.replica = ModelStore()
             node.position = nil
-            if let answer { node.toOwner.append(Self.bytes(.copied(answer))) }
+            if let answer { node.toOwner.append(Self.bytes(.replicated(answer))) }
         }
         self.nodes[name] = node
     }
@@ -237,31 +237,31 @@ struct ReplicaSimulation {
     private mutating func deliverToOwner(_ name: String) throws {
         guard let bytes = self.nodes[name]?.toOwner.first else { return }
         self.nodes[name]?.toOwner.removeFirst()
-        guard case .copied(let answer) = try Self.frame(bytes) else { return }
+        guard case .replicated(let answer) = try Self.frame(bytes) else { return }
         try self.carryOut(self.owner.onAnswer(answer, from: name, now: self.now))
     }
 
     private mutating func apply(_ name: String) {
         guard var node = self.nodes[name], !node.pending.isEmpty else { return }
-        var answer: CopyAnswer?
+        var answer: ReplicationResponse?
         switch node.pending.removeFirst() {
         case .apply(let batch):
             if batch.isFirst {
-                node.copy = ModelStore()
+                node.replica = ModelStore()
                 node.isEmpty = false
             }
-            node.copy.apply(batch.changes)
+            node.replica.apply(batch.changes)
             node.position = batch.position
             answer = node.receiver.onApplied(batch)
         case .compare(let page):
             guard node.position == page.position else { break }
             self.comparedCount += 1
-            let found = node.copy.page(page.table, after: page.after, limit: page.count).map(\.key)
+            let found = node.replica.page(page.table, after: page.after, limit: page.count).map(\.key)
             guard page.difference(from: found) != nil else { break }
             self.differentCount += 1
             answer = node.receiver.onCompared(page, .different)
         }
-        if let answer, node.isConnected { node.toOwner.append(Self.bytes(.copied(answer))) }
+        if let answer, node.isConnected { node.toOwner.append(Self.bytes(.replicated(answer))) }
         self.nodes[name] = node
     }
 
@@ -278,8 +278,8 @@ struct ReplicaSimulation {
             self.nodes[name]?.isDraining.toggle()
             try self.changeMembers()
         case 7: self.now = self.now + .seconds(31)
-        case 8: self.restart(name, keepsCopy: true)
-        default: self.restart(name, keepsCopy: false)
+        case 8: self.restart(name, keepsReplica: true)
+        default: self.restart(name, keepsReplica: false)
         }
     }
 
@@ -289,16 +289,16 @@ struct ReplicaSimulation {
         self.owner.onDisconnected(name, now: self.now)
     }
 
-    private mutating func restart(_ name: String, keepsCopy: Bool) {
+    private mutating func restart(_ name: String, keepsReplica: Bool) {
         self.breakConnection(name)
         guard var node = self.nodes[name] else { return }
         node.pending = []
-        if keepsCopy {
+        if keepsReplica {
             let before = node.receiver
-            node.receiver = ReplicaReceiver(epoch: 1, applied: before.applied, isWhole: before.isWhole)
+            node.receiver = ReplicaReceiver(epoch: 1, applied: before.applied, isComplete: before.isComplete)
         } else {
             node.receiver = ReplicaReceiver(epoch: 1)
-            node.copy = ModelStore()
+            node.replica = ModelStore()
             node.position = nil
             node.isEmpty = true
         }
@@ -307,7 +307,7 @@ struct ReplicaSimulation {
 
     private mutating func changeMembers() throws {
         let members = self.names.map {
-            BackupChoice.Member(name: $0, isDraining: self.nodes[$0]?.isDraining ?? false)
+            ReplicaPlacement.Member(name: $0, isDraining: self.nodes[$0]?.isDraining ?? false)
         }
         try self.carryOut(self.owner.onMembers(members, now: self.now))
     }

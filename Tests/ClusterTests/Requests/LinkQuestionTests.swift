@@ -22,7 +22,7 @@ struct LinkQuestionTests {
         try await nodes[0].meet("b", at: nodes[1].address)
         try await nodes[1].meet("a", at: nodes[0].address)
         for node in nodes {
-            #expect(try await node.wait { _, links in links.allSatisfy(\.isInStep) && !links.isEmpty })
+            #expect(try await node.wait { _, links in links.allSatisfy(\.isInSync) && !links.isEmpty })
         }
         return nodes
     }

@@ -12,7 +12,7 @@ extension Simulation {
         case .send(let bytes, let target):
             self.packets += 1
             self.packetBytes += bytes.count
-            for _ in 0..<self.weather.copies(using: &self.generator) {
+            for _ in 0..<self.weather.deliveries(using: &self.generator) {
                 let arrival = self.now + self.weather.delay(using: &self.generator)
                 self.agenda.add(arrival, .packet(bytes, from: node.address, to: target))
             }

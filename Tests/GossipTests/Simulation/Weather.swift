@@ -27,10 +27,10 @@ struct Weather {
         self.loss > 0 && Double.random(in: 0..<1, using: &generator) < self.loss
     }
 
-    func copies(using generator: inout SeededGenerator) -> Int {
-        var copies = self.isLost(using: &generator) ? 0 : 1
-        if self.duplicates > 0, Double.random(in: 0..<1, using: &generator) < self.duplicates { copies += 1 }
-        return copies
+    func deliveries(using generator: inout SeededGenerator) -> Int {
+        var deliveries = self.isLost(using: &generator) ? 0 : 1
+        if self.duplicates > 0, Double.random(in: 0..<1, using: &generator) < self.duplicates { deliveries += 1 }
+        return deliveries
     }
 }
 

@@ -55,8 +55,8 @@ struct BrokerStorageTests {
     }
 
     @Test("storage that only feeds replicas is hidden from the status and holds no retained messages")
-    func forCopies() async throws {
-        let storage = MemoryStorage.forCopies()
+    func forReplicas() async throws {
+        let storage = MemoryStorage.forReplication()
         var configuration = self.configuration(storage)
         configuration.showsStorage = false
         try await TestBroker.run(configuration) { broker async throws in

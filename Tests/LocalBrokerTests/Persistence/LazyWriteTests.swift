@@ -72,12 +72,12 @@ private final class ManualWriter: Sendable {
 }
 
 /// Requests a page until the test clears `wantsPage`, and counts how often the writer asks.
-private final class PageRequester: StorageCopies {
+private final class PageRequester: StorageReplication {
     let answered: UInt64? = 0
     let wantsPage = Atomic(true)
     let requests = Atomic(0)
 
-    func onWritten(_ batch: StoredBatch, copied: @escaping @Sendable (Bool) -> Void) async { copied(true) }
+    func onWritten(_ batch: StoredBatch, replicated: @escaping @Sendable (Bool) -> Void) async { replicated(true) }
     func onPage(_ values: [StoredValue], isLast: Bool) async {}
 
     func wantedPage() -> StorageRead? {
@@ -160,14 +160,14 @@ struct LazyWriteTests {
     @Test("reading pages for a replica does not write background changes early")
     func replicaReads() async throws {
         try await ManualWriter.run { bench async throws in
-            let copies = PageRequester()
-            bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
+            let replication = PageRequester()
+            bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
             // The first write stores the replication position.
             #expect(try await eventually { bench.storage.writes.count == 1 })
             bench.submit("1", .background)
-            copies.requests.store(0, ordering: .relaxed)
-            #expect(try await eventually { copies.requests.load(ordering: .relaxed) > 20 })
-            copies.wantsPage.store(false, ordering: .relaxed)
+            replication.requests.store(0, ordering: .relaxed)
+            #expect(try await eventually { replication.requests.load(ordering: .relaxed) > 20 })
+            replication.wantsPage.store(false, ordering: .relaxed)
             #expect(bench.storage.writes.count == 1)
             #expect(try await bench.advance { bench.storage.writes.count == 2 })
         }
@@ -176,14 +176,14 @@ struct LazyWriteTests {
     @Test("a failed read that is no longer wanted does not keep waking the writer")
     func abandonedRead() async throws {
         try await ManualWriter.run { bench async throws in
-            let copies = PageRequester()
+            let replication = PageRequester()
             bench.storage.readError = .failed(reason: "test")
-            bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
+            bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
             #expect(try await bench.advance { bench.storage.failedReads > 1 })
-            copies.wantsPage.store(false, ordering: .relaxed)
-            copies.requests.store(0, ordering: .relaxed)
+            replication.wantsPage.store(false, ordering: .relaxed)
+            replication.requests.store(0, ordering: .relaxed)
             for _ in 0..<200 { await bench.loop.advanceTime(by: .seconds(1)) }
-            let requests = copies.requests.load(ordering: .relaxed)
+            let requests = replication.requests.load(ordering: .relaxed)
             #expect(requests < 20)
         }
     }

@@ -25,7 +25,7 @@ struct CheckerTests {
                     payload: "",
                     qos: qos,
                     sentAt: now,
-                    wholeAt: 0
+                    fullyLinkedAt: 0
                 )
             )
         }
@@ -108,7 +108,7 @@ struct CheckerTests {
         simulation.ledger.opened.insert(0)
         simulation.ledger.clients[0].visits.append(.init(node: 0, epoch: 2, time: death + 1))
         simulation.faults.exits = [
-            .init(node: 0, time: death, isGraceful: false, replicas: [], clients: [0], otherCopies: [:])
+            .init(node: 0, time: death, isGraceful: false, replicas: [], clients: [0], otherReplicas: [:])
         ]
         #expect(simulation.historyGap(of: 0, first, second) == (isUnfinished ? .historyLost : nil))
     }
@@ -229,7 +229,7 @@ struct CheckerTests {
         }
         if variant != "not ended" {
             simulation.faults.exits = [
-                .init(node: 0, time: lost + 1, isGraceful: false, replicas: [], clients: [0], otherCopies: [:])
+                .init(node: 0, time: lost + 1, isGraceful: false, replicas: [], clients: [0], otherReplicas: [:])
             ]
         }
         simulation.faults.starts[1] = (node: 1, time: variant == "known" ? old : now - Self.second)

@@ -16,7 +16,7 @@ struct ClusterLedger {
         var qos: QoS
         var sentAt: UInt64
         /// When all links had last been up for a while since the node started; 0 if never.
-        var wholeAt: UInt64
+        var fullyLinkedAt: UInt64
         var acknowledgedAt: UInt64?
         /// How often its publisher has sent it.
         var transmissions: Int = 1
@@ -151,7 +151,7 @@ struct ClusterLedger {
     /// The boot epochs of nodes whose copies were opened. Others were back with their disks before that.
     var opened: Set<UInt64> = []
     /// Other nodes have copies of sessions.
-    var hasCopies = false
+    var hasReplicas = false
     var windows = FaultWindows()
     /// Nodes only seem to be dead at times, so their copies may be opened while their clients go on there.
     var areDeathsCertain = true
@@ -337,7 +337,7 @@ struct ClusterLedger {
     }
 
     /// Whether the client must find its session wherever it goes, as there was always a copy when a node died.
-    func isCopied(_ client: Int, since: UInt64) -> Bool {
+    func isReplicated(_ client: Int, since: UInt64) -> Bool {
         self.isReplicated(since: since) && self.isStored(client)
     }
 
@@ -349,7 +349,7 @@ struct ClusterLedger {
         let visits = self.clients[client].visits
         guard let now = visits.last, let last = visits.dropLast().lastIndex(where: \.isConnected) else { return false }
         // While the node was away its sessions may have moved to one that it cannot reach now.
-        if self.hasCopies, !self.areDeathsCertain, visits[last].epoch != now.epoch { return false }
+        if self.hasReplicas, !self.areDeathsCertain, visits[last].epoch != now.epoch { return false }
         let wasStored = self.deaths[visits[last].epoch].map { $0 > visits[last].time + 1_000_000_000 } ?? true
         return wasStored && visits[last...].allSatisfy { $0.node == now.node }
             && (visits[last].epoch == now.epoch || self.storing.contains(now.epoch))
@@ -380,7 +380,7 @@ struct ClusterLedger {
         }
         // A link that has not delivered the subscription by then has timed out.
         let knownAt = since + (subscription.mayBeUnconfirmed ? ClusterSimulation.acquaintance + FaultHistory.second : 0)
-        return subscription.linked.contains(message.epoch) || message.wholeAt > knownAt
+        return subscription.linked.contains(message.epoch) || message.fullyLinkedAt > knownAt
     }
 
     /// All messages that a client was given, in any of its sessions.

@@ -54,7 +54,7 @@ private final class InvariantChecker {
             if let violation = self.violation(in: shell) { return violation }
             if let violation = shell.batcher.violatedInvariant { return violation }
         }
-        if let violation = links.backups?.violatedInvariant { return violation }
+        if let violation = links.replication?.violatedInvariant { return violation }
         // A stopping node no longer calls `decide`.
         if let succession = links.failover.succession, !succession.isStopping {
             if let violation = succession.core.violatedInvariant { return violation }

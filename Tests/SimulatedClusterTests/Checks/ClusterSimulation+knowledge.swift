@@ -45,19 +45,19 @@ extension ClusterSimulation {
         let isDegraded = self.living.count == 1 || !self.ledger.windows.overlapping(from: self.time.now).isEmpty
         // A node with a disk replicates only to another one.
         let hasOneDisk = self.living.count(where: { $0.disk != nil }) == 1
-        return (isExplained || isDegraded || hasOneDisk) && self.isShortOfCopies
+        return (isExplained || isDegraded || hasOneDisk) && self.lacksReplicas
     }
 
     func noteExit(of node: VirtualNode, _ process: VirtualNode.Process, wasReplicated: Bool) {
         self.sampleSeparations()
-        let inSync: [String] = process.links.backups?.inStep.map(\.name) ?? []
+        let inSync: [String] = process.links.replication?.inSync.map(\.name) ?? []
         var exit = FaultHistory.Exit(
             node: node.index,
             time: self.time.now,
             isGraceful: node.hasLeft,
             replicas: self.living.filter { inSync.contains($0.name) }.map(\.index),
             clients: [],
-            otherCopies: [:],
+            otherReplicas: [:],
             epoch: process.epoch,
             wasReplicated: wasReplicated
         )
@@ -71,7 +71,7 @@ extension ClusterSimulation {
                 if running.session(of: client.clientID) != nil { return true }
                 return running.failover.standIns.values.contains { !$0.isOver }
             }
-            exit.otherCopies[client.index] = Set(others.map(\.index))
+            exit.otherReplicas[client.index] = Set(others.map(\.index))
         }
         self.faults.exits.append(exit)
     }
@@ -110,7 +110,7 @@ extension ClusterSimulation {
             if heirs.isEmpty, isUnfinished, wasPromoted { return .historyLost }
             if let next = later.first, next.time < exit.time + Self.failoverTime {
                 let reachable: [Int] = next.reachable.compactMap { self.faults.starts[$0]?.node }
-                if !exit.otherCopies[client, default: []].isDisjoint(with: reachable) { return .failoverPending }
+                if !exit.otherReplicas[client, default: []].isDisjoint(with: reachable) { return .failoverPending }
             }
             holders.formUnion(heirs)
             for heir in heirs { inheritedAt[heir] = exit.time }

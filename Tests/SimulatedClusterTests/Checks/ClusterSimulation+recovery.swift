@@ -11,9 +11,9 @@ extension ClusterSimulation {
     /// - Parameter onDrained: called when the subscribers have had time to receive their queues.
     func checkRecovery(sensors: [VirtualClient], onDrained: () -> Void) {
         self.finishOutage()
-        self.runUntilWhole()
+        self.runUntilFullyLinked()
         self.wait("both replicas are in sync", milliseconds: 90_000, stepMilliseconds: 100) {
-            self.nodes.allSatisfy { $0.process?.links.backups?.inStep.isEmpty == false }
+            self.nodes.allSatisfy { $0.process?.links.replication?.inSync.isEmpty == false }
         }
         self.settle(forMilliseconds: 0)
         for sensor in sensors { self.publish(sensor, topic: "t/0", qos: .atLeastOnce, retain: false) }

@@ -153,7 +153,7 @@ extension ClusterSimulation {
     func judgeRest() {
         for node in self.nodes {
             guard let process = node.process else { continue }
-            let left = process.hub.statistics.filter { $0.queuedMessages > 0 || !$0.isInStep }.map(\.peer)
+            let left = process.hub.statistics.filter { $0.queuedMessages > 0 || !$0.isInSync }.map(\.peer)
             if !left.isEmpty { self.breaks("\(node.name) still has something for \(left)") }
             if process.hub.ownTable.count > 0 {
                 self.breaks("\(node.name) still has \(process.hub.ownTable.count) routes")

@@ -22,7 +22,7 @@ extension ClusterSimulation {
     func watchJobs() {
         var waiting: [String: UInt64] = [:]
         defer { self.waitingJobs = waiting }
-        guard self.wholeSince != nil, self.nodes.allSatisfy({ $0.drive.fault == nil }),
+        guard self.fullyLinkedSince != nil, self.nodes.allSatisfy({ $0.drive.fault == nil }),
             self.faults.pauses.allSatisfy({ $0.end < self.time.now })
         else { return }
         for process in self.living.compactMap(\.process) {

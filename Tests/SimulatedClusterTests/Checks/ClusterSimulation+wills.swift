@@ -22,7 +22,7 @@ extension ClusterSimulation {
                 payload: "\(number)",
                 qos: .exactlyOnce,
                 sentAt: self.time.now,
-                wholeAt: 0,
+                fullyLinkedAt: 0,
                 isWill: true,
                 isRetained: client.reportsPresence
             )

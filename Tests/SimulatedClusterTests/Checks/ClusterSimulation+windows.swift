@@ -68,12 +68,12 @@ extension ClusterSimulation {
 extension ClusterLedger {
     /// Sessions may have been lost with the nodes that adopted them, to which their clients were never connected.
     func isUnsure(since: UInt64) -> Bool {
-        self.hasCopies && self.windows.overlapping(from: since).contains { $0.kind == .exit }
+        self.hasReplicas && self.windows.overlapping(from: since).contains { $0.kind == .exit }
     }
 
     /// Whether every node that failed had a replica, and no replica of a running node can have been promoted.
     func isReplicated(since: UInt64) -> Bool {
-        self.hasCopies
+        self.hasReplicas
             && self.windows.overlapping(from: since).allSatisfy {
                 $0.kind == .replicatedExit || [.unreachable, .suspension].contains($0.kind) && self.areDeathsCertain
             }
@@ -87,12 +87,12 @@ extension ClusterLedger {
     /// Whether all of the client's sessions continue the same series of packet identifiers.
     func hasOneSeriesOfIdentifiers(_ client: Int, since: UInt64) -> Bool {
         !self.isUnsure(since: since)
-            && (!self.isSplit(client, since: since) || self.hasCopies && self.clients[client].generation == 1)
+            && (!self.isSplit(client, since: since) || self.hasReplicas && self.clients[client].generation == 1)
     }
 
     /// Whether the client has changed nodes around a fault that left its previous node running or without a replica.
     func mayHaveMovedInPartition(_ client: Int, since: UInt64) -> Bool {
-        guard self.hasCopies, !self.areDeathsCertain else { return false }
+        guard self.hasReplicas, !self.areDeathsCertain else { return false }
         return self.windows.overlapping(from: since).contains {
             $0.kind != .replicatedExit && self.homes(of: client, since: $0.start).count > 1
         }

@@ -29,7 +29,7 @@ struct FaultHistory {
         /// The clients whose sessions it had, except provisional ones.
         var clients: Set<Int>
         /// For each client, the other nodes that may have had a copy of its session.
-        var otherCopies: [Int: Set<Int>]
+        var otherReplicas: [Int: Set<Int>]
         var epoch: UInt64 = 0
         /// The cluster has replicas, and no fault explains why one would have been out of sync.
         var wasReplicated = false

@@ -72,7 +72,7 @@ extension ClusterSimulation {
                 if !isSplit, !self.ledger.isUnsure(since: leftAt), self.ledger.isBack(client.index) {
                     self.breaks("\(client.name) is back at \(from) and has lost its session")
                 }
-                if self.ledger.isCopied(client.index, since: leftAt),
+                if self.ledger.isReplicated(client.index, since: leftAt),
                     self.isAmongAll(client, since: since)
                 {
                     self.breaks("\(client.name) does not find its session at \(from), though there was a copy")
@@ -229,7 +229,7 @@ extension ClusterSimulation {
                 payload: payload,
                 qos: qos,
                 sentAt: self.time.now,
-                wholeAt: self.wholeAt > process.startedAt ? self.wholeAt : 0,
+                fullyLinkedAt: self.fullyLinkedAt > process.startedAt ? self.fullyLinkedAt : 0,
                 isRetained: retain
             )
         )

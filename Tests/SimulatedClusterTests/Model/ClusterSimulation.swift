@@ -68,8 +68,8 @@ final class ClusterSimulation: @unchecked Sendable {
     /// Who is gone does not come back.
     private(set) var isEnding = false
     /// When all links had last been up for a while, and since when they have been up.
-    var wholeAt: UInt64 = 0
-    var wholeSince: UInt64?
+    var fullyLinkedAt: UInt64 = 0
+    var fullyLinkedSince: UInt64?
     /// When the first clients came.
     var startedAt: UInt64 = 0
     /// What each client wants to be subscribed to.
@@ -267,7 +267,7 @@ final class ClusterSimulation: @unchecked Sendable {
     }
 
     /// In most clusters with copies nodes are killed one at a time: each has a whole copy then, and nothing may be lost.
-    var isKillerPatient: Bool { self.weather == .crashes && self.ledger.hasCopies && self.seed % 4 != 0 }
+    var isKillerPatient: Bool { self.weather == .crashes && self.ledger.hasReplicas && self.seed % 4 != 0 }
 
     func end(_ node: VirtualNode, isTold: Bool) {
         guard let process = node.process else { return }
@@ -292,12 +292,12 @@ final class ClusterSimulation: @unchecked Sendable {
     }
 
     /// Whether some session is at one node alone. After a death it takes a while until all have copies again.
-    var isShortOfCopies: Bool {
+    var lacksReplicas: Bool {
         !self.network.silent.isEmpty
             || self.ledger.deaths.values.contains { self.time.now - $0 < Self.exposureTime }
             || self.living.contains { node in
                 guard let failover = node.process?.failover else { return true }
-                return failover.lacksBackup() || failover.standIns.values.contains { !$0.isOver }
+                return failover.lacksReplicaNode() || failover.standIns.values.contains { !$0.isOver }
             }
     }
 

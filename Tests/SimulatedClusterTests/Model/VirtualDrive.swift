@@ -89,10 +89,10 @@ final class VirtualDrive: @unchecked Sendable {
         time.plan(at: time.now + UInt64(TimeAmount(DiskFaultPolicy.interval).nanoseconds), on: process.loop) {
             [unowned self] in
             var policy = policy
-            switch policy.onCheck(self.health, hasInSyncReplica: process.links.backups?.inStep.isEmpty == false) {
+            switch policy.onCheck(self.health, hasInSyncReplica: process.links.replication?.inSync.isEmpty == false) {
             case .none: break
-            case .refuseReplicas: process.failover.keeper?.isRefusing = true
-            case .acceptReplicas: process.failover.keeper?.isRefusing = false
+            case .refuseReplicas: process.failover.hostedReplicas?.isRefusing = true
+            case .acceptReplicas: process.failover.hostedReplicas?.isRefusing = false
             case .stepAside, .repair:
                 self.isSteppingAside = true
                 self.node.beginGracefulStop(drains: false)

@@ -87,8 +87,8 @@ final class VirtualMembership {
             guard let process = observer.process else { continue }
             self.time.plan(at: self.time.now + self.simulation.random(5...60), on: process.loop) {
                 guard target.process?.epoch == epoch else { return }
-                process.links.backups?.note(tags: target.tags, of: target.name)
-                process.links.backups?.updateMembers()
+                process.links.replication?.note(tags: target.tags, of: target.name)
+                process.links.replication?.updateMembers()
             }
         }
     }
@@ -149,7 +149,7 @@ final class VirtualMembership {
             self.simulation.tell("\(observer.name) finds \(target.name)")
             self.views[observer.index]?[target.index] = epoch
             self.reunions.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
-            process.links.backups?.note(tags: target.tags, of: target.name)
+            process.links.replication?.note(tags: target.tags, of: target.name)
             if target.tags[ReplicaConfiguration.countTag] != nil { process.broker.enableReconciliation() }
             if self.simulation.weather == .machines {
                 process.failover.members.addresses[target.name] = address.ipAddress
@@ -161,7 +161,7 @@ final class VirtualMembership {
                 }
             }
             process.hub.memberAlive(name: target.name, epoch: epoch, address: address)
-            process.links.backups?.updateMembers()
+            process.links.replication?.updateMembers()
             observer.noteMember(target, hasLeft: false)
         } else {
             self.takeForGone(observer, target)
@@ -175,7 +175,7 @@ final class VirtualMembership {
         self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
         let hasLeft = self.leaveWitnesses[known]?.contains(observer.index) == true
         observer.process?.hub.memberGone(name: target.name, epoch: known, hasLeft: hasLeft)
-        observer.process?.links.backups?.updateMembers()
+        observer.process?.links.replication?.updateMembers()
         observer.noteMember(target, hasLeft: hasLeft)
         self.simulation.sampleSeparations()
     }

@@ -148,12 +148,12 @@ final class VirtualNode: @unchecked Sendable {
         return true
     }
 
-    private func findReplicas() async throws -> [OwnerCopies] {
-        var copies: [StoredCopy] = []
+    private func findReplicas() async throws -> [ReplicaGenerations] {
+        var replicas: [StoredReplica] = []
         for storage in self.storedReplicas {
-            if let copy = try await StoredCopy(storage: storage, directory: nil) { copies.append(copy) }
+            if let replica = try await StoredReplica(storage: storage, directory: nil) { replicas.append(replica) }
         }
-        return await OwnerCopies.group(copies, in: nil, self.logger)
+        return await ReplicaGenerations.group(replicas, in: nil, self.logger)
     }
 
     /// Replaces the data directory of a stopped node, which loses its replicas.
@@ -177,7 +177,7 @@ final class VirtualNode: @unchecked Sendable {
         if loops.count > 1 { self.simulation.tell("\(self.name) has \(loops.count) shards") }
         // Without a disk there is something to copy all the same.
         if case .none = configuration.storage,
-            let disk: any Storage = self.disk ?? (self.hasReplicas ? MemoryStorage.forCopies() : nil)
+            let disk: any Storage = self.disk ?? (self.hasReplicas ? MemoryStorage.forReplication() : nil)
         {
             let storage = VirtualStorage(
                 disk: disk,
@@ -203,7 +203,7 @@ final class VirtualNode: @unchecked Sendable {
         try await storage?.loadRetained(into: shared)
         let shards = loop.time.onAllLoops { loops.indices.map { Broker.makeShard($0, on: loops[$0], shared) } }
         // Otherwise the other nodes are asked first.
-        if configuration.standsIn != nil || storage?.hasHadCopies != true {
+        if configuration.standsIn != nil || storage?.hadReplicas != true {
             try await storage?.loadSessions(into: shards, shared)
         } else {
             storage?.writer.hold()
@@ -221,7 +221,7 @@ final class VirtualNode: @unchecked Sendable {
     /// Opens the links, and accepts clients once the node has the tables of the others.
     private func join(
         _ broker: Broker,
-        found: [OwnerCopies],
+        found: [ReplicaGenerations],
         _ loop: VirtualLoop,
         _ executor: VirtualExecutor
     ) throws -> Process {
@@ -237,7 +237,7 @@ final class VirtualNode: @unchecked Sendable {
             address: try self.linkAddress
         )
         var configuration = self.clusterConfiguration
-        if broker.hasHadCopies { configuration.lastBootEpoch = broker.lastBootEpoch }
+        if broker.hadReplicas { configuration.lastBootEpoch = broker.lastBootEpoch }
         let links = ClusterService.makeLinks(
             of: broker,
             configuration,
@@ -248,11 +248,11 @@ final class VirtualNode: @unchecked Sendable {
         }
         if self.hasReplicas {
             configuration.replicas = replicas
-            links.value.beginCopies(
+            links.value.beginReplication(
                 of: broker,
                 configuration,
                 found: found,
-                room: ReplicaRoom(always: nil),
+                spaceMonitor: ReplicaSpaceMonitor(always: nil),
                 maker: VirtualStandInMaker(node: self, host: broker, loop: loop, processExecutor: executor)
             )
         }
@@ -271,7 +271,7 @@ final class VirtualNode: @unchecked Sendable {
         let loops = broker.shards.compactMap { $0.eventLoop as? VirtualLoop }
         let place = { [unowned self] in self.simulation.shardLayout.pick(loops) }
         let lifecycle = self.lifecycle(of: service, on: loop)
-        let loadsSessions = broker.hasHadCopies
+        let loadsSessions = broker.hadReplicas
         let listen = NIOLoopBound<() -> Void>(
             {
                 network.listen(at: address, site: site, loop: place) { channel in
@@ -324,7 +324,7 @@ final class VirtualNode: @unchecked Sendable {
         guard let process = self.process else { return }
         process.loop.isDead = true
         if self.disk != nil {
-            let replicas: [any Storage] = process.failover.keeper?.stores.compactMap(\.wholeStorage) ?? []
+            let replicas: [any Storage] = process.failover.hostedReplicas?.stores.compactMap(\.completeStorage) ?? []
             let promoted: [any Storage] = process.failover.succession?.promotedStorages ?? []
             self.storedReplicas = replicas + promoted
         }
@@ -437,25 +437,25 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
 
     var executor: (any TaskExecutor)? { self.processExecutor }
 
-    var replicaStorage: StoredCopy.StorageFactory? {
+    var replicaStorage: StoredReplica.StorageFactory? {
         guard self.node.disk != nil else { return nil }
         return { VirtualDisk(on: self.node.drive) }
     }
 
-    func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn {
-        self.node.simulation.ledger.opened.insert(copy.head.epoch)
-        let now = self.host.nowMilliseconds.shifted(by: -copy.head.shift)
+    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> StandIn {
+        self.node.simulation.ledger.opened.insert(replica.head.epoch)
+        let now = self.host.nowMilliseconds.shifted(by: -replica.head.shift)
         let clock = StoredClock(self.node.clock.reading, steadyMilliseconds: now)
-        try await copy.storage.write([.put(.setting(clock.setting))], isDurable: false)
-        let name = StandIn.name(of: copy.head.process, at: self.node.name)
-        let former = copy.freed.formerNodes(copy.head.epoch)
+        try await replica.storage.write([.put(.setting(clock.setting))], isDurable: false)
+        let name = StandIn.name(of: replica.head.process, at: self.node.name)
+        let former = replica.freed.formerNodes(replica.head.epoch)
         let configuration = self.host.standInConfiguration(
             name,
-            copy.storage,
+            replica.storage,
             willsHeldSeconds,
             former,
-            batch: copy.head.position.batch,
-            turn: copy.turn
+            batch: replica.head.position.batch,
+            turn: replica.turn
         )
         let loop = VirtualLoop(self.loop.time, inProcessOf: self.loop)
         let broker = try await self.node.makeBroker(loop, self.processExecutor, configuration)
@@ -465,9 +465,9 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
             configuration: StandIn.configuration(of: broker.identity, from: self.node.clusterConfiguration),
             sharedRetained: self.host.retained,
             transport: self.node.standInTransport(loop),
-            generator: SplitMix64(seed: copy.head.epoch)
+            generator: SplitMix64(seed: replica.head.epoch)
         )
         self.node.simulation.checkInvariants(of: cluster.state.value, on: loop)
-        return StandIn(copy, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
+        return StandIn(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
     }
 }

@@ -47,7 +47,7 @@ extension ClusterSimulation {
             if restarted.node === roles.owner { (restarted.startsClean, restarted.expectsNewSession) = (true, true) }
             self.end(roles.owner, isTold: true)
         }
-        self.waitForJobs(jobs, at: [roles.backup, roles.third].map { self.join($0, subscribing: [Self.jobs]) })
+        self.waitForJobs(jobs, at: [roles.replicaNode, roles.third].map { self.join($0, subscribing: [Self.jobs]) })
     }
 
     func dieAfterResumption(_ roles: Roles) {
@@ -70,9 +70,9 @@ extension ClusterSimulation {
         let first = self.ledger.messages.count
         self.send(40, on: "s/0", by: publisher)
         self.wait("the jobs are acknowledged") { !publisher.hasUnacknowledged }
-        let workers = [roles.backup, roles.third].map { self.join($0, subscribing: [Self.jobs]) }
+        let workers = [roles.replicaNode, roles.third].map { self.join($0, subscribing: [Self.jobs]) }
         self.wait("a worker has a job", stepMilliseconds: 0.05) { workers.contains { !$0.unreleased.isEmpty } }
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.run(milliseconds: Double(self.random(0...20)) / 1e6)
         self.end(roles.owner, isTold: true)
         self.network.healAll()

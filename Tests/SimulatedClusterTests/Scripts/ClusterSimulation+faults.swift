@@ -8,7 +8,7 @@ import Protocol
 extension ClusterSimulation {
     func planFaults(milliseconds: Double) {
         if let packets = self.secondDeathAfter {
-            return self.plan(in: 1_000...2_000) { [unowned self] in self.killNodeAndBackup(after: packets) }
+            return self.plan(in: 1_000...2_000) { [unowned self] in self.killNodeAndReplicaNode(after: packets) }
         }
         guard !self.movesAtDeath else { return self.plan(in: 1_000...2_000) { [unowned self] in self.killAndMove() } }
         self.planClocks(milliseconds: milliseconds)
@@ -101,7 +101,7 @@ extension ClusterSimulation {
 
     func crash(_ node: VirtualNode) {
         guard self.living.count > 1, node.isAlive else { return }
-        if self.isKillerPatient, self.isShortOfCopies {
+        if self.isKillerPatient, self.lacksReplicas {
             self.time.plan(inMilliseconds: 100) { [unowned self] in if self.isBusy { self.crash(node) } }
             return
         }
@@ -117,11 +117,11 @@ extension ClusterSimulation {
     }
 
     /// Kills the node with most sessions, and the one that takes them over when so many packets have gone between nodes.
-    private func killNodeAndBackup(after packets: Int) {
+    private func killNodeAndReplicaNode(after packets: Int) {
         let kept = { (node: VirtualNode) in self.clients.count { $0.isKept && $0.node === node } }
         guard let node = self.living.max(by: { kept($0) < kept($1) }),
-            let backups = node.process?.links.backups?.inStep, backups.count == 2,
-            let backup = self.nodes.first(where: { $0.name == backups[0].name })
+            let replicaNodes = node.process?.links.replication?.inSync, replicaNodes.count == 2,
+            let replicaNode = self.nodes.first(where: { $0.name == replicaNodes[0].name })
         else { return self.breaks("a node has no two backups") }
         let owner = NodeID(name: node.name, epoch: node.epoch)
         self.ledger.hasSecondDeath = true
@@ -129,10 +129,10 @@ extension ClusterSimulation {
         var left = packets
         self.network.onPacketBetweenNodes = { [unowned self] in
             left -= 1
-            self.wasSuccessionOver = !self.isBusy || backup.process?.failover.hasSuccessor(owner) == true
+            self.wasSuccessionOver = !self.isBusy || replicaNode.process?.failover.hasSuccessor(owner) == true
             guard left <= 0 || self.wasSuccessionOver else { return }
             self.network.onPacketBetweenNodes = nil
-            self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(backup, isTold: true) } }
+            self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(replicaNode, isTold: true) } }
         }
     }
 

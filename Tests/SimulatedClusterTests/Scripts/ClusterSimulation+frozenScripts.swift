@@ -11,7 +11,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         let publisher = self.join(roles.owner, isKept: false)
         let returning = self.join(roles.owner, subscribing: ["t/0"])
-        let visitor = self.join(roles.backup, isKept: false)
+        let visitor = self.join(roles.replicaNode, isKept: false)
 
         self.freeze(roles.third) {
             let payload = "\(self.ledger.messages.count)"
@@ -37,7 +37,7 @@ extension ClusterSimulation {
         // A migration needs the frozen node's marker.
         self.freeze(roles.third) {
             self.send(5, by: publisher)
-            self.move(returning, to: roles.backup)
+            self.move(returning, to: roles.replicaNode)
             self.send(5, by: publisher)
         }
         self.waitForRecovery()
@@ -48,7 +48,7 @@ extension ClusterSimulation {
     func abandonConnects(_ roles: Roles) {
         let client = self.join(roles.owner, subscribing: ["t/0"])
         let rounds: [(stalled: VirtualNode, next: VirtualNode, seconds: UInt64)] = [
-            (roles.third, roles.owner, 1), (roles.third, roles.owner, 6), (roles.owner, roles.backup, 10),
+            (roles.third, roles.owner, 1), (roles.third, roles.owner, 6), (roles.owner, roles.replicaNode, 10),
         ]
         for (stalled, next, seconds) in rounds {
             self.waitForRecovery()

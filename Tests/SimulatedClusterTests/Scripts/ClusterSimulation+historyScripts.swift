@@ -12,7 +12,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         // The backlog for this second subscriber also reaches the provisional copy of the first.
-        self.join(roles.backup, subscribing: ["t/0"])
+        self.join(roles.replicaNode, subscribing: ["t/0"])
         let publisher = self.join(roles.owner, isKept: false)
         self.isolate(roles.owner)
         // Unlike QoS 2, QoS 1 is delivered without waiting for the replica.
@@ -27,15 +27,15 @@ extension ClusterSimulation {
         let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.third)
         self.stall(roles.owner, nanoseconds: 10 * FaultHistory.second)
         self.waitForProvisionalSessions(of: [subscriber])
-        self.drainQueue(of: subscriber, at: roles.backup)
+        self.drainQueue(of: subscriber, at: roles.replicaNode)
         self.waitForRecovery()
     }
 
     func failAfterDrain(_ roles: Roles) {
         let subscriber = self.drainBehindPartition(roles)
-        self.end(roles.backup, isTold: true)
+        self.end(roles.replicaNode, isTold: true)
         self.move(subscriber, to: roles.third)
-        self.startAndWait(roles.backup)
+        self.startAndWait(roles.replicaNode)
         self.endIsolation()
     }
 
@@ -54,7 +54,7 @@ extension ClusterSimulation {
         self.stopGracefully(roles.third)
         self.waitForReplicas()
         let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.owner)
-        self.stopGracefully(roles.backup)
+        self.stopGracefully(roles.replicaNode)
         self.runWhileSound(milliseconds: delay)
         self.drainQueue(of: subscriber, at: roles.owner)
         subscriber.drop()
@@ -62,7 +62,7 @@ extension ClusterSimulation {
         self.stopGracefully(roles.owner)
         self.startAndWait(roles.owner)
         self.stopGracefully(roles.owner)
-        self.startAndWait(roles.backup)
+        self.startAndWait(roles.replicaNode)
         self.runWhileSound(milliseconds: 7_000)
         self.startAndWait(roles.owner)
         self.startAndWait(roles.third)
@@ -103,7 +103,7 @@ extension ClusterSimulation {
         self.isolate(roles.owner)
         self.waitForProvisionalSessions(of: [subscriber])
         self.send(3, by: publisher)
-        self.drainQueue(of: subscriber, at: roles.backup)
+        self.drainQueue(of: subscriber, at: roles.replicaNode)
         self.waitForReplicas()
         return subscriber
     }

@@ -62,7 +62,7 @@ extension ClusterSimulation {
 
     /// The node and the nodes with its replicas, as far as one node remains.
     private func withReplicas(_ node: VirtualNode) -> [VirtualNode] {
-        let names = node.process?.links.backups?.inStep.map(\.name) ?? []
+        let names = node.process?.links.replication?.inSync.map(\.name) ?? []
         return Array(([node] + self.living.filter { names.contains($0.name) }).prefix(self.living.count - 1))
     }
 
@@ -100,12 +100,12 @@ extension ClusterSimulation {
 
     private func waitForRedundancy() {
         self.wait("all sessions are adopted", milliseconds: 60_000, stepMilliseconds: 50) {
-            self.membership.isComplete && self.isWhole
+            self.membership.isComplete && self.isFullyLinked
                 && self.living.allSatisfy { node in
                     // An empty promoted replica stays open while an unreachable node may still send it messages.
                     guard let failover = node.process?.failover else { return false }
-                    return failover.core.pendingPromotions == Set(failover.core.openCopies.keys)
-                        && failover.core.openCopies.keys.allSatisfy { owner in
+                    return failover.core.pendingPromotions == Set(failover.core.promotedReplicaRecords.keys)
+                        && failover.core.promotedReplicaRecords.keys.allSatisfy { owner in
                             failover.members.register.entries[owner.name].map {
                                 $0.epoch != owner.epoch || $0.isAdopted
                             } != false

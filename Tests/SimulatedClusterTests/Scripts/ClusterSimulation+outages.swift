@@ -238,7 +238,7 @@ extension ClusterSimulation {
             let names = Set(nodes.map(\.name))
             let wanted = min(self.replicas, nodes.count - 1)
             return nodes.allSatisfy { node in
-                guard node.isServing, let inSync = node.process?.links.backups?.inStep else { return false }
+                guard node.isServing, let inSync = node.process?.links.replication?.inSync else { return false }
                 return inSync.count(where: { names.contains($0.name) }) >= wanted
             }
         }

@@ -45,7 +45,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
         self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.waitForReplicas()
         self.isolate(roles.owner)
         self.runWhileSound(milliseconds: 8_000)
@@ -65,7 +65,7 @@ extension ClusterSimulation {
         let subscriber = self.subscribeAndIsolate(roles)
         self.fillOutbox(of: roles.third)
         self.switchOff(roles.third, gracefully: false)
-        self.move(subscriber, to: roles.backup)
+        self.move(subscriber, to: roles.replicaNode)
         self.switchOn(roles.third)
         self.healPartition()
         self.waitForRecovery()
@@ -73,8 +73,8 @@ extension ClusterSimulation {
 
     func migrateToReleasedMember(_ roles: Roles) {
         let isolated =
-            self.nodes.first { node in self.nodes.count { self.backup(of: $0) === node } == 1 } ?? roles.backup
-        guard let released = self.nodes.first(where: { self.backup(of: $0) === isolated }),
+            self.nodes.first { node in self.nodes.count { self.replicaNode(of: $0) === node } == 1 } ?? roles.replicaNode
+        guard let released = self.nodes.first(where: { self.replicaNode(of: $0) === isolated }),
             let source = self.nodes.first(where: { $0 !== isolated && $0 !== released })
         else { return self.breaks("no node holds just one replica") }
         self.join(released, subscribing: ["t/1"])
@@ -97,11 +97,11 @@ extension ClusterSimulation {
     func restartBesideUnseenPromotion(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
-        self.join(roles.backup, subscribing: ["t/1"])
+        self.join(roles.replicaNode, subscribing: ["t/1"])
         let publisher = self.join(roles.third, isKept: false)
         self.hasSilentLinks = true
-        self.membership.delayedNews = [roles.third.index, roles.backup.index]
-        self.membership.misjudge(roles.backup, by: roles.third)
+        self.membership.delayedNews = [roles.third.index, roles.replicaNode.index]
+        self.membership.misjudge(roles.replicaNode, by: roles.third)
         self.runWhileSound(milliseconds: 10)
         self.end(roles.owner, isTold: true)
         self.runWhileSound(milliseconds: 500)
@@ -116,14 +116,14 @@ extension ClusterSimulation {
     func loseDiskWithOutbox(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"]).drop()
         self.hasSilentLinks = true
-        for node in [roles.owner, roles.backup] { self.switchOff(node, gracefully: false) }
+        for node in [roles.owner, roles.replicaNode] { self.switchOff(node, gracefully: false) }
         self.joinNewNode()
         self.waitForReplicas()
         self.sendAndWait(3, on: "s/0", by: self.fillOutbox(of: roles.third))
         self.end(roles.third, isTold: true)
         roles.third.replaceDisk(with: VirtualDisk())
         self.wait("the replica node has the outbox") { self.outboxCount(of: self.nodes[3]) >= 6 }
-        for node in [roles.owner, roles.backup, roles.third] { self.switchOn(node) }
+        for node in [roles.owner, roles.replicaNode, roles.third] { self.switchOn(node) }
         self.waitForRecovery()
     }
 
@@ -138,19 +138,19 @@ extension ClusterSimulation {
             roles.third.process?.failover.core.standIns.isEmpty == false
         }
         // The promoted replica has its own loop.
-        roles.backup.process?.loop.pausedUntil = self.time.now + FaultHistory.second
+        roles.replicaNode.process?.loop.pausedUntil = self.time.now + FaultHistory.second
         self.wait("the message is acknowledged", stepMilliseconds: 0.05) { !publisher.hasUnacknowledged }
-        if roles.backup.process?.session(of: subscriber.clientID)?.phase == .present {
+        if roles.replicaNode.process?.session(of: subscriber.clientID)?.phase == .present {
             self.breaks("the session is adopted already")
         }
-        for node in [roles.backup, roles.third] { self.end(node, isTold: true) }
-        for node in [roles.owner, roles.backup, roles.third] { self.switchOn(node) }
+        for node in [roles.replicaNode, roles.third] { self.end(node, isTold: true) }
+        for node in [roles.owner, roles.replicaNode, roles.third] { self.switchOn(node) }
         self.waitForRecovery()
     }
 
     /// The sessions are only in the promoted replica, so adopting its host's own replica does not recover them.
     func loseHostDuringAdoption(_ roles: Roles) {
-        let (host, isKilled) = (roles.backup, self.seed % 4 == 0)
+        let (host, isKilled) = (roles.replicaNode, self.seed % 4 == 0)
         self.stopGracefully(roles.third)
         let subscriber = self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
@@ -165,7 +165,7 @@ extension ClusterSimulation {
         succession?.opened[primary]?.giving = Task {}
         self.wait("the replica is promoted") { host.process?.failover.standIns.isEmpty == false }
         self.startAndWait(roles.owner)
-        self.wait("the host has a replica") { self.backup(of: host) === roles.owner }
+        self.wait("the host has a replica") { self.replicaNode(of: host) === roles.owner }
         self.runWhileSound(milliseconds: 1_000)
         if [host, roles.owner].contains(where: { $0.process?.session(of: subscriber.clientID) != nil }) {
             return self.breaks("the session is not only in the promoted replica")

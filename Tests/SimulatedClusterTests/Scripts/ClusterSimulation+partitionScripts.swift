@@ -103,19 +103,19 @@ extension ClusterSimulation {
     func dieDuringMerge(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         subscriber.drop()
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.isolate(roles.owner)
         self.waitForProvisionalSessions(of: [subscriber])
         self.publishSteadily(by: [publisher], seconds: 2)
         self.wait("all messages are acknowledged") { !publisher.hasUnacknowledged }
         // Without the backlog, only the provisional session has the messages.
-        if let process = roles.backup.process {
+        if let process = roles.replicaNode.process {
             self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(roles.owner.name) }
         }
         self.runWhileSound(milliseconds: 2_000)
         self.healPartition()
         self.wait("the provisional session is sent", stepMilliseconds: 0.02) {
-            roles.backup.process?.links.takeover?.core.departures.values.contains { $0.isSent } == true
+            roles.replicaNode.process?.links.takeover?.core.departures.values.contains { $0.isSent } == true
         }
         self.end(roles.owner, isTold: true)
         self.start(roles.owner)
@@ -145,7 +145,7 @@ extension ClusterSimulation {
 
     func waitForRecovery() {
         self.wait("all nodes are linked and all messages are acknowledged", stepMilliseconds: 50) {
-            self.isWhole && self.clients.allSatisfy { !$0.hasUnacknowledged }
+            self.isFullyLinked && self.clients.allSatisfy { !$0.hasUnacknowledged }
         }
         if self.hasReplicas { self.waitForReplicas() }
         // Sessions are merged only after the links are up.

@@ -7,9 +7,9 @@ import Protocol
 /// Scripts for the cases of `RecoveryBranch` that random faults seldom reach.
 extension ClusterSimulation {
     func arriveBetweenRestarts(_ roles: Roles) {
-        let subscriber = self.join(roles.backup, subscribing: ["t/0"])
+        let subscriber = self.join(roles.replicaNode, subscribing: ["t/0"])
         let publisher = self.join(roles.owner)
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 100)
         for _ in 0..<2 {
@@ -37,7 +37,7 @@ extension ClusterSimulation {
     }
 
     func restartWithDelayedWill(_ roles: Roles) {
-        self.join(roles.backup, subscribing: ["\(Self.willTopic)#"])
+        self.join(roles.replicaNode, subscribing: ["\(Self.willTopic)#"])
         let device = self.addClient(isKept: true)
         device.neverReturns = true
         device.willDelaySeconds = 1
@@ -54,20 +54,20 @@ extension ClusterSimulation {
         let publisher = self.join(roles.third, isKept: false)
         self.send(3, by: publisher)
         self.runWhileSound(milliseconds: 2_000)
-        roles.backup.drive.inject(.writeErrors)
+        roles.replicaNode.drive.inject(.writeErrors)
         self.end(roles.owner, isTold: true)
         roles.owner.replaceDisk(with: VirtualDisk())
         self.send(3, by: publisher)
         self.runWhileSound(milliseconds: 3_000)
-        roles.backup.drive.repair()
+        roles.replicaNode.drive.repair()
     }
 
     func returnToFailingDisk(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.runWhileSound(milliseconds: 1_000)
         roles.owner.drive.inject(.writeErrors)
-        self.move(subscriber, to: roles.backup)
+        self.move(subscriber, to: roles.replicaNode)
         subscriber.drop()
         self.runWhileSound(milliseconds: 3_000)
         self.send(3, by: publisher)
@@ -87,13 +87,13 @@ extension ClusterSimulation {
         let publisher = self.join(roles.third, isKept: false)
         self.send(3, by: publisher)
         self.runWhileSound(milliseconds: 2_000)
-        roles.backup.drive.inject(.hung)
+        roles.replicaNode.drive.inject(.hung)
         self.end(roles.owner, isTold: true)
-        self.wait("the promotion begins") { roles.backup.process?.failover.core.opening.isEmpty == false }
+        self.wait("the promotion begins") { roles.replicaNode.process?.failover.core.opening.isEmpty == false }
         self.startAndWait(roles.owner)
         for client in [publisher, self.join(roles.owner, isKept: false)] { self.send(3, by: client) }
         self.runWhileSound(milliseconds: 1_000)
-        roles.backup.drive.repair()
+        roles.replicaNode.drive.repair()
         self.waitForRecovery()
     }
 
@@ -101,14 +101,14 @@ extension ClusterSimulation {
         self.holdJobsInIsolation(roles)
         self.stopGracefully(roles.owner)
         self.runWhileSound(milliseconds: 2_000)
-        self.stopGracefully(roles.backup)
+        self.stopGracefully(roles.replicaNode)
         // Release 0.4.0 stores no member records, and a repaired database discards them.
-        let disk = roles.backup.disk
+        let disk = roles.replicaNode.disk
         Task(executorPreference: roles.third.process?.executor) {
             try? await disk?.write([.delete(.setting(Stored.Setting.memberRecordsName))], isDurable: true)
         }
         self.runWhileSound(milliseconds: 10)
-        self.startAndWait(roles.backup)
+        self.startAndWait(roles.replicaNode)
         self.healPartition()
         self.waitForJobs()
     }
@@ -129,7 +129,7 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 1_000)
         self.end(roles.owner, isTold: true)
         self.wait("the session is adopted", stepMilliseconds: 0.02) {
-            roles.backup.process?.session(of: self.clients[0].clientID)?.phase == .present
+            roles.replicaNode.process?.session(of: self.clients[0].clientID)?.phase == .present
         }
         self.isolate(roles.third)
         self.send(8, on: "s/0", by: publisher)
@@ -143,23 +143,23 @@ extension ClusterSimulation {
 
     func forwardJobsWithoutMember(_ roles: Roles) {
         let member = self.holdJobsInIsolation(roles)
-        for node in [roles.owner, roles.third] { node.process?.failover.keeper?.room = ReplicaRoom(always: .diskShort) }
-        self.move(member, to: roles.backup)
+        for node in [roles.owner, roles.third] { node.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort) }
+        self.move(member, to: roles.replicaNode)
         self.runWhileSound(milliseconds: 1_000)
         self.end(roles.owner, isTold: true)
-        self.end(roles.backup, isTold: true)
+        self.end(roles.replicaNode, isTold: true)
         self.healPartition()
         self.startAndWait(roles.owner)
         self.runWhileSound(milliseconds: 3_000)
-        roles.third.process?.failover.keeper?.room = ReplicaRoom(always: nil)
-        self.startAndWait(roles.backup)
+        roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
+        self.startAndWait(roles.replicaNode)
         self.waitForRecovery()
     }
 
     func sendJobsToRestartedNode(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["$share/g/s/#"]).neverReturns = true
         self.join(roles.third, subscribing: ["$share/g/s/#"]).drop()
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.switchOff(roles.owner, gracefully: false)
         self.send(3, on: "s/0", by: publisher)
         self.runWhileSound(milliseconds: 100)
@@ -177,7 +177,7 @@ extension ClusterSimulation {
         subscriber.drop()
         // Replication has its own connection, which is opened after the links.
         let connections = self.network.live.filter { $0.opener == roles.owner.site }
-        let replication = connections.last { $0.called == roles.backup.site }
+        let replication = connections.last { $0.called == roles.replicaNode.site }
         for link in connections where link !== replication { link.reset(opener: false, called: false) }
         self.publish(publisher, topic: "r/0", qos: .atLeastOnce, retain: true)
         self.runWhileSound(milliseconds: 500)
@@ -185,7 +185,7 @@ extension ClusterSimulation {
         roles.owner.replaceDisk(with: VirtualDisk())
         self.hasSilentLinks = true
         self.runWhileSound(milliseconds: 6_000)
-        self.move(subscriber, to: roles.backup)
+        self.move(subscriber, to: roles.replicaNode)
         for _ in 0..<80 {
             self.runWhileSound(milliseconds: 100)
             self.wait("the recovered value is on all nodes", milliseconds: 500) {

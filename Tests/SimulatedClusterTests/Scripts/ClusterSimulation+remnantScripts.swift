@@ -2,12 +2,12 @@
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// Scripts in which a session migrates from `owner` to `backup` while `third` is isolated with a backlog for it. Nothing
+/// Scripts in which a session migrates from `owner` to `replicaNode` while `third` is isolated with a backlog for it. Nothing
 /// excuses loss or duplicates, and only a further fault excuses reordering.
 extension ClusterSimulation {
     func migrateBothWays(_ roles: Roles) {
-        let other = self.join(roles.backup, subscribing: ["t/0"])
-        let (_, publisher) = self.buildBacklog(roles, path: [roles.backup], allowsReordering: false)
+        let other = self.join(roles.replicaNode, subscribing: ["t/0"])
+        let (_, publisher) = self.buildBacklog(roles, path: [roles.replicaNode], allowsReordering: false)
         self.move(other, to: roles.owner)
         self.reunite()
         self.publishSteadily(by: [publisher], seconds: 3)
@@ -16,7 +16,7 @@ extension ClusterSimulation {
 
     func migrateAroundHeal(_ roles: Roles) {
         let (subscriber, publisher) = self.buildBacklog(roles, path: [], allowsReordering: false)
-        self.plan(in: 0...1_000) { [unowned self] in self.connect(subscriber, to: roles.backup, closingFirst: true) }
+        self.plan(in: 0...1_000) { [unowned self] in self.connect(subscriber, to: roles.replicaNode, closingFirst: true) }
         self.run(milliseconds: 500)
         self.reunite()
         self.publishSteadily(by: [publisher], seconds: 3)
@@ -28,48 +28,48 @@ extension ClusterSimulation {
         self.killSourceWithBacklog(roles, restarts: restarts)
     }
 
-    /// Kills `backup` as soon as `forwarder` has sent the backlog on.
+    /// Kills `replicaNode` as soon as `forwarder` has sent the backlog on.
     func failWhileForwarding(_ roles: Roles, path: [VirtualNode], forwarder: VirtualNode) {
         self.buildBacklog(roles, path: path).subscriber.drop()
         self.reunite()
         self.wait("the backlog is forwarded", stepMilliseconds: 0.02) {
             forwarder.process?.links.takeover?.remnants.hasChunks == true
         }
-        self.end(roles.backup, isTold: true)
+        self.end(roles.replicaNode, isTold: true)
         self.runWhileSound(milliseconds: 8_000)
     }
 
     func migrateBeyondRemnantLimit(_ roles: Roles) {
-        let path: [VirtualNode] = (0..<20).flatMap { _ in [roles.backup, roles.owner] }
+        let path: [VirtualNode] = (0..<20).flatMap { _ in [roles.replicaNode, roles.owner] }
         self.buildBacklog(roles, path: path)
         self.reunite()
         self.waitForRecovery()
     }
 
     func delayForwarding(_ roles: Roles) {
-        let (_, publisher) = self.buildBacklog(roles, path: [roles.backup])
+        let (_, publisher) = self.buildBacklog(roles, path: [roles.replicaNode])
         self.reunite()
         // Without the request for a marker the destination waits for ten seconds, and after the marker for two.
         if self.seed % 2 == 0 {
             self.wait("the marker is requested", stepMilliseconds: 0.02) {
-                guard let tracker = roles.backup.process?.links.takeover?.core.stragglings,
+                guard let tracker = roles.replicaNode.process?.links.takeover?.core.stragglings,
                     let key = tracker.sortedKeys.first, let migration = tracker[key]
                 else { return false }
                 return migration.nodes.values.contains { $0.isReady }
             }
         }
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.publishSteadily(by: [publisher], seconds: 14)
         self.healPartition()
         self.waitForRecovery()
     }
 
     func cleanStartWithRemnant(_ roles: Roles) {
-        let (subscriber, _) = self.buildBacklog(roles, path: [roles.backup])
+        let (subscriber, _) = self.buildBacklog(roles, path: [roles.replicaNode])
         self.wishes[subscriber.index] = []
         subscriber.startsClean = true
         subscriber.expectsNewSession = true
-        self.move(subscriber, to: roles.backup)
+        self.move(subscriber, to: roles.replicaNode)
         self.killSourceWithBacklog(roles, restarts: false)
         self.finalCheck = { [unowned self] in
             self.expectNothing(on: "t/0", at: [subscriber], "which belongs to a session that Clean Start ended")
@@ -77,7 +77,7 @@ extension ClusterSimulation {
     }
 
     func stopWithRemnant(_ roles: Roles) {
-        self.buildBacklog(roles, path: [roles.backup])
+        self.buildBacklog(roles, path: [roles.replicaNode])
         self.passBacklogToSource(roles)
         self.stopGracefully(roles.owner)
         self.reunite()

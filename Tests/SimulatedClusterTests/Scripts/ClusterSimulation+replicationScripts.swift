@@ -9,7 +9,7 @@ extension ClusterSimulation {
     func dieBeforeDelivery(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         let publisher = self.join(roles.third, isKept: false)
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 500)
         if !self.ledger.received(by: subscriber.index).isEmpty {
@@ -22,7 +22,7 @@ extension ClusterSimulation {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         self.send(1, by: self.join(roles.third, isKept: false))
         self.wait("the message arrives", stepMilliseconds: 0.005) { !subscriber.unreleased.isEmpty }
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.run(milliseconds: 500)
         if subscriber.unreleased.isEmpty { self.breaks("PUBREL was sent before PUBREC was replicated") }
         self.failOver(subscriber, roles)
@@ -31,7 +31,7 @@ extension ClusterSimulation {
     /// A session with queued messages migrates to a node, which then cannot reach `peer` and dies.
     func dieAfterMigration(_ roles: Roles, cutFrom peer: VirtualNode) {
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.queueMessages(for: subscriber, by: publisher)
         self.connect(subscriber, to: roles.owner, closingFirst: true)
         self.wait("the session arrives", stepMilliseconds: 0.005) {
@@ -67,14 +67,14 @@ extension ClusterSimulation {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         let publisher = self.join(roles.third, isKept: false)
         self.queueMessages(for: subscriber, by: publisher)
-        self.network.cut(roles.backup.site, roles.third.site)
+        self.network.cut(roles.replicaNode.site, roles.third.site)
         self.end(roles.owner, isTold: true)
         self.send(3, by: publisher)
-        self.wait("the replica is promoted") { roles.backup.process?.failover.standIns.isEmpty == false }
+        self.wait("the replica is promoted") { roles.replicaNode.process?.failover.standIns.isEmpty == false }
         if script == .restartBeforeLink {
             self.start(roles.owner)
         } else {
-            self.connect(subscriber, to: roles.backup, closingFirst: true)
+            self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         }
         self.time.run(until: self.time.now + self.random(300...900))
         self.network.healAll()
@@ -86,11 +86,11 @@ extension ClusterSimulation {
         self.isolate(roles.owner)
         self.runWhileSound(milliseconds: 5_000)
         // The promoted replica cannot serve the session until it is linked with the third node.
-        self.network.cut(roles.third.site, roles.backup.site)
-        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.network.cut(roles.third.site, roles.replicaNode.site)
+        self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         self.wait("the replica is promoted") { self.ledger.opened.contains(roles.owner.epoch) }
-        self.network.heal(roles.owner.site, roles.backup.site)
-        self.network.heal(roles.backup.site, roles.owner.site)
+        self.network.heal(roles.owner.site, roles.replicaNode.site)
+        self.network.heal(roles.replicaNode.site, roles.owner.site)
         self.membership.lookAtAll()
         self.wait("the client is connected") { subscriber.isOnline }
         self.network.healAll()

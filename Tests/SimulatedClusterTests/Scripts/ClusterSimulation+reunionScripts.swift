@@ -23,7 +23,7 @@ extension ClusterSimulation {
         self.end(roles.owner, isTold: true)
         self.network.healAll()
         self.runWhileSound(milliseconds: 5_000)
-        self.move(publisher, to: roles.backup)
+        self.move(publisher, to: roles.replicaNode)
         self.wait("the retransmission arrives") { self.ledger.received(by: subscriber.index).contains(number) }
     }
 
@@ -53,10 +53,10 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 8_000)
         let namesake = self.addClient(name: device.name)
         namesake.neverReturns = true
-        self.move(namesake, to: roles.backup)
+        self.move(namesake, to: roles.replicaNode)
         namesake.drop()
         let isListed = {
-            let list = roles.backup.process?.broker.shared.absence.endedSessions.withLock(\.all) ?? NumberRuns()
+            let list = roles.replicaNode.process?.broker.shared.absence.endedSessions.withLock(\.all) ?? NumberRuns()
             return EndedSessionLog.list(list, contains: device.clientID, storedBy: roles.owner.epoch)
         }
         self.wait("the copy has ended") { isListed() }
@@ -78,19 +78,19 @@ extension ClusterSimulation {
         // Its CONNECT waits for the promotion.
         let namesake = self.addClient(name: device.name)
         namesake.neverReturns = true
-        self.move(namesake, to: roles.backup)
+        self.move(namesake, to: roles.replicaNode)
         namesake.drop()
         self.wait("the promoted replica is deleted", stepMilliseconds: 0.1) {
-            roles.backup.process?.failover.succession?.hasSessionsToAdopt == false
+            roles.replicaNode.process?.failover.succession?.hasSessionsToAdopt == false
         }
-        self.end(roles.backup, isTold: true)
-        self.startAndWait(roles.backup)
+        self.end(roles.replicaNode, isTold: true)
+        self.startAndWait(roles.replicaNode)
         // A node that finds its successor while it starts discards all of its sessions anyway.
         self.isolate(roles.owner)
         self.switchOn(roles.owner)
         self.runWhileSound(milliseconds: 3_000)
         self.healPartition()
-        self.wait("the nodes are linked") { roles.owner.process?.hub.peers[roles.backup.name]?.incoming != nil }
+        self.wait("the nodes are linked") { roles.owner.process?.hub.peers[roles.replicaNode.name]?.incoming != nil }
         self.runWhileSound(milliseconds: 5_000)
         if self.living.contains(where: { $0.process?.session(of: device.clientID) != nil }) {
             self.breaks("a discarded session has returned with its node")
@@ -103,11 +103,11 @@ extension ClusterSimulation {
         self.stopGracefully(roles.third)
         let reliable = self.join(roles.owner, isKept: false, subscribing: ["t/0"])
         let (subscriber, resident) = (self.addClient(isKept: true), self.addClient(isKept: true))
-        for (client, node) in [(subscriber, roles.backup), (resident, roles.owner)] {
+        for (client, node) in [(subscriber, roles.replicaNode), (resident, roles.owner)] {
             self.wishes[client.index] = [("t/0", .atMostOnce)]
             self.move(client, to: node)
         }
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.isolateForAnHour(roles.owner)
         self.wait("the copy is merged") { roles.owner.process?.session(of: subscriber.clientID) == nil }
         self.send(1, by: publisher)
@@ -125,11 +125,11 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.isolateForAnHour(roles.owner)
-        self.wait("the copy is merged") { roles.backup.process?.session(of: subscriber.clientID) == nil }
+        self.wait("the copy is merged") { roles.replicaNode.process?.session(of: subscriber.clientID) == nil }
         self.send(1, by: publisher)
-        self.move(subscriber, to: roles.backup)
+        self.move(subscriber, to: roles.replicaNode)
         self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 3_000)
         let order = self.ledger.clients[subscriber.index].received.map(\.message)
@@ -149,7 +149,7 @@ extension ClusterSimulation {
         self.wait("the job is acknowledged") { !publisher.hasUnacknowledged }
         self.isolate(roles.owner)
         self.runWhileSound(milliseconds: 8_000)
-        let worker = self.join(roles.backup, isKept: false, subscribing: ["$share/g/s/#"])
+        let worker = self.join(roles.replicaNode, isKept: false, subscribing: ["$share/g/s/#"])
         self.wait("the job has moved") { !self.ledger.received(by: worker.index).isEmpty }
         self.runWhileSound(milliseconds: 500)
         worker.drop()
@@ -170,7 +170,7 @@ extension ClusterSimulation {
     /// The node whose name loses a tie adopts a session, and then freezes.
     func mergeTwoProvisionalCopies() {
         self.ledger.reportsAllAnomalies = true
-        let pairs = self.nodes.compactMap { node in self.backup(of: node).map { (node, $0) } }
+        let pairs = self.nodes.compactMap { node in self.replicaNode(of: node).map { (node, $0) } }
         guard let (failing, adopter) = pairs.min(by: { $0.1.name < $1.1.name }) else { return }
         self.join(failing, subscribing: ["t/0"]).drop()
         let publisher = self.join(adopter, isKept: false)

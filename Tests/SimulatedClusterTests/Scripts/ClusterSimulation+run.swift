@@ -15,9 +15,9 @@ extension ClusterSimulation {
         for node in isAlone ? [self.nodes[0]] : self.nodes { self.start(node) }
         self.watch()
         self.run(milliseconds: 3_000)
-        if self.wholeSince == nil, !isAlone { self.breaks("the links do not stand after three seconds") }
+        if self.fullyLinkedSince == nil, !isAlone { self.breaks("the links do not stand after three seconds") }
         self.startedAt = self.time.now
-        self.ledger.hasCopies = self.hasReplicas
+        self.ledger.hasReplicas = self.hasReplicas
         self.ledger.areDeathsCertain = self.weather == .crashes || self.weather == .links
         if let script = self.script {
             self.play(script)
@@ -33,7 +33,7 @@ extension ClusterSimulation {
             self.playByChance()
         }
         self.calmDown()
-        self.runUntilWhole()
+        self.runUntilFullyLinked()
         if self.weather.isOperated { self.finishOutage() }
         self.settle()
         self.probe()
@@ -83,12 +83,12 @@ extension ClusterSimulation {
 
     /// Records from time to time whether all links are up.
     private func watch() {
-        if self.membership.isComplete, self.living.allSatisfy({ $0.process?.hub.isInStep ?? false }) {
-            let since = self.wholeSince ?? self.time.now
-            self.wholeSince = since
-            if self.time.now - since > 1_500_000_000 { self.wholeAt = self.time.now }
+        if self.membership.isComplete, self.living.allSatisfy({ $0.process?.hub.isInSync ?? false }) {
+            let since = self.fullyLinkedSince ?? self.time.now
+            self.fullyLinkedSince = since
+            if self.time.now - since > 1_500_000_000 { self.fullyLinkedAt = self.time.now }
         } else {
-            self.wholeSince = nil
+            self.fullyLinkedSince = nil
         }
         self.closeEndedFaults()
         self.watchSessions()
@@ -108,7 +108,7 @@ extension ClusterSimulation {
     }
 
     /// Whether all nodes are alive and know each other, with links in both directions and equal tables.
-    var isWhole: Bool {
+    var isFullyLinked: Bool {
         let members = self.members
         return members.allSatisfy { node in
             guard let process = node.process else { return false }
@@ -116,7 +116,7 @@ extension ClusterSimulation {
             let links = process.hub.statistics.filter { link in members.contains { $0.name == link.peer } }
             guard links.count == members.count - 1 else { return false }
             return links.allSatisfy { link in
-                guard link.isInStep, let peer = self.nodes.first(where: { $0.name == link.peer })?.process else {
+                guard link.isInSync, let peer = self.nodes.first(where: { $0.name == link.peer })?.process else {
                     return false
                 }
                 return peer.epoch == link.peerEpoch && peer.hub.ownTable.digest == link.tableDigest
@@ -185,20 +185,20 @@ extension ClusterSimulation {
     /// Links come back within two seconds after the nodes have found each other. Those that start together with copies first wait
     /// for each other's words, for two seconds more. If only one end knows that a link is broken, five seconds of silence come
     /// first.
-    func runUntilWhole() {
+    func runUntilFullyLinked() {
         guard self.broken == nil else { return }
         let patience = self.time.now + 12_000_000_000
         while self.time.now < patience, !self.membership.isComplete { self.run(milliseconds: 50) }
         if !self.membership.isComplete { return self.breaks("nodes do not know each other after the faults") }
         let usual: UInt64 = self.hasReplicas ? 4_500_000_000 : 2_000_000_000
         let limit = self.time.now + (self.hasSilentLinks ? 8_000_000_000 : usual)
-        while self.time.now < limit, !self.isWhole { self.run(milliseconds: 50) }
-        if !self.isWhole { self.breaks("links or tables are not in order after the faults: \(self.whatIsNotWhole)") }
+        while self.time.now < limit, !self.isFullyLinked { self.run(milliseconds: 50) }
+        if !self.isFullyLinked { self.breaks("links or tables are not in order after the faults: \(self.outOfSyncLinks)") }
     }
 
-    private var whatIsNotWhole: String {
+    private var outOfSyncLinks: String {
         self.nodes.flatMap { node in
-            (node.process?.hub.statistics ?? []).filter { !$0.isInStep }.map { "\(node.name)-\($0.peer) \($0.state)" }
+            (node.process?.hub.statistics ?? []).filter { !$0.isInSync }.map { "\(node.name)-\($0.peer) \($0.state)" }
         }.joined(separator: ", ")
     }
 

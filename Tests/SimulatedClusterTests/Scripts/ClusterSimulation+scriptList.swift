@@ -7,7 +7,7 @@ extension ClusterSimulation {
         /// A batch is lost with the connection to the backup, and the node dies soon after.
         case lostBatch
         /// A node dies with messages that its backup has not got, of its own publisher and of another node's.
-        case deathBeforeCopy
+        case deathBeforeReplication
         /// A node dies with messages that its backup has, before their publisher has an answer.
         case deathBeforeAnswer
         /// A node dies while a session leaves it, and has confirmed messages from behind their marker.
@@ -20,9 +20,9 @@ extension ClusterSimulation {
         /// filter leaves its copy.
         case moveBeforeCut
         /// A node goes on without a backup, dies, and is back after its old copy was opened.
-        case oldCopy
+        case staleReplicaPromoted
         /// A node dies after it has changed backups, and the former one still has a copy.
-        case formerBackup
+        case formerReplicaNode
         /// A node dies while a move between the two others waits for its marker.
         case lostMarker
         /// A marker reaches the new owner, and the old owner takes its sender for dead for a moment.
@@ -245,7 +245,7 @@ extension ClusterSimulation {
 
         var needsDisks: Bool {
             switch self {
-            case .oldCopy, .deathAfterJoin, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: true
+            case .staleReplicaPromoted, .deathAfterJoin, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: true
             case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
                 .outboxFailover, .deathBeforeAdoption:
                 true
@@ -280,14 +280,14 @@ extension ClusterSimulation {
         /// By whose rules it is judged.
         var weather: Weather {
             switch self {
-            case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
+            case .lostBatch, .deathBeforeReplication, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
             case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
             case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
             case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
             case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions
             case .unsubscribeBehindPartition, .cleanStartBehindPartition, .deathDuringMerge: .partitions
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
-            case .oldCopy, .formerBackup, .groupsInLongSilence: .all
+            case .staleReplicaPromoted, .formerReplicaNode, .groupsInLongSilence: .all
             case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
             case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode, .abandonedConnect: .pauses
             case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all

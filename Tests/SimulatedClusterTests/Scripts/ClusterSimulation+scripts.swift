@@ -8,7 +8,7 @@ import Protocol
 extension ClusterSimulation {
     struct Roles {
         var owner: VirtualNode
-        var backup: VirtualNode
+        var replicaNode: VirtualNode
         var third: VirtualNode
     }
 
@@ -18,13 +18,13 @@ extension ClusterSimulation {
         guard script != .deathAfterJoin else { return self.die(owner, afterJoinOf: self.nodes[1]) }
         guard script != .healthyPair else { return self.stayHealthy(owner, self.nodes[1]) }
         self.wait("each node has a backup") {
-            !self.hasReplicas || self.nodes.allSatisfy { self.backup(of: $0) != nil }
+            !self.hasReplicas || self.nodes.allSatisfy { self.replicaNode(of: $0) != nil }
         }
-        let partner: VirtualNode? = self.hasReplicas ? self.backup(of: owner) : self.nodes[1]
-        guard let backup = partner,
-            let third = self.nodes.first(where: { $0 !== owner && $0 !== backup })
+        let partner: VirtualNode? = self.hasReplicas ? self.replicaNode(of: owner) : self.nodes[1]
+        guard let replicaNode = partner,
+            let third = self.nodes.first(where: { $0 !== owner && $0 !== replicaNode })
         else { return }
-        let roles = Roles(owner: owner, backup: backup, third: third)
+        let roles = Roles(owner: owner, replicaNode: replicaNode, third: third)
         switch script {
         case .deathAfterJoin, .healthyPair: break
         case .staggeredRestart: self.restartOneByOne()
@@ -75,14 +75,14 @@ extension ClusterSimulation {
         case .jobsForFinishedPromotion: self.sendJobsToUnreachablePromotion(roles)
         case .deathAfterResumption: self.dieAfterResumption(roles)
         case .lostBatch: self.loseBatch(roles)
-        case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
+        case .deathBeforeReplication: self.dieWhilePublishing(roles, cutFrom: replicaNode)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
         case .deathOfOldOwner: self.dieAsOldOwner(roles)
         case .deathOfNewOwner: self.dieAsNewOwner(roles)
         case .changeOfSides: self.changeSides(roles)
         case .moveBeforeCut: self.moveBeforeCut(roles)
-        case .oldCopy: self.openOldCopy(roles)
-        case .formerBackup: self.changeBackups(roles)
+        case .staleReplicaPromoted: self.promoteStaleReplica(roles)
+        case .formerReplicaNode: self.changeReplicaNodes(roles)
         case .lostMarker: self.loseMarker(roles)
         case .earlyMarker: self.markEarly(roles)
         case .lostAnswer: self.loseAnswer(roles)
@@ -93,7 +93,7 @@ extension ClusterSimulation {
         case .rollbackWithoutStorage: self.rollBackAfterDelivery(roles)
         case .outageDuringAdoption: self.loseHostDuringAdoption(roles)
         case .joinBeforeDetection: self.joinBeforeDetection(roles)
-        case .unreplicatedMigration: self.dieAfterMigration(roles, cutFrom: backup)
+        case .unreplicatedMigration: self.dieAfterMigration(roles, cutFrom: replicaNode)
         case .unconfirmedMigration: self.dieAfterMigration(roles, cutFrom: third)
         case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteOutOfSight(roles, script)
         case .returnDuringClaim: self.returnDuringClaim(roles)
@@ -118,13 +118,13 @@ extension ClusterSimulation {
         case .migrationAroundHeal: self.migrateAroundHeal(roles)
         case .delayedForwarding: self.delayForwarding(roles)
         case .manyRemnants: self.migrateBeyondRemnantLimit(roles)
-        case .remnantFailover: self.failWithRemnant(roles, path: [backup])
-        case .remnantRestart: self.failWithRemnant(roles, path: [backup], restarts: true)
-        case .remnantBesideSession: self.failWithRemnant(roles, path: [backup, owner])
+        case .remnantFailover: self.failWithRemnant(roles, path: [replicaNode])
+        case .remnantRestart: self.failWithRemnant(roles, path: [replicaNode], restarts: true)
+        case .remnantBesideSession: self.failWithRemnant(roles, path: [replicaNode, owner])
         case .remnantAfterCleanStart: self.cleanStartWithRemnant(roles)
         case .remnantAtStop: self.stopWithRemnant(roles)
-        case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [backup], forwarder: owner)
-        case .brokenChain: self.failWhileForwarding(roles, path: [backup, owner], forwarder: backup)
+        case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [replicaNode], forwarder: owner)
+        case .brokenChain: self.failWhileForwarding(roles, path: [replicaNode, owner], forwarder: replicaNode)
         case .deathDuringDeferral: self.dieDuringDeferral(roles)
         case .subscriptionOnLossyLink: self.subscribeOnLossyLink(roles)
         case .slowSubscriber: self.outpaceSubscriber(roles)
@@ -147,10 +147,10 @@ extension ClusterSimulation {
         self.time.run(until: self.time.now + self.random(0...200))
         self.start(second)
         self.wait("the first node has a backup", stepMilliseconds: 1) {
-            self.backup(of: owner) != nil && second.process?.hub.isInStep == true
+            self.replicaNode(of: owner) != nil && second.process?.hub.isInSync == true
         }
         // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
-        if second.process?.failover.hasCopies(owner.name) != true {
+        if second.process?.failover.hasReplicas(owner.name) != true {
             self.breaks("the backup has not begun with copies")
         }
         self.end(owner, isTold: true)
@@ -163,10 +163,10 @@ extension ClusterSimulation {
         let publisher = self.join(roles.owner, isKept: false)
         // A comparison of the copy would mend it. One table is compared each second, so the seed decides which one is next.
         self.time.run(until: self.time.now + self.random(0...6_000))
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 300)
-        for link in self.network.live where link.opener == roles.owner.site && link.called == roles.backup.site {
+        for link in self.network.live where link.opener == roles.owner.site && link.called == roles.replicaNode.site {
             link.reset(opener: true, called: true)
         }
         self.network.healAll()
@@ -193,9 +193,9 @@ extension ClusterSimulation {
 
     private func dieAsOldOwner(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.network.cut(roles.third.site, roles.owner.site)
-        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         self.run(milliseconds: 400)
         self.send(3, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
@@ -211,7 +211,7 @@ extension ClusterSimulation {
         self.wait("the session has come", stepMilliseconds: 0.005) {
             roles.owner.process?.session(of: publisher.clientID)?.connection != nil
         }
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.wait("its client is connected") { publisher.isOnline }
         self.send(3, by: publisher)
         self.run(milliseconds: 1_500)
@@ -223,25 +223,25 @@ extension ClusterSimulation {
     private func changeSides(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         let near = self.join(roles.owner, isKept: false)
-        let far = self.join(roles.backup, isKept: false)
+        let far = self.join(roles.replicaNode, isKept: false)
         self.isolate(roles.owner)
         self.send(5, by: far)
         self.runWhileSound(milliseconds: 5_000)
         self.send(5, by: near)
         self.wait("a message has come", stepMilliseconds: 0.02) { !subscriber.unreleased.isEmpty }
-        self.move(subscriber, to: roles.backup)
+        self.move(subscriber, to: roles.replicaNode)
     }
 
     private func moveBeforeCut(_ roles: Roles) {
         let other = self.join(roles.owner, subscribing: ["t/0"])
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         self.connect(subscriber, to: roles.owner, closingFirst: true)
         self.wait("the session has come", stepMilliseconds: 0.005) {
             roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
         }
         self.isolate(roles.owner)
-        self.move(other, to: roles.backup)
+        self.move(other, to: roles.replicaNode)
         self.run(milliseconds: 100)
         self.send(3, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
@@ -249,7 +249,7 @@ extension ClusterSimulation {
         self.membership.lookAtAll()
     }
 
-    private func openOldCopy(_ roles: Roles) {
+    private func promoteStaleReplica(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         subscriber.drop()
         let publisher = self.join(roles.owner, isKept: false)
@@ -259,24 +259,24 @@ extension ClusterSimulation {
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
         self.end(roles.owner, isTold: true)
         self.network.healAll()
-        self.move(subscriber, to: roles.backup)
+        self.move(subscriber, to: roles.replicaNode)
     }
 
-    private func changeBackups(_ roles: Roles) {
-        self.isolate(roles.backup)
-        self.wait("there is another backup") { self.backup(of: roles.owner) === roles.third }
+    private func changeReplicaNodes(_ roles: Roles) {
+        self.isolate(roles.replicaNode)
+        self.wait("there is another backup") { self.replicaNode(of: roles.owner) === roles.third }
         self.join(roles.owner, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.owner, isKept: false)
         self.send(3, by: publisher)
         self.network.healAll()
         self.membership.lookAtAll()
-        self.wait("all is acknowledged, and all are linked") { !publisher.hasUnacknowledged && self.isWhole }
+        self.wait("all is acknowledged, and all are linked") { !publisher.hasUnacknowledged && self.isFullyLinked }
         self.end(roles.owner, isTold: true)
     }
 
     private func loseMarker(_ roles: Roles) {
-        let subscriber = self.join(roles.backup, subscribing: ["t/0"])
-        for node in [roles.backup, roles.third] { self.network.cut(roles.owner.site, node.site) }
+        let subscriber = self.join(roles.replicaNode, subscribing: ["t/0"])
+        for node in [roles.replicaNode, roles.third] { self.network.cut(roles.owner.site, node.site) }
         self.connect(subscriber, to: roles.third, closingFirst: true)
         self.run(milliseconds: 400)
         self.end(roles.owner, isTold: true)
@@ -290,7 +290,7 @@ extension ClusterSimulation {
         self.network.cut(roles.third.site, roles.owner.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 200)
-        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         self.run(milliseconds: 400)
         self.send(3, by: publisher)
         self.run(milliseconds: 200)
@@ -330,8 +330,8 @@ extension ClusterSimulation {
         member.drop()
         self.send(4, on: "s/0", by: self.join(roles.third, isKept: false))
         self.runWhileSound(milliseconds: 1_000)
-        self.join(roles.backup, subscribing: ["$share/g/s/#"])
-        self.network.cut(roles.owner.site, roles.backup.site)
+        self.join(roles.replicaNode, subscribing: ["$share/g/s/#"])
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
         self.move(member, to: roles.third)
         self.end(roles.owner, isTold: true)
         self.network.healAll()
@@ -342,7 +342,7 @@ extension ClusterSimulation {
         self.join(roles.owner, subscribing: ["$share/h/s/0"])
         self.join(roles.third, isKept: false, subscribing: ["$share/g/s/1", "$share/h/s/0"])
         let opener = self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.backup, isKept: false)
+        let publisher = self.join(roles.replicaNode, isKept: false)
         if script == .groupsInCut {
             self.isolate(roles.owner)
         } else {
@@ -350,14 +350,14 @@ extension ClusterSimulation {
         }
         for topic in ["s/0", "s/1"] { self.send(10, on: topic, by: publisher) }
         self.runWhileSound(milliseconds: 5_000)
-        self.move(opener, to: roles.backup)
+        self.move(opener, to: roles.replicaNode)
         if script == .groupsInLongSilence { self.run(milliseconds: 31 * 60_000) }
     }
 
     // MARK: Their steps
 
-    func backup(of node: VirtualNode) -> VirtualNode? {
-        let name = node.process?.links.backups?.inStep.first?.name
+    func replicaNode(of node: VirtualNode) -> VirtualNode? {
+        let name = node.process?.links.replication?.inSync.first?.name
         return self.nodes.first { $0.name == name }
     }
 

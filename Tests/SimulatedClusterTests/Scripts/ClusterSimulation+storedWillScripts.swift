@@ -28,19 +28,19 @@ extension ClusterSimulation {
         let device = self.addWatchedDevice(roles)
         self.move(device, to: roles.owner)
         self.runWhileSound(milliseconds: 1_500)
-        roles.third.process?.failover.keeper?.room = ReplicaRoom(always: .diskShort)
-        self.end(roles.backup, isTold: true)
+        roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort)
+        self.end(roles.replicaNode, isTold: true)
         self.runWhileSound(milliseconds: 3_000)
         self.move(self.clients[0], to: roles.owner)
         self.runWhileSound(milliseconds: 3_000)
-        self.start(roles.backup)
+        self.start(roles.replicaNode)
         self.wait("the replica node can prove a death", stepMilliseconds: 0.02) {
-            roles.backup.process?.failover.isLinked(roles.owner.name) == true
+            roles.replicaNode.process?.failover.isLinked(roles.owner.name) == true
         }
         self.end(roles.owner, isTold: true)
         self.wait("the old replica is promoted") { self.ledger.opened.contains(roles.owner.epoch) }
         self.runWhileSound(milliseconds: 3_000)
-        roles.third.process?.failover.keeper?.room = ReplicaRoom(always: nil)
+        roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
         self.startAndWait(roles.owner)
         self.waitForRecovery()
     }

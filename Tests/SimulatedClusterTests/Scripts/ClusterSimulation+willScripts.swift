@@ -31,7 +31,7 @@ extension ClusterSimulation {
     }
 
     func restartWithWills(_ roles: Roles) {
-        let fleet = self.addFleet(at: roles.owner, watchedFrom: [roles.backup, roles.third])
+        let fleet = self.addFleet(at: roles.owner, watchedFrom: [roles.replicaNode, roles.third])
         self.hasSilentLinks = true
         self.end(roles.owner, isTold: self.seed % 2 == 0)
         self.reconnectDevices(of: fleet, roles)
@@ -49,7 +49,7 @@ extension ClusterSimulation {
             let device = self.addDevice(at: roles.owner, isKept: false)
             let will = self.latestWill(of: device)
             self.network.cut(roles.owner.site, roles.third.site)
-            self.connect(device, to: roles.backup, closingFirst: self.seed % 2 == 0)
+            self.connect(device, to: roles.replicaNode, closingFirst: self.seed % 2 == 0)
             self.run(milliseconds: isBrief ? 150 : 1_500)
             self.network.healAll()
             self.wait("the device is connected") { device.isOnline }
@@ -62,7 +62,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])
         let devices = (0..<8).map { self.addDevice(at: self.pick(self.nodes), isKept: $0 % 2 == 0) }
-        for node in [roles.owner, roles.backup] {
+        for node in [roles.owner, roles.replicaNode] {
             for device in devices { self.connect(device, to: node, closingFirst: self.chance(50)) }
             self.wait("all devices are online") { devices.allSatisfy { $0.isOnline && !$0.hasUnacknowledged } }
         }
@@ -89,7 +89,7 @@ extension ClusterSimulation {
     private func reconnectDevices(of fleet: Fleet, _ roles: Roles) {
         for device in fleet.devices { device.drop() }
         self.runWhileSound(milliseconds: 5_000)
-        for device in fleet.returning { self.move(device, to: self.pick([roles.backup, roles.third])) }
+        for device in fleet.returning { self.move(device, to: self.pick([roles.replicaNode, roles.third])) }
         self.runWhileSound(milliseconds: 500)
     }
 

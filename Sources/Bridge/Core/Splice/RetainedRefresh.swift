@@ -68,11 +68,11 @@ struct RetainedRefresh {
         }
         guard view.retain, !self.granted.isEmpty, !view.payload.isEmpty else { return false }
         // Each subscription brings its own copy. Patterns take buffers, and keep no pointer.
-        let copies: Int = bytes.extracting(view.topic).withUnsafeBytes { topic in
+        let occurrences: Int = bytes.extracting(view.topic).withUnsafeBytes { topic in
             self.granted.count { $0.matches(topic) }
         }
         let topic: UInt64 = LoopDetector.hash(view.topic, in: bytes, seed: 0)
-        guard self.arrivals[topic, default: 0] < copies, self.arrivals.count < Self.topicsMax else { return false }
+        guard self.arrivals[topic, default: 0] < occurrences, self.arrivals.count < Self.topicsMax else { return false }
         self.arrivals[topic, default: 0] += 1
         self.replayEnd = now + Self.replayGap
         return true

@@ -118,7 +118,7 @@ package struct FailoverCore: Sendable {
     }
 
     /// The replicas that are promoted at any node, or about to be at this one.
-    package var openCopies: [NodeID: LinkHello.Successor] {
+    package var promotedReplicaRecords: [NodeID: LinkHello.Successor] {
         self.standIns.filter { !$0.value.isOver }.mapValues(\.notice.successor).merging(self.opening) {
             $0.batch < $1.batch ? $1 : $0
         }
@@ -129,12 +129,12 @@ package struct FailoverCore: Sendable {
         let expected: [NodeID] = self.heldReplicas.values.joined().filter { owner in
             self.absences[owner.name] != nil && !self.isRecovered(owner)
         }
-        return Set(self.openCopies.keys).union(expected)
+        return Set(self.promotedReplicaRecords.keys).union(expected)
     }
 
     /// The failover record to send to a node that has restarted.
     package func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
-        (self.openCopies.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
+        (self.promotedReplicaRecords.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
             .filter { $0.epoch < epoch && !self.isSuperseded(NodeID(name: name, epoch: $0.epoch)) }
             .max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
     }
@@ -232,7 +232,7 @@ package struct FailoverCore: Sendable {
     /// - Parameter isSettled: all links and replicas are in sync, and no session is waiting to be merged.
     package mutating func onTime(_ now: NIODeadline, isSettled: Bool) {
         self.absences = self.absences.filter { $0.value.until > now }
-        let isFailingOver: Bool = self.absences.values.contains(where: { !$0.hasLeft }) || !self.openCopies.isEmpty
+        let isFailingOver: Bool = self.absences.values.contains(where: { !$0.hasLeft }) || !self.promotedReplicaRecords.isEmpty
         if isFailingOver || !isSettled && !self.isHealthy(at: now) { self.onDisturbance(now: now) }
     }
 

@@ -120,13 +120,13 @@ package struct SuccessionCore: Sendable {
     /// Call it after each event, and regularly.
     ///
     /// - Parameters:
-    ///   - copies: the primaries of which this node has complete replicas that are not promoted.
+    ///   - replicas: the primaries of which this node has complete replicas that are not promoted.
     ///   - doubtful: the primaries of which other nodes may have newer replicas. Their death alone does not justify an
     ///     immediate promotion.
-    package mutating func decide(copies: [NodeID], doubtful: Set<NodeID> = [], now: NIODeadline) -> [Instruction] {
+    package mutating func decide(replicas: [NodeID], doubtful: Set<NodeID> = [], now: NIODeadline) -> [Instruction] {
         self.clients = self.clients.filter { now - $0.value < Self.clientTime }
         for (owner, absence) in self.absences where now - absence.since > self.settings.goneMax * 2 {
-            if self.opened[owner] == nil, !copies.contains(owner) { self.absences[owner] = nil }
+            if self.opened[owner] == nil, !replicas.contains(owner) { self.absences[owner] = nil }
         }
         var instructions: [Instruction] = []
         for owner in self.opened.keys.sorted() where self.opened[owner] != .closing {
@@ -143,7 +143,7 @@ package struct SuccessionCore: Sendable {
                 instructions.append(.adopt(owner))
             }
         }
-        for owner in copies.sorted() where self.opened[owner] == nil {
+        for owner in replicas.sorted() where self.opened[owner] == nil {
             // The replica was found at startup. Its primary is absent, but may still appear.
             if self.absences[owner] == nil, self.members[owner.name] == nil {
                 self.onGone(owner, isDead: false, now: now)

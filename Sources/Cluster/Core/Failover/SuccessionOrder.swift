@@ -6,21 +6,21 @@
 package struct SuccessionOrder: Sendable {
     private let own: String
     /// By the name of the primary. Only its last two processes are kept.
-    private var lists: [String: [(owner: NodeID, backups: [NodeID])]] = [:]
+    private var lists: [String: [(owner: NodeID, replicaNodes: [NodeID])]] = [:]
 
     /// - Parameter own: this node's name.
     package init(own: String) {
         self.own = own
     }
 
-    package mutating func onBackups(_ backups: [NodeID], of owner: NodeID) {
-        let earlier = self.lists[owner.name]?.last { $0.owner != owner && !$0.backups.isEmpty }
-        self.lists[owner.name] = (earlier.map { [$0] } ?? []) + [(owner, backups)]
+    package mutating func onReplicaNodes(_ replicaNodes: [NodeID], of owner: NodeID) {
+        let earlier = self.lists[owner.name]?.last { $0.owner != owner && !$0.replicaNodes.isEmpty }
+        self.lists[owner.name] = (earlier.map { [$0] } ?? []) + [(owner, replicaNodes)]
     }
 
-    package mutating func onNoCopy(of owner: NodeID, at backup: String) {
+    package mutating func onNoReplica(of owner: NodeID, at replicaNode: String) {
         guard let index = self.lists[owner.name]?.firstIndex(where: { $0.owner == owner }) else { return }
-        self.lists[owner.name]?[index].backups.removeAll { $0.name == backup }
+        self.lists[owner.name]?[index].replicaNodes.removeAll { $0.name == replicaNode }
     }
 
     /// Forgets the lists of nodes that are no longer known.
@@ -37,17 +37,17 @@ package struct SuccessionOrder: Sendable {
 
     /// The replica nodes that precede this node, whether alive or not.
     package func predecessors(for owner: NodeID) -> ArraySlice<NodeID> {
-        (self.lists[owner.name]?.first { $0.owner == owner }?.backups ?? []).prefix { $0.name != self.own }
+        (self.lists[owner.name]?.first { $0.owner == owner }?.replicaNodes ?? []).prefix { $0.name != self.own }
     }
 
     /// Whether the primary's last list names this replica node as in sync.
-    package func isInSync(_ backup: String, for owner: NodeID) -> Bool {
-        let names: [String] = self.lists[owner.name]?.first { $0.owner == owner }?.backups.map(\.name) ?? []
-        return names.contains(backup)
+    package func isInSync(_ replicaNode: String, for owner: NodeID) -> Bool {
+        let names: [String] = self.lists[owner.name]?.first { $0.owner == owner }?.replicaNodes.map(\.name) ?? []
+        return names.contains(replicaNode)
     }
 
     /// The primaries whose other replica nodes may wait for this node.
     package var duties: [NodeID] {
-        self.lists.values.joined().filter { $0.backups.contains { $0.name == self.own } }.map(\.owner).sorted()
+        self.lists.values.joined().filter { $0.replicaNodes.contains { $0.name == self.own } }.map(\.owner).sorted()
     }
 }

@@ -54,7 +54,7 @@ package struct CheckReport: Hashable, Sendable {
     /// The node's wall clock.
     package var wallMilliseconds: UInt64 = 0
     /// The node should have a replica, and none is complete.
-    package var lacksBackup: Bool = false
+    package var lacksReplica: Bool = false
     /// Its in-sync replicas span fewer zones than they could.
     package var lacksZones: Bool = false
     /// The configured number of replicas minus the number that are in sync.
@@ -111,7 +111,7 @@ extension CheckReport {
         }
         body.writeInteger(self.wallMilliseconds)
         for digest in self.retainedDigests { body.writeInteger(digest) }
-        body.writeInteger((self.lacksBackup ? 1 : 0) | (self.lacksZones ? 2 : 0) as UInt8)
+        body.writeInteger((self.lacksReplica ? 1 : 0) | (self.lacksZones ? 2 : 0) as UInt8)
         body.writeLinkInteger(self.missingReplicas)
         body.writeLinkInteger(self.unsafeBacklog)
     }
@@ -154,7 +154,7 @@ extension CheckReport {
         self.retainedDigests = []
         for _ in 0..<LinkProtocol.retainedBuckets { self.retainedDigests.append(try reader.integer()) }
         let replication: UInt8 = try reader.integer()
-        self.lacksBackup = replication & 1 == 1
+        self.lacksReplica = replication & 1 == 1
         self.lacksZones = replication & 2 == 2
         self.missingReplicas = try reader.linkInteger()
         self.unsafeBacklog = try reader.linkInteger()

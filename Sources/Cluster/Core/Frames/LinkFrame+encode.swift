@@ -37,8 +37,8 @@ extension LinkFrame {
         case .relay: LinkFrameType.relay.rawValue
         case .relayAnswer: LinkFrameType.relayAnswer.rawValue
         case .clocks: LinkFrameType.clocks.rawValue
-        case .copy: LinkFrameType.copy.rawValue
-        case .copied: LinkFrameType.copied.rawValue
+        case .replication: LinkFrameType.replication.rawValue
+        case .replicated: LinkFrameType.replicated.rawValue
         case .connections: LinkFrameType.connections.rawValue
         case .skipped(let type): type
         }
@@ -173,9 +173,9 @@ extension LinkFrame {
                 body.writeInteger(receipt.node)
                 body.writeLinkInteger(receipt.serial)
             }
-        case .copy(let copy):
-            copy.encode(into: &body)
-        case .copied(let answer):
+        case .replication(let replication):
+            replication.encode(into: &body)
+        case .replicated(let answer):
             answer.encode(into: &body)
         case .skipped:
             break

@@ -22,8 +22,8 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case relay = 17
     case relayAnswer = 18
     case clocks = 19
-    case copy = 20
-    case copied = 21
+    case replication = 20
+    case replicated = 21
     case connections = 22
     case checkRequest = 128
     case checkReport = 129
@@ -162,7 +162,7 @@ package enum LinkFrame: Hashable, Sendable {
     /// An administrative request to the acceptor.
     case question(number: UInt64, ByteBuffer)
     /// A batch or page of the initiator's storage. Only on a replication connection.
-    case copy(BatchCopy)
+    case replication(ReplicationMessage)
     // From the acceptor, on the same connection.
     case helloAnswer(LinkHelloAnswer)
     case acknowledgement(sequence: UInt64, tableSequence: UInt64)
@@ -176,7 +176,7 @@ package enum LinkFrame: Hashable, Sendable {
     case checkReport(CheckReport)
     /// A part of the response to an administrative request.
     case answer(number: UInt64, isLast: Bool, ByteBuffer)
-    case copied(CopyAnswer)
+    case replicated(ReplicationResponse)
     // Instead of a hello: a request to relay the link to another member, and its response.
     case relay(RelayCall)
     case relayAnswer(RelayVerdict)

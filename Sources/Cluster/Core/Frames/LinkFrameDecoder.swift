@@ -176,10 +176,10 @@ package struct LinkFrameDecoder: Sendable {
             return .relayAnswer(try self.relayAnswer(&reader))
         case .clocks:
             return .clocks(LinkClocks(steady: try reader.integer(), wall: try reader.integer()))
-        case .copy:
-            return .copy(try BatchCopy(&reader))
-        case .copied:
-            return .copied(try CopyAnswer(&reader))
+        case .replication:
+            return .replication(try ReplicationMessage(&reader))
+        case .replicated:
+            return .replicated(try ReplicationResponse(&reader))
         case .connections:
             return .connections(try self.connections(&reader))
         }

@@ -7,7 +7,7 @@ package enum LinkProtocol {
     package static let versionMax: UInt8 = 4
     /// The purpose of a connection: messages, or replication of the initiator's storage.
     package static let messageLane: UInt8 = 0
-    package static let copyLane: UInt8 = 1
+    package static let replicationLane: UInt8 = 1
     /// The size limit of a hello or its response. It bounds the memory that an unauthenticated peer can use.
     package static let helloBytesMax = 2_048
     /// How much longer than its records a frame may be.
@@ -30,7 +30,7 @@ package struct LinkHello: Hashable, Sendable {
     package var versionMax: UInt8
     /// A bit set. Bit 0: the initiator can send zstd.
     package var compressionOffered: UInt8
-    /// `messageLane` or `copyLane`.
+    /// `messageLane` or `replicationLane`.
     package var lane: UInt8
     /// The initiator's name and boot epoch, which together identify its process.
     package var origin: String

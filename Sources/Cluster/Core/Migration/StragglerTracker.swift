@@ -6,7 +6,7 @@ import NIOCore
 /// end. A node whose marker is missing is a *lagging peer*. It does not know that the session has left, and keeps
 /// addressing messages to the source. The source therefore keeps the session's *residual routes* (`LeftoverTable`),
 /// collects this *backlog*, and forwards it in a `rest` message. It stores the backlog in a *residual queue* until the
-/// destination confirms it (`RemnantKeeper`).
+/// destination confirms it (`ResidualQueues`).
 ///
 /// The invariant: the session accepts no message directly from a lagging peer until it has that peer's backlog. These
 /// messages are thus also queued once and in order.

@@ -52,7 +52,7 @@ private struct EarlyAnswer {
 extension TakeoverCore.Claim {
     /// Records the answer if several others are outstanding, so that it cannot decide anything.
     fileprivate mutating func record(_ answer: inout EarlyAnswer) -> Bool {
-        guard self.awaited.count > 2, !self.isOverdue, self.arrivals.isEmpty, self.copies.isEmpty, !self.paging.isActive
+        guard self.awaited.count > 2, !self.isOverdue, self.arrivals.isEmpty, self.replicas.isEmpty, !self.paging.isActive
         else { return false }
         if let change = answer.lastChange, self.awaited == change.old.awaited, self.answered == change.old.answered {
             (self.awaited, self.answered) = change.new

@@ -30,7 +30,7 @@ extension TakeoverCore {
         // The nodes whose claims wait here may never have asked the destination. Tell them at once, because this node
         // may stop after its last offer, before it has responded to them.
         func hint(_ claim: UInt64, _ owner: NodeID) -> TakeoverMessage {
-            wasOffered ? .givenAway(claim: claim, owner: owner) : .copy(claim: claim, owner: owner)
+            wasOffered ? .givenAway(claim: claim, owner: owner) : .replica(claim: claim, owner: owner)
         }
         var actions: [Action] =
             self.id(of: key.newOwner).map { newOwner in

@@ -7,7 +7,7 @@ extension TakeoverCore {
     ///
     /// - Parameters:
     ///   - isNew: the client has no session here yet.
-    ///   - copies: the primaries whose replicas on this node contain the session.
+    ///   - replicas: the primaries whose replicas on this node contain the session.
     /// - Returns: the claim's number, and the actions. The action `finish` ends the claim, now or later.
     package mutating func onConnect(
         clientID: String,
@@ -15,7 +15,7 @@ extension TakeoverCore {
         discards: Bool,
         epoch: UInt64,
         isNew: Bool = true,
-        copies: [NodeID] = [],
+        replicas: [NodeID] = [],
         now: NIODeadline
     ) -> (number: UInt64, actions: [Action]) {
         let message = TakeoverMessage.Claim(
@@ -38,7 +38,7 @@ extension TakeoverCore {
         )
         self.claims.insert(claim)
         if isNew, !discards { self.awaitFailedOwner(of: clientID, for: message.number, now: now) }
-        for owner in copies { _ = self.onCopy(message.number, of: owner, now: now) }
+        for owner in replicas { _ = self.onReplica(message.number, of: owner, now: now) }
         let sends: [Action] = self.peers.onAsked(asked, now: now).map { .send(.claim(message), to: $0) }
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
@@ -152,14 +152,14 @@ extension TakeoverCore {
             return self.decline(number, peer, .outOfSequence, now: now) + self.finishIfDone(number, now: now)
         }
         // The peer may have been declared dead briefly, so that the claim now awaits its replica instead.
-        let isMissed = self.id(of: peer).map { self.claims[number]?.copies[$0] != nil } ?? false
+        let isMissed = self.id(of: peer).map { self.claims[number]?.replicas[$0] != nil } ?? false
         if isMissed { self.claims[number]?.asked.insert(peer) }
         self.noteAnswer(number, of: peer)
         let isFirst = self.claims[number]?.awaited.remove(peer) != nil || isMissed
         if isFirst {
             // The peer has the session of its previous process, so no replica of it is needed.
-            if let copies = self.claims[number]?.copies {
-                self.claims[number]?.copies = copies.filter { $0.key.name != peer }
+            if let replicas = self.claims[number]?.replicas {
+                self.claims[number]?.replicas = replicas.filter { $0.key.name != peer }
             }
             self.onFound(number, epoch: epoch, at: peer)
         }
@@ -215,7 +215,7 @@ extension TakeoverCore {
     }
 
     /// The last part of an arriving session's state has been received.
-    package mutating func onWhole(
+    package mutating func onComplete(
         _ number: UInt64,
         oldOwner: String,
         isReadable: Bool,
@@ -261,7 +261,7 @@ extension TakeoverCore {
     }
 
     mutating func onTime(_ number: UInt64, _ now: NIODeadline) -> [Action] {
-        self.onCopyTime(number, now: now)
+        self.onReplicaTime(number, now: now)
         guard let claim = self.claims[number] else { return [] }
         var actions = self.onSilence(number, claim, now)
         for oldOwner in claim.arrivals.keys.sorted() {

@@ -93,7 +93,7 @@ extension TakeoverCore {
 extension TakeoverCore.Claim {
     /// The claim is not waiting for any further response.
     var isAnswered: Bool {
-        self.copies.isEmpty
+        self.replicas.isEmpty
             && (self.awaited.isEmpty || (self.isOverdue && !self.awaited.contains { self.owners[$0] != nil }))
     }
 
@@ -105,7 +105,7 @@ extension TakeoverCore.Claim {
 
     /// When to call `onTime` for this claim; nil if it has no deadline.
     var nextDeadline: NIODeadline? {
-        var first = [self.awaitedUntil, self.copies.values.min()].compactMap(\.self).min()
+        var first = [self.awaitedUntil, self.replicas.values.min()].compactMap(\.self).min()
         for arrival in self.arrivals.values where !arrival.isDone {
             first = min(first ?? arrival.deadline, arrival.deadline)
         }

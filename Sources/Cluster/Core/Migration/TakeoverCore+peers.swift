@@ -53,20 +53,20 @@ extension TakeoverCore {
     /// The peer is declared dead or has left. The control messages in flight to it are dropped, unless they are
     /// lasting.
     ///
-    /// - Parameter hasCopies: the peer has replicas, one of which may be promoted soon.
+    /// - Parameter hasReplicas: the peer has replicas, one of which may be promoted soon.
     /// - Parameter isStopping: this node is shutting down, so it must not store part of a session that the peer keeps.
     package mutating func onPeerGone(
         _ peer: String,
-        hasCopies: Bool = false,
+        hasReplicas: Bool = false,
         isStopping: Bool = false,
         now: NIODeadline
     ) -> [Action] {
-        self.peers.onGone(peer, replicaNodeDeadline: hasCopies ? now + self.settings.standInTimeout : nil, now: now)
+        self.peers.onGone(peer, replicaNodeDeadline: hasReplicas ? now + self.settings.standInTimeout : nil, now: now)
         self.onStragglerLinkDown(peer)
         self.bypass.onHeard(peer)
         self.bypass.onPeerGone(peer)
         self.offers?.onPeerGone(peer)
-        let keepsSessions: Bool = hasCopies || isStopping || self.standIns.values.contains(peer)
+        let keepsSessions: Bool = hasReplicas || isStopping || self.standIns.values.contains(peer)
         self.expectStandIn(of: peer, now: now)
         var actions: [Action] = []
         // Drop the peer's held claims first: the end of a departure starts the next one.
@@ -76,7 +76,7 @@ extension TakeoverCore {
         for number in self.claims.sortedNumbers { dropped += self.claims[number]?.held.removeClaims(of: peer) ?? [] }
         for number in dropped.sorted() { self.noteUnanswered(number, of: peer, now: now) }
         for key in self.departures.sortedKeys {
-            if key.newOwner == peer, hasCopies, self.departures[key]?.isSent == true,
+            if key.newOwner == peer, hasReplicas, self.departures[key]?.isSent == true,
                 self.departures[key]?.claim.isMerge == false, self.departures[key]?.claim.hasRemnant == false
             {
                 self.departures[key]?.setAwaitsStandIn(true)
@@ -95,15 +95,15 @@ extension TakeoverCore {
         }
         self.late.onPeerGone(peer)
         for number in self.claims.sortedNumbers {
-            actions += self.onPageSourceGone(number, peer, hasCopies: hasCopies, now: now)
-            if self.claims[number]?.awaited.remove(peer) != nil, hasCopies {
-                self.awaitCopy(of: peer, for: number, now: now)
+            actions += self.onPageSourceGone(number, peer, hasReplicas: hasReplicas, now: now)
+            if self.claims[number]?.awaited.remove(peer) != nil, hasReplicas {
+                self.awaitReplica(of: peer, for: number, now: now)
             }
             self.claims[number]?.asked.remove(peer)
             if let arrival = self.claims[number]?.arrivals[peer], !arrival.isReceived {
                 // If the peer is alive after all, it must keep the session and announce it.
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
-                if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
+                if hasReplicas { self.awaitStandIn(of: peer, for: number, now: now) }
                 // If no client is waiting for the session, it arrives complete later, from the replica.
                 if arrival.transfer == nil || keepsSessions && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
@@ -111,7 +111,7 @@ extension TakeoverCore {
             }
             // An incomplete session continues with the messages that have arrived here: unless a replica is promoted,
             // no other node has them.
-            self.claims[number]?.arrivals[peer]?.onOldOwnerGone(hasReplica: hasCopies)
+            self.claims[number]?.arrivals[peer]?.onOldOwnerGone(hasReplica: hasReplicas)
             for oldOwner in self.claims[number].map({ $0.arrivals.keys.sorted() }) ?? [] {
                 self.claims[number]?.arrivals[oldOwner]?.stopAwaitingMarker(of: peer)
                 self.awaitEarlyRests(number, oldOwner, now: now)

@@ -43,7 +43,7 @@ extension TakeoverCore {
             guard arrival?.isReceived != true else { continue }
             let isAwaited = self.claims[number]?.awaited.contains(name) == true || arrival != nil
             if let owner, isAwaited, self.claims[number]?.isForAnyNode == true {
-                self.claims[number]?.copies[owner] = now + self.settings.ownerTimeout
+                self.claims[number]?.replicas[owner] = now + self.settings.ownerTimeout
                 RecoveryBranch.claimReturnsToPrimary.mark()
             }
             if arrival != nil { actions += self.drop(number, name) + self.finishIfDone(number, now: now) }
@@ -52,15 +52,15 @@ extension TakeoverCore {
     }
 
     /// A peer is gone. If it was a promoted replica, another replica of its primary may be promoted next.
-    package mutating func awaitNextStandIn(after peer: String, if hasSeveralCopies: (String) -> Bool, now: NIODeadline)
+    package mutating func awaitNextStandIn(after peer: String, if hasSeveralReplicas: (String) -> Bool, now: NIODeadline)
     {
-        guard let owner = self.standIns.first(where: { $0.value == peer })?.key, hasSeveralCopies(owner.name) else {
+        guard let owner = self.standIns.first(where: { $0.value == peer })?.key, hasSeveralReplicas(owner.name) else {
             return
         }
-        for claim in self.claims.values where claim.isForAnyNode && claim.copies[owner] == nil {
+        for claim in self.claims.values where claim.isForAnyNode && claim.replicas[owner] == nil {
             guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false else { continue }
             RecoveryBranch.claimAwaitsNextReplica.mark()
-            self.claims[claim.number]?.copies[owner] = now + self.settings.standInTimeout
+            self.claims[claim.number]?.replicas[owner] = now + self.settings.standInTimeout
         }
     }
 
@@ -68,7 +68,7 @@ extension TakeoverCore {
     /// them.
     package mutating func onSessionsMoved(from owner: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for number in self.claims.sortedNumbers where self.claims[number]?.copies.removeValue(forKey: owner) != nil {
+        for number in self.claims.sortedNumbers where self.claims[number]?.replicas.removeValue(forKey: owner) != nil {
             self.claims[number]?.isOvertaken = true
             actions += self.finishIfDone(number, now: now)
         }
@@ -85,7 +85,7 @@ extension TakeoverCore {
     }
 
     /// A replica of `owner` contains the claimed session.
-    mutating func onCopy(_ number: UInt64, of owner: NodeID, now: NIODeadline) -> [Action] {
+    mutating func onReplica(_ number: UInt64, of owner: NodeID, now: NIODeadline) -> [Action] {
         // A replica of this node itself adds nothing that this node does not know.
         guard let claim = self.claims[number], owner.name != self.name, claim.isForAnyNode,
             !claim.answered.contains(owner)
@@ -96,7 +96,7 @@ extension TakeoverCore {
             return self.ask(owner.name, for: number, until: now + self.settings.ownerTimeout)
         }
         let patience = mayAnswer ? self.settings.ownerTimeout : self.settings.standInTimeout
-        self.claims[number]?.copies[owner] = now + patience
+        self.claims[number]?.replicas[owner] = now + patience
         return self.standIns[owner].map { self.peers.linked.contains($0) ? self.askStandIn($0, now: now) : [] } ?? []
     }
 
@@ -119,7 +119,7 @@ extension TakeoverCore {
     mutating func askOwner(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
-            guard self.claims[number]?.copies.keys.contains(where: { $0.name == peer }) == true else { continue }
+            guard self.claims[number]?.replicas.keys.contains(where: { $0.name == peer }) == true else { continue }
             // The same process will report whether it has the session. A later process may have started without data.
             let node: NodeID = self.peers.presumedID(of: peer)
             actions += self.ask(peer, replacing: node, for: number, timeout: self.settings.ownerTimeout, now: now)
@@ -135,7 +135,7 @@ extension TakeoverCore {
         timeout: TimeAmount,
         now: NIODeadline
     ) -> [Action] {
-        let awaitedReplica: Bool = self.claims[number]?.copies.removeValue(forKey: owner) != nil
+        let awaitedReplica: Bool = self.claims[number]?.replicas.removeValue(forKey: owner) != nil
         let question: [Action] = self.ask(peer, for: number, until: now + timeout)
         guard awaitedReplica, question.isEmpty, let claim: Claim = self.claims[number] else { return question }
         // The peer was asked earlier, and the wait for the replica may have been the claim's last deadline.
@@ -164,12 +164,12 @@ extension TakeoverCore {
     /// Makes a claim wait for the promoted replica of a peer that has died, which may have the session.
     mutating func awaitStandIn(of peer: String, for number: UInt64, now: NIODeadline) {
         guard let node = self.id(of: peer), self.claims[number]?.isForAnyNode == true else { return }
-        self.claims[number]?.copies[node] = now + self.settings.standInTimeout
+        self.claims[number]?.replicas[node] = now + self.settings.standInTimeout
     }
 
     /// A node died before it responded. If it probably had the session, the claim waits for its promoted replica even
     /// without a `copy` message, because the replica node may be unreachable at the moment.
-    mutating func awaitCopy(of peer: String, for number: UInt64, now: NIODeadline) {
+    mutating func awaitReplica(of peer: String, for number: UInt64, now: NIODeadline) {
         guard let clientID = self.claims[number]?.message.clientID, let owners = self.directory.owners(of: clientID),
             owners.last == peer || owners.previous == peer
         else { return }
@@ -183,7 +183,7 @@ extension TakeoverCore {
         if let since = self.peers.failureTime(of: peer), let owner = self.id(of: peer), self.standIns[owner] == nil,
             now < since + self.settings.standInTimeout
         {
-            self.claims[number]?.copies[owner] = since + self.settings.standInTimeout
+            self.claims[number]?.replicas[owner] = since + self.settings.standInTimeout
         }
         // Any node that is slow to respond may be the one with the replica.
         guard let deadline = self.peers.replicaNodeDeadline(of: peer), now < deadline,
@@ -256,15 +256,15 @@ extension TakeoverCore {
         // Only this process counts, because it may know nothing of an earlier one's sessions.
         let node: NodeID = self.peers.presumedID(of: peer)
         self.claims[number]?.answered.insert(node)
-        self.claims[number]?.copies[node] = nil
+        self.claims[number]?.replicas[node] = nil
     }
 
     /// A node is dead, so the claims that were waiting for it now wait for its promoted replica.
     mutating func expectStandIn(of peer: String, now: NIODeadline) {
         self.standIns = self.standIns.filter { $0.value != peer }
         for claim in self.claims.values {
-            for owner in claim.copies.keys where owner.name == peer {
-                self.claims[claim.number]?.copies[owner] = now + self.settings.standInTimeout
+            for owner in claim.replicas.keys where owner.name == peer {
+                self.claims[claim.number]?.replicas[owner] = now + self.settings.standInTimeout
             }
         }
     }
@@ -282,7 +282,7 @@ extension TakeoverCore {
                 !claim.paging.isActive
             else { continue }
             for owner in owners {
-                if let due = claim.copies[owner] { self.claims[number]?.copies[owner] = max(due, deadline) }
+                if let due = claim.replicas[owner] { self.claims[number]?.replicas[owner] = max(due, deadline) }
                 if let name = self.standIns[owner], let due = claim.owners[name] {
                     self.claims[number]?.owners[name] = max(due, deadline)
                 }
@@ -291,9 +291,9 @@ extension TakeoverCore {
     }
 
     /// Ends the waits for replicas that were not promoted in time.
-    mutating func onCopyTime(_ number: UInt64, now: NIODeadline) {
-        guard let copies = self.claims[number]?.copies, !copies.isEmpty else { return }
-        self.claims[number]?.copies = copies.filter { $0.value > now }
+    mutating func onReplicaTime(_ number: UInt64, now: NIODeadline) {
+        guard let replicas = self.claims[number]?.replicas, !replicas.isEmpty else { return }
+        self.claims[number]?.replicas = replicas.filter { $0.value > now }
     }
 }
 

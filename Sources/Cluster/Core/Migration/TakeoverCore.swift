@@ -145,7 +145,7 @@ package struct TakeoverCore: Sendable {
         /// Add routes for the session's subscriptions; `onInstalled` follows.
         case install(UInt64, oldOwner: String, ByteBuffer)
         case markerForArriving(UInt64, oldOwner: String, origin: String)
-        /// Add a part of the session state; `onWhole` follows the last part.
+        /// Add a part of the session state; `onComplete` follows the last part.
         case absorb(UInt64, oldOwner: String, ByteBuffer, isLast: Bool)
         case abandon(UInt64, oldOwner: String)
         /// Precedes `finish`. The session rejects messages from these nodes until `takeFrom`.
@@ -196,7 +196,7 @@ package struct TakeoverCore: Sendable {
         var answered: Set<NodeID> = []
         /// The primaries whose replicas contain the session, and until when the claim waits for each to respond or to
         /// be replaced by its promoted replica.
-        var copies: [NodeID: NIODeadline] = [:]
+        var replicas: [NodeID: NIODeadline] = [:]
         /// The session may have migrated to a node that had already responded.
         var isOvertaken = false
         var arrivals: [String: Arrival] = [:]
@@ -308,15 +308,15 @@ package struct TakeoverCore: Sendable {
             return self.onOwned(sessions, from: peer, now: now)
         case .offer(let sessions):
             return sessions.map { .adopt($0, peer: peer) }
-        case .copy(let number, let owner):
+        case .replica(let number, let owner):
             // A promoted replica holds no replicas. It has handed the session to that node, which may already have
             // responded.
             if self.standIns.values.contains(peer) { self.claims[number]?.isOvertaken = true }
-            return self.onCopy(number, of: owner, now: now)
+            return self.onReplica(number, of: owner, now: now)
         case .givenAway(let number, let owner):
             // That node may have responded before it took the session.
             self.claims[number]?.isOvertaken = true
-            return self.onCopy(number, of: owner, now: now)
+            return self.onReplica(number, of: owner, now: now)
         case .moved(let sessions):
             // A session that is already migrating to another node will be merged with the sender's.
             return sessions.filter { !self.departures.contains(client: $0.clientID) }.map { .discard($0) }
@@ -332,7 +332,7 @@ package struct TakeoverCore: Sendable {
         case .barrier(let number):
             self.onBarrier(number, from: peer)
             return []
-        case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy, .barrierPassed, .heldReplicas,
+        case .standIn, .standInOver, .replicatedElsewhere, .successors, .replicaNodes, .noReplica, .barrierPassed, .heldReplicas,
             .absences, .claims, .ended:
             // `TakeoverShell` has already handled these.
             return []

@@ -6,9 +6,9 @@ extension ByteBuffer {
     mutating func writeFields(of claim: TakeoverMessage.Claim) {
         self.writeInteger(claim.epoch)
         let flags: UInt8 = (claim.discards ? 1 : 0) | (claim.userName == nil ? 0 : 2)
-        let copies: UInt8 = (claim.isMerge ? 8 : 0) | (claim.hasRemnant ? 16 : 0)
+        let copyFlags: UInt8 = (claim.isMerge ? 8 : 0) | (claim.hasRemnant ? 16 : 0)
         let stamp: UInt8 = claim.deletionStamp == nil ? 0 : 32
-        self.writeInteger(flags | (claim.isTransfer ? 4 : 0) | copies | stamp)
+        self.writeInteger(flags | (claim.isTransfer ? 4 : 0) | copyFlags | stamp)
         self.writeText(claim.clientID)
         if let userName = claim.userName { self.writeText(userName) }
         if let stamp: Int64 = claim.deletionStamp { self.writeLinkInteger(UInt64(clamping: stamp)) }

@@ -91,7 +91,7 @@ package enum TakeoverMessage: Hashable, Sendable {
     case rest(claim: UInt64, straggler: NodeID, isMarked: Bool, isLast: Bool, ByteBuffer)
     // Only between nodes that replicate.
     /// Precedes the response to a claim: the sender has a replica of `owner` that contains the claimed session.
-    case copy(claim: UInt64, owner: NodeID)
+    case replica(claim: UInt64, owner: NodeID)
     /// The sender has promoted a replica.
     case standIn(StandInNotice)
     /// A promoted replica has ended.
@@ -101,13 +101,13 @@ package enum TakeoverMessage: Hashable, Sendable {
     /// To a promoted replica: these sessions had already migrated from its primary to the sender.
     case moved([OfferedSession])
     /// A node other than the receiver has a replica of everything that the sender has stored up to this batch.
-    case copiedElsewhere(batch: UInt64)
+    case replicatedElsewhere(batch: UInt64)
     /// The completed failovers, by member name. It is the last message about failovers on a new link.
     case successors([String: LinkHello.Successor])
     /// The sender's in-sync replica nodes. If it dies, the first of them that is alive promotes its replica.
-    case backups([NodeID])
+    case replicaNodes([NodeID])
     /// The sender has no replica of this node that it could promote, so the next replica node need not wait for it.
-    case noCopy(owner: NodeID)
+    case noReplica(owner: NodeID)
     /// From a promoted replica whose peers have acknowledged its wills: asks when the wills have also reached the
     /// sessions that are migrating to the receiver.
     case barrier(UInt64)
@@ -169,14 +169,14 @@ extension TakeoverMessage {
         case offer = 10
         case ready = 11
         case rest = 12
-        case copy = 13
+        case replica = 13
         case standIn = 14
         case standInOver = 15
         case moved = 16
-        case copiedElsewhere = 17
+        case replicatedElsewhere = 17
         case successors = 18
-        case backups = 19
-        case noCopy = 20
+        case replicaNodes = 19
+        case noReplica = 20
         case barrier = 21
         case barrierPassed = 22
         case givenAway = 23
@@ -259,8 +259,8 @@ extension TakeoverMessage {
             }
         case .offer(let sessions):
             Self.write(sessions, as: .offer, into: &body)
-        case .copy(let claim, let owner):
-            body.write(Kind.copy.rawValue, claim)
+        case .replica(let claim, let owner):
+            body.write(Kind.replica.rawValue, claim)
             body.writeNode(owner)
         case .givenAway(let claim, let owner):
             body.write(Kind.givenAway.rawValue, claim)
@@ -279,10 +279,10 @@ extension TakeoverMessage {
             body.writeInteger(isDone ? 1 : 0 as UInt8)
         case .moved(let sessions):
             Self.write(sessions, as: .moved, into: &body)
-        case .copiedElsewhere(let batch):
-            body.write(Kind.copiedElsewhere.rawValue, batch)
-        case .backups(let nodes):
-            body.write(Kind.backups.rawValue, 0)
+        case .replicatedElsewhere(let batch):
+            body.write(Kind.replicatedElsewhere.rawValue, batch)
+        case .replicaNodes(let nodes):
+            body.write(Kind.replicaNodes.rawValue, 0)
             body.writeNodes(nodes)
         case .paging(let claim, let message):
             body.write(message.kind.rawValue, claim)
@@ -300,8 +300,8 @@ extension TakeoverMessage {
                 body.writeInteger(member.ageSeconds)
                 body.writeInteger(member.hasLeft ? 1 : 0 as UInt8)
             }
-        case .noCopy(let owner):
-            body.write(Kind.noCopy.rawValue, 0)
+        case .noReplica(let owner):
+            body.write(Kind.noReplica.rawValue, 0)
             body.writeNode(owner)
         case .bypass(let content):
             body.write(Kind.bypass.rawValue, content.number)
@@ -447,8 +447,8 @@ extension TakeoverMessage {
                 sessions.append(OfferedSession(clientID: clientID, userName: userName, epoch: epoch))
             }
             return kind == .offer ? .offer(sessions) : .moved(sessions)
-        case .copy:
-            return .copy(claim: claim, owner: try reader.node())
+        case .replica:
+            return .replica(claim: claim, owner: try reader.node())
         case .givenAway:
             return .givenAway(claim: claim, owner: try reader.node())
         case .standIn:
@@ -464,10 +464,10 @@ extension TakeoverMessage {
             )
         case .standInOver:
             return .standInOver(try reader.node(), isDone: try reader.flag())
-        case .copiedElsewhere:
-            return .copiedElsewhere(batch: claim)
-        case .backups:
-            return .backups(try reader.nodes())
+        case .replicatedElsewhere:
+            return .replicatedElsewhere(batch: claim)
+        case .replicaNodes:
+            return .replicaNodes(try reader.nodes())
         case .bypass:
             guard let step = BypassMessage.Step(rawValue: try reader.integer()) else {
                 throw LinkError(.malformed, "unknown step of a bypass")
@@ -486,8 +486,8 @@ extension TakeoverMessage {
                 members.append(AbsentMember(name: name, ageSeconds: age, hasLeft: try reader.flag()))
             }
             return .absences(members)
-        case .noCopy:
-            return .noCopy(owner: try reader.node())
+        case .noReplica:
+            return .noReplica(owner: try reader.node())
         case .census:
             return .census(try ClientCensus(seed: claim, bits: reader.rest()))
         case .flush:

@@ -2,7 +2,7 @@ import DunlinStorage
 import NIOCore
 import Protocol
 
-/// Reads the changes that `CopiedChanges` has encoded. Malformed input throws an error, and memory is allocated only
+/// Reads the changes that `ReplicatedChanges` has encoded. Malformed input throws an error, and memory is allocated only
 /// for bytes that are present.
 struct ChangeReader {
     private var body: BodyReader

@@ -18,7 +18,7 @@ struct FillPace: Sendable {
         if delay > Self.highDelay {
             self.pageBytes = max(Self.pageBytesMin, self.pageBytes / 2)
         } else if delay < Self.lowDelay, bytes >= self.pageBytes / 2 {
-            self.pageBytes = min(CopyCursor.pageBytes, self.pageBytes + self.pageBytes / 4)
+            self.pageBytes = min(ReplicaCursor.pageBytes, self.pageBytes + self.pageBytes / 4)
         }
     }
 }

@@ -2,11 +2,11 @@ import DequeModule
 package import DunlinStorage
 package import NIOCore
 
-/// The primary's side of one replica: fills it, and then keeps it in sync with the storage. See `BackupSet`.
+/// The primary's side of one replica: fills it, and then keeps it in sync with the storage. See `ReplicaSet`.
 ///
 /// Batches are sent in the order in which the storage wrote them, and are kept until the replica node confirms them. To
 /// fill the replica, pages of all tables are sent one at a time. Each is read and sent between two batches, so a page
-/// cannot restore a row that was deleted after it was read. `CopyCursor` and `FillPace` size the pages.
+/// cannot restore a row that was deleted after it was read. `ReplicaCursor` and `FillPace` size the pages.
 ///
 /// A complete replica is then verified continuously. The primary sends the keys of one page per second, and pauses
 /// after each pass through the tables. The replica node checks the same key range as of the same batch, and responds
@@ -49,12 +49,12 @@ package struct ReplicaSender: Sendable {
         case none
         case filling
         /// The replica is complete, and acknowledgements to clients wait for it.
-        case inStep
+        case inSync
     }
 
     /// Why a replica was given up.
     package enum Ending: Hashable, Sendable {
-        case refused(CopyRefusal)
+        case refused(ReplicaRefusal)
         /// The replica lacks a batch that the primary no longer has.
         case missingBatch
         case silent
@@ -63,24 +63,24 @@ package struct ReplicaSender: Sendable {
     }
 
     package enum Instruction: Hashable, Sendable {
-        case send(BatchCopy)
+        case send(ReplicationMessage)
         /// Read this from the storage, between two writes.
         case read(StorageRead)
         case givenUp(Ending)
     }
 
     private struct Unconfirmed: Sendable {
-        var position: CopyPosition
-        var copy: BatchCopy
+        var position: ReplicaPosition
+        var message: ReplicationMessage
         var since: NIODeadline
         /// A batch without changes takes memory, too.
-        var bytes: Int { self.copy.changes.readableBytes + 64 }
+        var bytes: Int { self.message.changes.readableBytes + 64 }
     }
 
     package let generation: UInt64
     package private(set) var phase = Phase.none
     /// The position that the replica node has confirmed.
-    package private(set) var copied: CopyPosition
+    package private(set) var confirmed: ReplicaPosition
     /// The size of the batches and pages that are not confirmed yet.
     package private(set) var unconfirmedBytes = 0
 
@@ -88,11 +88,11 @@ package struct ReplicaSender: Sendable {
     private var unconfirmed: Deque<Unconfirmed> = Deque()
     private var unconfirmedPeak: Int = 0
     /// The replica's position once everything is confirmed.
-    private var last: CopyPosition
-    private var cursor: CopyCursor
+    private var last: ReplicaPosition
+    private var cursor: ReplicaCursor
     private var pace: FillPace = FillPace()
     /// The next page to compare.
-    private var compared: CopyCursor
+    private var compared: ReplicaCursor
     private var nextComparison: NIODeadline
     private var isReading = false
     /// The number of bytes written since the last page.
@@ -111,11 +111,11 @@ package struct ReplicaSender: Sendable {
     package init(generation: UInt64, stored: UInt64, limits: Limits = Limits(), now: NIODeadline) {
         self.generation = generation
         self.limits = limits
-        self.cursor = CopyCursor(limitMax: limits.pageCountMax)
-        self.compared = CopyCursor(CopyComparison.tables, limitMax: limits.pageCountMax)
+        self.cursor = ReplicaCursor(limitMax: limits.pageCountMax)
+        self.compared = ReplicaCursor(ReplicaComparison.tables, limitMax: limits.pageCountMax)
         self.nextComparison = now + limits.comparisonDistance
-        self.copied = CopyPosition(generation: generation, batch: 0, page: 0)
-        self.last = CopyPosition(generation: generation, batch: stored, page: 0)
+        self.confirmed = ReplicaPosition(generation: generation, batch: 0, page: 0)
+        self.last = ReplicaPosition(generation: generation, batch: stored, page: 0)
         self.waitingSince = now
         self.lastSent = now
     }
@@ -135,65 +135,65 @@ package struct ReplicaSender: Sendable {
         guard batch == self.last.batch &+ 1 else { return self.giveUp(.missingBatch) }
         self.last.batch = batch
         self.writtenBytes += changes.readableBytes
-        return self.send(BatchCopy(generation: self.generation, batch: batch, changes: changes), now)
+        return self.send(ReplicationMessage(generation: self.generation, batch: batch, changes: changes), now)
     }
 
     /// A page has been read. It reflects all batches that were passed to `onStored` before.
-    package mutating func onRead(_ page: CopyPage, now: NIODeadline) -> [Instruction] {
+    package mutating func onRead(_ page: ReplicaPage, now: NIODeadline) -> [Instruction] {
         guard self.isReading, !self.hasGivenUp else { return [] }
-        if self.phase == .inStep { return self.compare(page, now) }
+        if self.phase == .inSync { return self.compare(page, now) }
         self.cursor.onRead(page, written: self.writtenBytes, target: self.pace.pageBytes)
         self.writtenBytes = 0
         // Empty pages are skipped, except the first, which starts the replica, and the last, which completes it.
         if page.keys.isEmpty, self.last.page > 0, let next = self.cursor.next { return [.read(next)] }
         self.isReading = false
-        let number = BatchCopy.Page(number: self.last.page + 1, isLast: self.cursor.next == nil)
+        let number = ReplicationMessage.Page(number: self.last.page + 1, isLast: self.cursor.next == nil)
         return self.send(page: number, page.changes, now)
     }
 
-    private mutating func send(page: BatchCopy.Page, _ changes: ByteBuffer, _ now: NIODeadline) -> [Instruction] {
+    private mutating func send(page: ReplicationMessage.Page, _ changes: ByteBuffer, _ now: NIODeadline) -> [Instruction] {
         self.phase = .filling
         self.last.page = page.number
-        let copy = BatchCopy(generation: self.generation, batch: self.last.batch, page: page, changes: changes)
-        return self.send(copy, now)
+        let message = ReplicationMessage(generation: self.generation, batch: self.last.batch, page: page, changes: changes)
+        return self.send(message, now)
     }
 
-    private mutating func compare(_ page: CopyPage, _ now: NIODeadline) -> [Instruction] {
+    private mutating func compare(_ page: ReplicaPage, _ now: NIODeadline) -> [Instruction] {
         self.isReading = false
         guard self.isConnected, let read = self.compared.next else { return [] }
         self.compared.onRead(page)
         if self.compared.next == nil {
-            self.compared = CopyCursor(CopyComparison.tables, limitMax: self.limits.pageCountMax)
+            self.compared = ReplicaCursor(ReplicaComparison.tables, limitMax: self.limits.pageCountMax)
             self.nextComparison = now + self.limits.comparisonPause
         }
         let keys = (read.after.map { [$0] } ?? []) + page.keys
-        let copy = BatchCopy(
+        let message = ReplicationMessage(
             generation: self.generation,
             batch: self.last.batch,
             comparison: .init(table: read.table, isFirst: read.after == nil, isLast: page.isLast),
-            changes: CopiedChanges.encode(keys.lazy.map { .delete($0) })
+            changes: ReplicatedChanges.encode(keys.lazy.map { .delete($0) })
         )
-        return self.frames(of: copy)
+        return self.frames(of: message)
     }
 
-    private mutating func send(_ copy: BatchCopy, _ now: NIODeadline) -> [Instruction] {
-        let entry = Unconfirmed(position: self.last, copy: copy, since: now)
+    private mutating func send(_ message: ReplicationMessage, _ now: NIODeadline) -> [Instruction] {
+        let entry = Unconfirmed(position: self.last, message: message, since: now)
         self.unconfirmed.append(entry)
         self.unconfirmedBytes += entry.bytes
         self.waitingSince = self.waitingSince ?? now
         // While the replica is filled, batches wait behind the page and do not replace a keep-alive.
-        if self.phase == .inStep || copy.page != nil { self.lastSent = now }
-        return self.isConnected ? self.frames(of: copy) : []
+        if self.phase == .inSync || message.page != nil { self.lastSent = now }
+        return self.isConnected ? self.frames(of: message) : []
     }
 
     /// Splits a batch, page or comparison into frames.
-    private func frames(of copy: BatchCopy) -> [Instruction] {
+    private func frames(of message: ReplicationMessage) -> [Instruction] {
         var frames: [Instruction] = []
-        var rest = copy.changes
+        var rest = message.changes
         var frameBytes: Int = self.limits.frameBytes
         if self.phase == .filling { frameBytes = min(frameBytes, self.limits.fillFrameBytes) }
         repeat {
-            var part = copy
+            var part = message
             part.changes = rest.readSlice(length: min(rest.readableBytes, frameBytes)) ?? ByteBuffer()
             part.hasMore = rest.readableBytes > 0
             frames.append(.send(part))
@@ -207,12 +207,12 @@ package struct ReplicaSender: Sendable {
     /// before that.
     ///
     /// - Throws: `sequence` if it confirms something that was not sent.
-    package mutating func onAnswer(_ answer: CopyAnswer, now: NIODeadline) throws(LinkError) -> [Instruction] {
+    package mutating func onAnswer(_ answer: ReplicationResponse, now: NIODeadline) throws(LinkError) -> [Instruction] {
         guard !self.hasGivenUp else { return [] }
         guard self.isConnected else { return self.onConnected(answer, now) }
         switch answer {
         case .none(let refusal): return self.giveUp(.refused(refusal))
-        case .copied(let position):
+        case .replicated(let position):
             // The response may still refer to an earlier generation.
             guard position.generation >= self.generation else { return [] }
             guard position <= self.last else {
@@ -224,40 +224,40 @@ package struct ReplicaSender: Sendable {
         }
     }
 
-    private mutating func onConnected(_ answer: CopyAnswer, _ now: NIODeadline) -> [Instruction] {
+    private mutating func onConnected(_ answer: ReplicationResponse, _ now: NIODeadline) -> [Instruction] {
         self.isConnected = true
         if case .none(let refusal) = answer, !refusal.canBeFilled { return self.giveUp(.refused(refusal)) }
         guard self.phase != .none else {
             self.waitingSince = nil
             return self.goOn()
         }
-        var held = CopyPosition(generation: self.generation, batch: 0, page: 0)
-        if case .copied(let position) = answer, position.generation == self.generation { held = position }
-        guard held >= self.copied, held <= self.last else { return self.giveUp(.missingBatch) }
+        var held = ReplicaPosition(generation: self.generation, batch: 0, page: 0)
+        if case .replicated(let position) = answer, position.generation == self.generation { held = position }
+        guard held >= self.confirmed, held <= self.last else { return self.giveUp(.missingBatch) }
         // A new connection alone is no progress. Clients must not wait longer because it keeps breaking.
-        if held > self.copied { self.waitingSince = now }
+        if held > self.confirmed { self.waitingSince = now }
         self.confirm(held, now)
         if self.unconfirmed.isEmpty { self.waitingSince = nil }
         self.lastSent = now
-        return self.unconfirmed.flatMap { self.frames(of: $0.copy) } + self.goOn()
+        return self.unconfirmed.flatMap { self.frames(of: $0.message) } + self.goOn()
     }
 
-    private mutating func confirm(_ position: CopyPosition, _ now: NIODeadline) {
+    private mutating func confirm(_ position: ReplicaPosition, _ now: NIODeadline) {
         while let first = self.unconfirmed.first, first.position <= position {
             _ = self.unconfirmed.popFirst(trackingPeak: &self.unconfirmedPeak)
             self.unconfirmedBytes -= first.bytes
-            if first.copy.page != nil { self.pace.onConfirmed(bytes: first.bytes, after: now - first.since) }
-            if first.copy.page?.isLast == true {
-                self.phase = .inStep
+            if first.message.page != nil { self.pace.onConfirmed(bytes: first.bytes, after: now - first.since) }
+            if first.message.page?.isLast == true {
+                self.phase = .inSync
                 self.nextComparison = now + self.limits.comparisonDistance
             }
         }
-        self.copied = max(self.copied, position)
+        self.confirmed = max(self.confirmed, position)
     }
 
     /// Reads the next page once the previous one is confirmed.
     private mutating func goOn() -> [Instruction] {
-        guard self.phase != .inStep, !self.isReading, self.copied.page == self.last.page, let next = self.cursor.next
+        guard self.phase != .inSync, !self.isReading, self.confirmed.page == self.last.page, let next = self.cursor.next
         else { return [] }
         self.isReading = true
         return [.read(next)]
@@ -274,7 +274,7 @@ package struct ReplicaSender: Sendable {
         guard !self.hasGivenUp else { return [] }
         let patience = self.phase == .none ? self.limits.connectMax : self.limits.silenceMax
         if let since = self.waitingSince, now - since >= patience { return self.giveUp(.silent) }
-        let isAwaited = self.phase == .inStep || self.isFull
+        let isAwaited = self.phase == .inSync || self.isFull
         let lagMax: TimeAmount = isAwaited ? self.limits.lagMax : self.limits.fillLagMax
         if let first = self.unconfirmed.first, now - first.since >= lagMax { return self.giveUp(.silent) }
         return self.askIfIdle(now) + self.compareNext(now)
@@ -282,16 +282,16 @@ package struct ReplicaSender: Sendable {
 
     private mutating func askIfIdle(_ now: NIODeadline) -> [Instruction] {
         // A slow disk can hold up a page for many seconds, and its node must not count as unresponsive meanwhile.
-        let isIdle = self.isConnected && (self.phase == .filling || self.phase == .inStep && self.waitingSince == nil)
+        let isIdle = self.isConnected && (self.phase == .filling || self.phase == .inSync && self.waitingSince == nil)
         guard isIdle, now - self.lastSent >= self.limits.idleMax else { return [] }
         self.waitingSince = self.waitingSince ?? now
         self.lastSent = now
         // The replica node already has this batch, and responds with its position.
-        return [.send(BatchCopy(generation: self.generation, batch: self.copied.batch))]
+        return [.send(ReplicationMessage(generation: self.generation, batch: self.confirmed.batch))]
     }
 
     private mutating func compareNext(_ now: NIODeadline) -> [Instruction] {
-        guard self.phase == .inStep, self.isConnected, !self.isReading,
+        guard self.phase == .inSync, self.isConnected, !self.isReading,
             now >= self.nextComparison, let next = self.compared.next
         else { return [] }
         self.nextComparison = now + self.limits.comparisonDistance
@@ -309,7 +309,7 @@ package struct ReplicaSender: Sendable {
 
     var violatedInvariant: String? {
         var bytes: Int = 0
-        var position: CopyPosition = self.copied
+        var position: ReplicaPosition = self.confirmed
         if !self.unconfirmed.isEmpty {
             for entry in self.unconfirmed {
                 if entry.position <= position { return "unconfirmed replication batches are out of order" }

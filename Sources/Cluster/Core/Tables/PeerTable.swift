@@ -31,7 +31,7 @@ package struct PeerTable: Sendable {
     }
 
     /// Whether the replica is complete: no snapshot is requested or arriving.
-    package var isWhole: Bool { self.snapshot == nil && !self.isSnapshotWanted }
+    package var isComplete: Bool { self.snapshot == nil && !self.isSnapshotWanted }
     package var count: Int { self.entries.count }
     package var digest: UInt64 { self.entries.digest }
     package var all: [TableChange] { self.entries.all }

@@ -24,7 +24,7 @@ package enum CheckFinding: Hashable, Sendable {
     case clock(of: String, lead: Int64, other: String)
     case linkDown(from: String, to: String, reason: String)
     /// A node should have a replica, and none is complete.
-    case withoutBackup(String)
+    case withoutReplica(String)
     /// A node has `count` fewer in-sync replicas than configured.
     case missingReplicas(String, count: UInt64)
     /// A node's in-sync replicas span fewer zones than they could.

@@ -123,8 +123,8 @@ package struct ClusterCheck: Sendable {
 
     private func checkReplication(_ findings: inout [CheckFinding]) {
         for (node, report) in self.reports {
-            if report.lacksBackup {
-                findings.append(.withoutBackup(node.name))
+            if report.lacksReplica {
+                findings.append(.withoutReplica(node.name))
             } else if report.missingReplicas > 0 {
                 findings.append(.missingReplicas(node.name, count: report.missingReplicas))
             }

@@ -64,7 +64,7 @@ final class FailoverBacklogs {
     func onHeartbeat() {
         self.countUnsafe()
         self.limitRedundantBacklogs()
-        guard self.hub.isInStep else { return }
+        guard self.hub.isInSync else { return }
         for (name, gone) in self.hub.gone where gone.owner == nil && !gone.state.isHandedOver && gone.outlet != nil {
             let owner: NodeID = NodeID(name: name, epoch: gone.epoch)
             guard self.failover.hasSuccessor(owner), !self.failover.core.expectsPromotion(of: owner) else { continue }
@@ -85,7 +85,7 @@ final class FailoverBacklogs {
     /// Redirects the backlogs of promoted replicas that ended without completing their failover and will not return.
     private func retireDeadStandIns() {
         // Otherwise their sessions may be at a node to which this one has no routes.
-        guard !self.failover.hasSilentMembers, self.failover.core.openCopies.isEmpty, self.failover.routesToAllSessions
+        guard !self.failover.hasSilentMembers, self.failover.core.promotedReplicaRecords.isEmpty, self.failover.routesToAllSessions
         else { return }
         for (name, gone) in self.hub.gone where gone.state.isDead {
             guard let outlet = gone.outlet, outlet.awaitedUntil == nil,
@@ -223,7 +223,7 @@ final class FailoverBacklogs {
         for (owner, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {
             let age: TimeAmount = FailoverCoordinator.orphanTime - (orphan.until - self.hub.loop.now)
             guard core.isRecovered(owner) || age >= Self.returnPatience && self.failover.untoldMembers.isEmpty,
-                !core.expectsPromotion(of: owner), core.openCopies[owner] == nil,
+                !core.expectsPromotion(of: owner), core.promotedReplicaRecords[owner] == nil,
                 let outlet: PeerOutlet = orphan.outlet, var sender: LinkSender = orphan.sender,
                 orphan.routes.contains(where: \.isShared)
             else { continue }

@@ -64,7 +64,7 @@ extension FailoverCoordinator: PeerLifecycle {
             self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.beginsAnew(node.name))
         }
         guard self.beginsAnew(node.name) || self.inheritsBacklog(of: process) else {
-            if isOutOfTouch, self.hasCopies(node.name), !self.isReplaced(process) {
+            if isOutOfTouch, self.hasReplicas(node.name), !self.isReplaced(process) {
                 self.outbox?.onRestarted(process, routes: earlier.routes)
             }
             return true
@@ -103,7 +103,7 @@ extension FailoverCoordinator: PeerLifecycle {
 
     /// A primary's backlog is retained for as long as its replica node assumes that it may be alive.
     func retentionTime(for name: String) -> TimeAmount? {
-        self.hasCopies(name) ? SuccessionCore.Settings().goneMax : nil
+        self.hasReplicas(name) ? SuccessionCore.Settings().goneMax : nil
     }
 
     func peerGone(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool) {

@@ -130,14 +130,14 @@ extension FailoverCoordinator {
 
     /// Makes this node's publishers wait, for a bounded time, until the sessions of its own promoted replica are on
     /// nodes that replicate them.
-    func awaitCopies(of standIn: String) {
+    func awaitReplication(of standIn: String) {
         self.hub.withheldAcknowledgements.insert(standIn)
         self.hub.loop.assumeIsolated().scheduleTask(in: Self.standInPatience) { [weak self] in
-            self?.onCopied(standIn)
+            self?.onReplicated(standIn)
         }
     }
 
-    func onCopied(_ standIn: String) {
+    func onReplicated(_ standIn: String) {
         if self.hub.withheldAcknowledgements.remove(standIn) != nil {
             self.hub.peers[standIn]?.outgoing.reportProgress()
         }
@@ -232,7 +232,7 @@ extension FailoverCoordinator {
     /// Whether a member that has returned has not accepted this node's link yet. Its former sessions may be in a
     /// promoted replica that is not known here, so their routes are still needed.
     func keepsOldRoutes(of peer: LinkPeer) -> Bool {
-        peer.outgoing.connects == 0 && peer.outgoing.owner == nil && self.hasCopies(peer.name)
+        peer.outgoing.connects == 0 && peer.outgoing.owner == nil && self.hasReplicas(peer.name)
     }
 
     /// The member restarted before this node learned of its promoted replica. The backlog of its previous process
@@ -334,7 +334,7 @@ extension FailoverCoordinator {
             return nil
         }
         // The primary needs the backlog too if it is alive, and so does the next replica if this one fails.
-        let isKept = !isOwnerDead || self.hasSeveralCopies(owner.name)
+        let isKept = !isOwnerDead || self.hasSeveralReplicas(owner.name)
         if isKept { self.hub.expect(owner.name) }
         guard let gone = self.hub.gone[owner.name] else { return nil }
         if isKept { self.hub.gone[owner.name]?.outlet = nil } else { self.hub.gone[owner.name] = nil }

@@ -19,7 +19,7 @@ final class FailoverCoordinator {
     var core: FailoverCore = FailoverCore()
     weak var broker: Broker?
     /// Holds the replicas of other nodes; nil if this node takes none.
-    var keeper: ReplicaKeeper?
+    var hostedReplicas: HostedReplicas?
     var succession: Succession?
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
     private(set) lazy var records = MemberRecordKeeper(self)
@@ -66,16 +66,16 @@ final class FailoverCoordinator {
 
     var standIns: [NodeID: KnownStandIn] { self.core.standIns }
 
-    func hasCopies(_ name: String) -> Bool { self.replicaCount(name) > 0 }
+    func hasReplicas(_ name: String) -> Bool { self.replicaCount(name) > 0 }
 
-    func hasSeveralCopies(_ name: String) -> Bool { self.replicaCount(name) > 1 }
+    func hasSeveralReplicas(_ name: String) -> Bool { self.replicaCount(name) > 1 }
 
     func hasSuccessor(_ owner: NodeID) -> Bool { self.core.isRecovered(owner) }
 
     /// Whether this node should have a replica and none is in sync.
-    func lacksBackup() -> Bool { self.replication()?.backups.contains(where: \.isInStep) == false }
+    func lacksReplicaNode() -> Bool { self.replication()?.replicaNodes.contains(where: \.isInSync) == false }
 
-    var missingReplicas: Int { self.replication().map { max(0, $0.wanted - $0.backups.count(where: \.isInStep)) } ?? 0 }
+    var missingReplicas: Int { self.replication().map { max(0, $0.wanted - $0.replicaNodes.count(where: \.isInSync)) } ?? 0 }
 
     var unsafeBacklogMessages: Int { self.backlogs.unsafeMessages }
 
@@ -88,7 +88,7 @@ final class FailoverCoordinator {
         outbox.restore()
         self.outbox = outbox
         self.backlogs.onRedirect = { outbox.redirect(OutboxRecords.redirectable($0), of: $1, isOrphaned: $2) }
-        self.core.hasHadReplica = broker.hasHadCopies
+        self.core.hasHadReplica = broker.hadReplicas
         let kept: [AbsentMember] = broker.keptMembers.map {
             AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft)
         }
@@ -130,7 +130,7 @@ final class FailoverCoordinator {
             self.core.onAbsent(peer.name, now: now)
         }
         self.onDisturbance()
-        for (name, gone) in self.hub.gone where gone.owner == nil && !self.hasSeveralCopies(name) {
+        for (name, gone) in self.hub.gone where gone.owner == nil && !self.hasSeveralReplicas(name) {
             // The peer may have held this member's replica.
             guard gone.outlet?.awaitedUntil != nil,
                 !self.core.expectsPromotion(of: NodeID(name: name, epoch: gone.epoch))
@@ -140,7 +140,7 @@ final class FailoverCoordinator {
         if self.core.expectsPromotion(of: NodeID(name: peer.name, epoch: peer.epoch)) {
             return now + Self.promotionPatience
         }
-        return self.hasSeveralCopies(peer.outgoing.owner?.name ?? peer.name) ? now + Self.standInPatience : nil
+        return self.hasSeveralReplicas(peer.outgoing.owner?.name ?? peer.name) ? now + Self.standInPatience : nil
     }
 
     /// The process may have ended long ago behind a partition, and its clients may be connected again. Their
@@ -169,7 +169,7 @@ final class FailoverCoordinator {
     /// Call it before clients are accepted, and then regularly.
     func checkReplication(now: NIODeadline) {
         if let status = self.replication() {
-            self.core.onReplication(isInSync: status.backups.contains(where: \.isInStep), now: now)
+            self.core.onReplication(isInSync: status.replicaNodes.contains(where: \.isInSync), now: now)
         }
     }
 
@@ -193,7 +193,7 @@ final class FailoverCoordinator {
         self.broker?.setPeerDates(leads: self.hub.peers.values.compactMap(\.clock.wallLead))
         self.volumes.update()
         self.members.onHeartbeat()
-        self.keeper?.onHeartbeat()
+        self.hostedReplicas?.onHeartbeat()
         self.backlogs.onHeartbeat()
         self.outbox?.review()
         for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {
@@ -211,7 +211,7 @@ final class FailoverCoordinator {
         // Until an outage is noticed, acknowledgements are recorded only in memory.
         if self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat) { self.core.onDisturbance(now: now) }
         let isBusy: Bool = self.isMerging() || self.isAdopting() || self.isForwarding()
-        self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !isBusy)
+        self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInSync) && !isBusy)
         let isHealthy: Bool = self.core.isHealthy(at: now)
         self.updateCondition()
         guard now >= self.nextSweep else { return }
@@ -234,7 +234,7 @@ final class FailoverCoordinator {
         guard let gone = self.hub.gone[name] else { return }
         self.confirmDeath(of: NodeID(name: name, epoch: gone.epoch))
         // A replica that is being promoted right now still needs the backlog.
-        let isNeeded: Bool = !gone.state.isHandedOver && self.hasCopies(name)
+        let isNeeded: Bool = !gone.state.isHandedOver && self.hasReplicas(name)
         self.hub.gone[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionPatience : .zero)
     }
 
@@ -242,14 +242,14 @@ final class FailoverCoordinator {
     var routesToAllSessions: Bool {
         let hub: LinkHub = self.hub
         let hasHeardAll: Bool = self.untoldPeers.allSatisfy { peer in
-            hub.peers[peer.name]?.outgoing.phase != .up || !self.hasCopies(peer.name)
+            hub.peers[peer.name]?.outgoing.phase != .up || !self.hasReplicas(peer.name)
         }
         let reachesOwnSessions: Bool = self.standIns.allSatisfy {
-            $0.name != hub.configuration.name || $1.isOver || hub.peers[$1.notice.node.name]?.table.isWhole == true
+            $0.name != hub.configuration.name || $1.isOver || hub.peers[$1.notice.node.name]?.table.isComplete == true
         }
         return hasHeardAll && reachesOwnSessions
             && self.core.knowsReplicatedSessions {
-                $0 == hub.configuration.name || hub.peers[$0]?.table.isWhole == true
+                $0 == hub.configuration.name || hub.peers[$0]?.table.isComplete == true
             }
     }
 
@@ -261,7 +261,7 @@ final class FailoverCoordinator {
     /// Whether this node holds no replica or backlog that a failover needs, now or as soon as a peer is declared dead.
     func canLeave(probedAt time: NIODeadline) -> Bool {
         let haveResponded: Bool = self.hub.peers.values.allSatisfy { peer in
-            !self.hasCopies(peer.name) || peer.outgoing.phase == .up && peer.outgoing.lastHeard > time
+            !self.hasReplicas(peer.name) || peer.outgoing.phase == .up && peer.outgoing.lastHeard > time
         }
         return haveResponded && self.backlogs.isIdle && self.outbox?.isIdle != false
             && self.succession?.hasSessionsToAdopt != true

@@ -113,7 +113,7 @@ final class RegisterKeeper {
         let (hub, core) = (self.hub, self.failover.core)
         self.register.settleDirectories { core.hasAdoptedDirectory(of: $0) }
         let ownName = hub.configuration.name
-        if hub.knowsAllMembers, self.members.contains(where: \.isInStep) { self.hasFoundLiveMembers = true }
+        if hub.knowsAllMembers, self.members.contains(where: \.isInSync) { self.hasFoundLiveMembers = true }
         if self.hasFoundLiveMembers,
             let name = self.replacement?.member(
                 in: self.register,

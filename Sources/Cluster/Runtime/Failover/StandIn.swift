@@ -59,19 +59,19 @@ final class StandIn: Sendable {
     private let tasks = Mutex<[Task<Void, Never>]?>([])
 
     /// - Parameters:
-    ///   - copy: the replica from which the broker was created.
+    ///   - replica: the replica from which the broker was created.
     ///   - isOwnerDead: the primary counts as dead, and not merely unreachable.
-    init(_ copy: StoredCopy, broker: Broker, cluster: ClusterService, isOwnerDead: Bool) {
+    init(_ replica: StoredReplica, broker: Broker, cluster: ClusterService, isOwnerDead: Bool) {
         self.broker = broker
         self.cluster = cluster
-        self.clients = copy.clients
-        self.directory = copy.directory
+        self.clients = replica.clients
+        self.directory = replica.directory
         self.notice = StandInNotice(
-            owner: copy.head.process,
+            owner: replica.head.process,
             node: NodeID(name: broker.identity.name, epoch: broker.identity.bootEpoch),
             port: UInt16(clamping: cluster.linkPort),
-            batch: copy.head.isUnverified ? 0 : copy.head.position.batch,
-            isOld: copy.head.isOld,
+            batch: replica.head.isUnverified ? 0 : replica.head.position.batch,
+            isOld: replica.head.isOld,
             isOwnerDead: isOwnerDead
         )
     }
@@ -147,7 +147,7 @@ final class StandIn: Sendable {
 
     /// Hands all sessions and the outbox to its host. Returns when nothing is left, or the task is cancelled.
     func giveAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {
-        if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInStep } }
+        if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInSync } }
         while !Task.isCancelled {
             let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }

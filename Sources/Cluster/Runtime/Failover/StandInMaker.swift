@@ -7,12 +7,12 @@ protocol StandInMaker: Sendable {
     /// Runs all tasks of the promoted replicas; nil for the default executor.
     var executor: (any TaskExecutor)? { get }
     /// Nil unless replicas are kept in something other than a directory or memory.
-    var replicaStorage: StoredCopy.StorageFactory? { get }
+    var replicaStorage: StoredReplica.StorageFactory? { get }
 
     /// - Parameters:
-    ///   - copy: the replica of the failed node's storage.
+    ///   - replica: the replica of the failed node's storage.
     ///   - willsHeldSeconds: how long wills are postponed; 0 if the node is proven dead.
-    func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn
+    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> StandIn
 }
 
 /// Creates promoted replicas in this process, each with its own thread and link port.
@@ -21,21 +21,21 @@ struct LocalStandInMaker: StandInMaker {
     let host: Broker
     let configuration: ClusterConfiguration
     let executor: (any TaskExecutor)? = nil
-    let replicaStorage: StoredCopy.StorageFactory? = nil
+    let replicaStorage: StoredReplica.StorageFactory? = nil
 
-    func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn {
+    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> StandIn {
         let host = self.host
         let now = try await host.linkLoop.submit { host.nowMilliseconds }.get()
         let broker = try await host.makeStandIn(
-            name: StandIn.name(of: copy.head.process, at: self.configuration.name),
-            storage: copy.storage,
-            nowMilliseconds: now.shifted(by: -copy.head.shift),
+            name: StandIn.name(of: replica.head.process, at: self.configuration.name),
+            storage: replica.storage,
+            nowMilliseconds: now.shifted(by: -replica.head.shift),
             willsHeldSeconds: willsHeldSeconds,
-            epoch: copy.head.epoch,
-            freed: copy.freed,
-            batch: copy.head.position.batch,
-            turn: copy.turn,
-            lastContact: copy.lastContact
+            epoch: replica.head.epoch,
+            freed: replica.freed,
+            batch: replica.head.position.batch,
+            turn: replica.turn,
+            lastContact: replica.lastContact
         )
         var configuration = StandIn.configuration(of: broker.identity, from: self.configuration)
         configuration.freeDiskBytes = { host.freeDiskBytes }
@@ -45,7 +45,7 @@ struct LocalStandInMaker: StandInMaker {
                 configuration: configuration,
                 sharedRetained: host.retained
             )
-            return StandIn(copy, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
+            return StandIn(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
         } catch {
             await broker.stopAndRelease()
             throw error

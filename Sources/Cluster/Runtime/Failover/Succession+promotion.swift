@@ -11,59 +11,59 @@ extension Succession {
     private static let recordTimeMax: TimeAmount = .seconds(2)
 
     func open(_ owner: NodeID, isOwnerDead: Bool) {
-        let opened = Opened(clients: self.keeper.clients(of: owner.name), isOwnerDead: isOwnerDead)
+        let opened = Opened(clients: self.hostedReplicas.clients(of: owner.name), isOwnerDead: isOwnerDead)
         self.opened[owner] = opened
         // A primary that returns before the promotion has finished must keep its sessions, because nothing else has
         // their routes. No batch is claimed until then, so the two copies are merged.
         self.failover.core.opening[owner] = LinkHello.Successor(
             epoch: owner.epoch,
             batch: 0,
-            isOld: self.keeper.isOld(owner.name)
+            isOld: self.hostedReplicas.isOld(owner.name)
         )
         let held = isOwnerDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.keeper.takeOut(owner.name) { copy in
-            guard var copy else { return bound.value.onClosed(owner) }
-            copy.turn = bound.value.order.predecessors(for: owner).count
-            bound.value.promote(copy, willsHeldSeconds: held, failures: 0)
+        self.hostedReplicas.takeOut(owner.name) { replica in
+            guard var replica else { return bound.value.onClosed(owner) }
+            replica.turn = bound.value.order.predecessors(for: owner).count
+            bound.value.promote(replica, willsHeldSeconds: held, failures: 0)
         }
     }
 
-    private func promote(_ copy: StoredCopy, willsHeldSeconds held: UInt32, failures: Int) {
-        let owner: NodeID = copy.head.process
+    private func promote(_ replica: StoredReplica, willsHeldSeconds held: UInt32, failures: Int) {
+        let owner: NodeID = replica.head.process
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.opened[owner]?.copy = copy
+        self.opened[owner]?.replica = replica
         Task(executorPreference: self.maker.executor) { [maker, logger = self.hub.logger] in
-            var copy: StoredCopy = copy
+            var replica: StoredReplica = replica
             do {
-                if failures > 0 { try await copy.reopen() }
-                let standIn = try await maker.make(copy, willsHeldSeconds: held)
-                bound.eventLoop.execute { [copy] in
-                    bound.value.opened[owner]?.copy = copy
+                if failures > 0 { try await replica.reopen() }
+                let standIn = try await maker.make(replica, willsHeldSeconds: held)
+                bound.eventLoop.execute { [replica] in
+                    bound.value.opened[owner]?.replica = replica
                     bound.value.onOpened(standIn)
                 }
             } catch {
-                await copy.close()
+                await replica.close()
                 logger.log(
                     level: failures == 0 ? .error : .debug,
                     "cannot promote the replica of a failed node; its sessions are unavailable; retrying",
                     metadata: ["owner": "\(owner.name)", "reason": "\(plainDescription(of: error))"]
                 )
-                bound.eventLoop.scheduleTask(in: .seconds(1)) { [copy] in
-                    bound.value.retry(copy, willsHeldSeconds: held, failures: failures + 1)
+                bound.eventLoop.scheduleTask(in: .seconds(1)) { [replica] in
+                    bound.value.retry(replica, willsHeldSeconds: held, failures: failures + 1)
                 }
             }
         }
     }
 
-    private func retry(_ copy: StoredCopy, willsHeldSeconds held: UInt32, failures: Int) {
-        let owner: NodeID = copy.head.process
+    private func retry(_ replica: StoredReplica, willsHeldSeconds held: UInt32, failures: Int) {
+        let owner: NodeID = replica.head.process
         guard !self.isStopping else { return }
         // The next replica node gets its turn once this one has given up.
-        let yields: Bool = failures >= 3 && self.failover.hasSeveralCopies(owner.name)
+        let yields: Bool = failures >= 3 && self.failover.hasSeveralReplicas(owner.name)
         guard self.opened[owner]?.isClosing == false, !yields else { return self.onClosed(owner) }
         RecoveryBranch.promotionRetried.mark()
-        self.promote(copy, willsHeldSeconds: held, failures: failures)
+        self.promote(replica, willsHeldSeconds: held, failures: failures)
     }
 
     private func onOpened(_ standIn: StandIn) {
@@ -76,7 +76,7 @@ extension Succession {
             "replica promoted; this node now serves the sessions of an unavailable node",
             metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
         )
-        if self.failover.hasSeveralCopies(notice.owner.name) { self.failover.awaitCopies(of: notice.node.name) }
+        if self.failover.hasSeveralReplicas(notice.owner.name) { self.failover.awaitReplication(of: notice.node.name) }
         standIn.begin(with: self.view)
         self.sendToAll(.standIn(notice))
         self.failover.onStandIn(notice, at: self.hub.configuration.name)
@@ -120,7 +120,7 @@ extension Succession {
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
                 bound.value.opened[owner]?.isGiven = true
-                bound.value.failover.onCopied(standIn.notice.node.name)
+                bound.value.failover.onReplicated(standIn.notice.node.name)
             }
         }
     }
@@ -141,14 +141,14 @@ extension Succession {
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes: Bool = !self.isStopping && !isDone
-        let copy: StoredCopy? = isDone ? nil : self.opened[notice.owner]?.copy
+        let replica: StoredReplica? = isDone ? nil : self.opened[notice.owner]?.replica
         // The failover of the member's next data directory outranks this one, but has recovered none of its sessions.
         let isAwaited =
             self.failover.hasSuccessor(notice.owner) && self.failover.members.register.awaitsSessions(of: notice.owner)
         self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
             let stored: UInt64 = await standIn.stop()
-            let isNeeded: Bool = isAwaited || stored > 0 || copy?.head.wasPromoted == true || copy?.needsRepair == true
-            let unfinished: StoredCopy? = isNeeded ? copy : nil
+            let isNeeded: Bool = isAwaited || stored > 0 || replica?.head.wasPromoted == true || replica?.needsRepair == true
+            let unfinished: StoredReplica? = isNeeded ? replica : nil
             if deletes, unfinished == nil { standIn.deleteStorage() }
             bound.eventLoop.execute {
                 bound.value.unsafeMessages += stored
@@ -183,27 +183,27 @@ extension Succession {
         guard self.opened[owner] == nil else { return }
         RecoveryBranch.promotedReplicaSalvaged.mark()
         self.opened[owner] = Opened(clients: ClientIndex(), isOwnerDead: false)
-        self.keeper.takeOut(owner.name) { [weak self] in self?.promoteDetached($0, of: owner, isOpen: true) }
+        self.hostedReplicas.takeOut(owner.name) { [weak self] in self?.promoteDetached($0, of: owner, isOpen: true) }
     }
 
     /// Closes a failover. If there is a replica with messages of its own, its sessions are then adopted and merged.
-    private func promoteDetached(_ copy: StoredCopy?, of owner: NodeID, isOpen: Bool = false) {
-        guard let copy else { return self.onClosed(owner) }
-        self.opened[owner]?.copy = copy
+    private func promoteDetached(_ replica: StoredReplica?, of owner: NodeID, isOpen: Bool = false) {
+        guard let replica else { return self.onClosed(owner) }
+        self.opened[owner]?.replica = replica
         guard !self.isStopping else { return }
         let bound: NIOLoopBound<Succession> = NIOLoopBound(self, eventLoop: self.hub.loop)
         let hasRestarted: Bool = self.hub.peers[owner.name].map { $0.epoch != owner.epoch } ?? false
-        let keepsWills: Bool = hasRestarted && !copy.needsRepair && !self.failover.hasSuccessor(owner)
+        let keepsWills: Bool = hasRestarted && !replica.needsRepair && !self.failover.hasSuccessor(owner)
         self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
-            [root = self.keeper.directory, logger = self.hub.logger] in
-            if isOpen { await copy.close() }
-            let detached: [StoredCopy] =
-                await copy.detached(in: root, keepsWills: keepsWills, logger).map { [$0] } ?? []
-            let found: [OwnerCopies] = await OwnerCopies.group(detached, in: root, logger)
+            [root = self.hostedReplicas.directory, logger = self.hub.logger] in
+            if isOpen { await replica.close() }
+            let detached: [StoredReplica] =
+                await replica.detached(in: root, keepsWills: keepsWills, logger).map { [$0] } ?? []
+            let found: [ReplicaGenerations] = await ReplicaGenerations.group(detached, in: root, logger)
             bound.eventLoop.execute {
-                bound.value.keeper.add(found)
+                bound.value.hostedReplicas.add(found)
                 bound.value.onClosed(owner)
-                for copy in detached { bound.value.core.onClient(of: copy.head.process, now: bound.eventLoop.now) }
+                for replica in detached { bound.value.core.onClient(of: replica.head.process, now: bound.eventLoop.now) }
             }
         }
     }
@@ -218,7 +218,7 @@ extension Succession {
     private func onClosed(_ owner: NodeID) {
         self.opened[owner] = nil
         self.failover.core.opening[owner] = nil
-        self.keeper.onDeleted(owner.name)
+        self.hostedReplicas.onDeleted(owner.name)
         self.core.onClosed(owner)
         self.noteOpen(owner)
     }

@@ -6,7 +6,7 @@ import Support
 
 /// Promotes this node's replicas of failed nodes, as `SuccessionCore` decides, and announces them to the peers.
 ///
-/// When a primary fails, its clients' sessions survive in a replica (see `BackupSet`). The replica node *promotes* that
+/// When a primary fails, its clients' sessions survive in a replica (see `ReplicaSet`). The replica node *promotes* that
 /// replica by starting a second broker from it, within its own process, and is then its *host*. The *promoted replica*
 /// (`StandIn`) has a name, a boot epoch and a link port like any node, but takes no part in gossip, and no client
 /// connects to it. Ordinary migrations move its sessions away. The host *adopts* those that no client claims.
@@ -54,7 +54,7 @@ final class Succession {
         /// The clients that had sessions in it.
         let clients: ClientIndex
         var isOwnerDead: Bool
-        var copy: StoredCopy?
+        var replica: StoredReplica?
         var standIn: StandIn?
         /// Its sessions are to be handed over to this node.
         var isAdopting: Bool = false
@@ -78,7 +78,7 @@ final class Succession {
 
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
-    let keeper: ReplicaKeeper
+    let hostedReplicas: HostedReplicas
     let maker: any StandInMaker
     let settings: SuccessionCore.Settings
     var core: SuccessionCore
@@ -97,20 +97,20 @@ final class Succession {
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
     var unsafeMessages: UInt64 = 0
     /// The last batch that this node's in-sync replicas have, unless the named member holds one of them.
-    var copiedElsewhere: (String) -> UInt64? = { _ in nil }
+    var replicatedElsewhere: (String) -> UInt64? = { _ in nil }
     /// This node's in-sync replica nodes; nil if it wants only one.
-    var backups: (() -> [NodeID])?
+    var replicaNodes: (() -> [NodeID])?
 
     init(
         hub: LinkHub,
         failover: FailoverCoordinator,
-        keeper: ReplicaKeeper,
+        hostedReplicas: HostedReplicas,
         maker: any StandInMaker,
         settings: SuccessionCore.Settings = SuccessionCore.Settings()
     ) {
         self.hub = hub
         self.failover = failover
-        self.keeper = keeper
+        self.hostedReplicas = hostedReplicas
         self.maker = maker
         self.settings = settings
         self.core = SuccessionCore(settings: settings)
@@ -127,15 +127,15 @@ final class Succession {
     }
 
     /// The replicas whose promotion has begun, but which serve no sessions yet.
-    var loadingReplicas: [ReplicaStatus.Copy] {
-        self.opened.values.filter { $0.standIn == nil }.compactMap { $0.copy?.status() }.sorted { $0.owner < $1.owner }
+    var loadingReplicas: [ReplicaStatus.HostedReplica] {
+        self.opened.values.filter { $0.standIn == nil }.compactMap { $0.replica?.status() }.sorted { $0.owner < $1.owner }
     }
 
     /// For the simulator, which carries them over to the next process.
-    var promotedStorages: [any Storage] { self.opened.values.compactMap(\.copy?.storage) }
+    var promotedStorages: [any Storage] { self.opened.values.compactMap(\.replica?.storage) }
 
     /// The primaries whose replicas this node would promote, or has promoted.
-    private var heldReplicas: [NodeID] { (self.keeper.wholeOwners.filter(self.isNewest) + self.opened.keys).sorted() }
+    private var heldReplicas: [NodeID] { (self.hostedReplicas.replicatedPrimaries.filter(self.isNewest) + self.opened.keys).sorted() }
 
     var hasSessionsToAdopt: Bool { !self.opened.isEmpty || self.heldReplicas.contains(where: self.core.isAbsent) }
 
@@ -144,14 +144,14 @@ final class Succession {
     func onAlive(_ node: NodeID) {
         guard !self.failover.isStandIn(node.name) else { return }
         // An adoption has used up that replica, and the member may fail again before it sends a new list.
-        if let adopter: String = self.failover.core.adopters[node.name] { self.order.onNoCopy(of: node, at: adopter) }
+        if let adopter: String = self.failover.core.adopters[node.name] { self.order.onNoReplica(of: node, at: adopter) }
         var goesOn: Bool = self.goesOn(node.name)
         // The member is about to replace its replica, which may have data that the member lacks.
-        if let owner = self.keeper.wholeOwners.first(where: { $0.name == node.name }) {
-            if self.keeper.wasPromoted(node.name) {
+        if let owner = self.hostedReplicas.replicatedPrimaries.first(where: { $0.name == node.name }) {
+            if self.hostedReplicas.wasPromoted(node.name) {
                 self.salvage(owner)
             } else if self.failover.core.isSuperseded(owner)
-                || owner.epoch < node.epoch && self.lacks(self.keeper.batch(of: node.name), owner)
+                || owner.epoch < node.epoch && self.lacks(self.hostedReplicas.batch(of: node.name), owner)
             {
                 goesOn = false
                 RecoveryBranch.replicaNewerThanPrimary.mark()
@@ -168,7 +168,7 @@ final class Succession {
         for owner in self.heldReplicas where owner.name == name {
             self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
         }
-        self.keeper.removeUnusable { $0 == name }
+        self.hostedReplicas.removeUnusable { $0 == name }
         self.decide()
     }
 
@@ -203,7 +203,7 @@ final class Succession {
         for opened in self.opened.values {
             if let notice = opened.standIn?.notice, !opened.isClosing { self.send(.standIn(notice), to: peer) }
         }
-        self.tellOfBackups(peer)
+        self.announceReplicaNodes(peer)
         self.announceReplicas(to: peer)
         let absent: [AbsentMember] = self.failover.core.absentMembers(at: self.hub.loop.now)
         if !absent.isEmpty { self.send(.absences(absent), to: peer) }
@@ -231,35 +231,35 @@ final class Succession {
     }
 
     /// Announces the current replica nodes, so that former ones do not promote their stale replicas.
-    func tellOfBackups() {
-        for peer in self.hub.peers.keys.sorted() { self.tellOfBackups(peer) }
+    func announceReplicaNodes() {
+        for peer in self.hub.peers.keys.sorted() { self.announceReplicaNodes(peer) }
     }
 
-    private func tellOfBackups(_ peer: String) {
-        if let backups = self.backups?() { self.send(.backups(backups), to: peer) }
-        if let batch = self.copiedElsewhere(peer) { self.send(.copiedElsewhere(batch: batch), to: peer) }
+    private func announceReplicaNodes(_ peer: String) {
+        if let replicaNodes = self.replicaNodes?() { self.send(.replicaNodes(replicaNodes), to: peer) }
+        if let batch = self.replicatedElsewhere(peer) { self.send(.replicatedElsewhere(batch: batch), to: peer) }
     }
 
-    func onBackups(_ backups: [NodeID], of peer: String) {
+    func onReplicaNodes(_ replicaNodes: [NodeID], of peer: String) {
         guard let epoch = self.hub.peers[peer]?.epoch else { return }
-        self.order.onBackups(backups, of: NodeID(name: peer, epoch: epoch))
+        self.order.onReplicaNodes(replicaNodes, of: NodeID(name: peer, epoch: epoch))
     }
 
-    func onNoCopy(of owner: NodeID, at peer: String) {
-        self.order.onNoCopy(of: owner, at: peer)
+    func onNoReplica(of owner: NodeID, at peer: String) {
+        self.order.onNoReplica(of: owner, at: peer)
         self.decide()
     }
 
     /// Passes the turn to the next replica node if the replica here is lost or could not be promoted.
     private func declineLost() {
-        let whole = self.keeper.wholeOwners
+        let complete = self.hostedReplicas.replicatedPrimaries
         for owner in self.order.duties
-        where self.core.isAbsent(owner) && self.opened[owner] == nil && !whole.contains(owner) {
-            self.order.onNoCopy(of: owner, at: self.hub.configuration.name)
-            if !self.failover.hasSuccessor(owner) { self.sendToAll(.noCopy(owner: owner)) }
+        where self.core.isAbsent(owner) && self.opened[owner] == nil && !complete.contains(owner) {
+            self.order.onNoReplica(of: owner, at: self.hub.configuration.name)
+            if !self.failover.hasSuccessor(owner) { self.sendToAll(.noReplica(owner: owner)) }
         }
         self.order.keep { name in
-            self.hub.peers[name] != nil || self.hub.gone[name] != nil || whole.contains { $0.name == name }
+            self.hub.peers[name] != nil || self.hub.gone[name] != nil || complete.contains { $0.name == name }
         }
     }
 
@@ -276,10 +276,10 @@ final class Succession {
             let counted = self.failover.core.standIns[owner]
             if counted?.notice.node != notice.node || counted?.isOver == true { self.close(owner, isDone: false) }
         }
-        for owner in self.keeper.wholeOwners where self.isRecovered(owner) {
-            if self.keeper.wasPromoted(owner.name) { self.salvage(owner) } else { self.keeper.discard(owner.name) }
+        for owner in self.hostedReplicas.replicatedPrimaries where self.isRecovered(owner) {
+            if self.hostedReplicas.wasPromoted(owner.name) { self.salvage(owner) } else { self.hostedReplicas.discard(owner.name) }
         }
-        self.keeper.removeUnusable { self.hub.peers[$0] == nil && self.failover.core.successors[$0] != nil }
+        self.hostedReplicas.removeUnusable { self.hub.peers[$0] == nil && self.failover.core.successors[$0] != nil }
     }
 
     /// Whether a completed failover has recovered every acknowledged message that the replica here has.
@@ -287,12 +287,12 @@ final class Succession {
         // A replica in the primary's list was in sync, even if it lacks the last unacknowledged batches.
         let wasInSync: Bool =
             self.failover.core.adopters[owner.name].map { self.order.isInSync($0, for: owner) } ?? false
-        return self.failover.core.isRecovered(owner, through: wasInSync ? 0 : self.keeper.batch(of: owner.name))
+        return self.failover.core.isRecovered(owner, through: wasInSync ? 0 : self.hostedReplicas.batch(of: owner.name))
     }
 
     /// Whether this node's replica of the primary is the newest one known.
     private func isNewest(_ owner: NodeID) -> Bool {
-        !self.isRecovered(owner) && !self.failover.isOpenElsewhere(owner, since: self.keeper.batch(of: owner.name))
+        !self.isRecovered(owner) && !self.failover.isOpenElsewhere(owner, since: self.hostedReplicas.batch(of: owner.name))
     }
 
     /// The dead primaries for which this node may not be the right one to promote. Either the primary may have chosen
@@ -303,7 +303,7 @@ final class Succession {
         return self.core.dead.filter { owner in
             let isNext = self.order.isNext(for: owner) { self.hub.gone[$0.name]?.isSilent == true }
             return !isNext
-                || !self.keeper.wasFollowed(owner.name)
+                || !self.hostedReplicas.wasFollowed(owner.name)
                     && untold.contains { $0 != owner && !self.core.dead.contains($0) }
         }
     }
@@ -311,7 +311,7 @@ final class Succession {
     private func onTime() {
         self.closeOutdated()
         self.declineLost()
-        self.keeper.notePrimaries { [unowned hub] owner in
+        self.hostedReplicas.notePrimaries { [unowned hub] owner in
             guard let link: OutgoingLink = hub.peers[owner.name]?.outgoing else { return nil }
             return link.epoch == owner.epoch && link.phase == .up ? link.lastHeard : nil
         }
@@ -325,7 +325,7 @@ final class Succession {
         }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
         // A corrupt replica is closed, repaired and promoted again.
-        for (owner, opened) in self.opened where opened.standIn != nil && opened.copy?.needsRepair == true {
+        for (owner, opened) in self.opened where opened.standIn != nil && opened.replica?.needsRepair == true {
             self.close(owner, isDone: false)
         }
     }
@@ -346,7 +346,7 @@ final class Succession {
             members: members,
             silent: silent,
             successors: self.failover.core.successors,
-            open: self.failover.core.openCopies,
+            open: self.failover.core.promotedReplicaRecords,
             wantsSeveralReplicas: self.failover.wantsSeveralReplicas,
             processOrders: self.failover.core.processOrders,
             credentials: self.hub.credentials,
@@ -367,8 +367,8 @@ final class Succession {
     /// A client has connected to some node. Returns the primaries whose replicas here contain its session.
     func onClient(_ clientID: String) -> [NodeID] {
         // A replica may still be needed after another node has promoted its own, in case that node dies.
-        let kept = self.keeper.owners(of: clientID).filter {
-            self.isNewest($0) || self.failover.hasSeveralCopies($0.name) && !self.failover.hasSuccessor($0)
+        let kept = self.hostedReplicas.owners(of: clientID).filter {
+            self.isNewest($0) || self.failover.hasSeveralReplicas($0.name) && !self.failover.hasSuccessor($0)
         }
         let client = StableHash.hash(clientID)
         let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
@@ -385,7 +385,7 @@ final class Succession {
     /// - Returns: a future that succeeds when they are promoted, or at the timeout.
     func openLeft(within timeout: TimeAmount) -> EventLoopFuture<Void> {
         let promise = self.hub.loop.makePromise(of: Void.self)
-        let absent = self.keeper.wholeOwners.filter { self.hub.peers[$0.name] == nil }
+        let absent = self.hostedReplicas.replicatedPrimaries.filter { self.hub.peers[$0.name] == nil }
         for owner in absent { self.core.onClient(of: owner, now: self.hub.loop.now) }
         self.decide()
         self.awaited = (Set(absent).intersection(self.opened.keys), promise)
@@ -403,8 +403,8 @@ final class Succession {
 
     private func decide() {
         guard !self.isStopping else { return }
-        let copies = self.keeper.wholeOwners.filter { self.isNewest($0) && self.isNext(for: $0) }
-        for instruction in self.core.decide(copies: copies, doubtful: self.doubtful, now: self.hub.loop.now) {
+        let replicas = self.hostedReplicas.replicatedPrimaries.filter { self.isNewest($0) && self.isNext(for: $0) }
+        for instruction in self.core.decide(replicas: replicas, doubtful: self.doubtful, now: self.hub.loop.now) {
             switch instruction {
             case .open(let owner, let isOwnerDead): self.open(owner, isOwnerDead: isOwnerDead)
             case .settle(let owner): self.settle(owner)

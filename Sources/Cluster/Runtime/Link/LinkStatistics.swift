@@ -52,7 +52,7 @@ package struct LinkStatistics: Hashable, Sendable {
     package var tableCount = 0
     package var tableDigest: UInt64 = 0
     /// Whether both links are open, and each node has caught up with what the other had when they were made.
-    package var isInStep = false
+    package var isInSync = false
     /// How far the peer's wall clock is ahead of this node's, in milliseconds; nil if the peer has not sent it.
     package var wallLead: Int64?
 

@@ -113,7 +113,7 @@ final class ClaimBatcher {
         var unrelated: [UInt64] = []
         for claim in claims {
             if let node, Self.isUnrelated(claim, to: shell), shell.core.takeUnrelatedClaim(claim, from: node) {
-                shell.tellOfCopies(claim, peer)
+                shell.reportReplicas(claim, peer)
                 unrelated.append(claim.number)
             } else {
                 self.answer(exchange(&unrelated, with: []), to: peer, flushes: false)
@@ -127,7 +127,7 @@ final class ClaimBatcher {
 
     private static func isUnrelated(_ claim: TakeoverMessage.Claim, to shell: TakeoverShell) -> Bool {
         // The session is checked first, because one that is ending on another shard may still publish a will.
-        !claim.isTransfer && shell.copiedClients == nil
+        !claim.isTransfer && shell.replicatedClients == nil
             && !shell.broker.hasSession(of: claim.clientID) && !shell.broker.hasRecentWill(of: claim.clientID)
     }
 

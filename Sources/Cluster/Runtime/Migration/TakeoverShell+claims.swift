@@ -90,7 +90,7 @@ extension TakeoverShell {
                     discards: claim.discards,
                     epoch: claim.epoch,
                     isNew: claim.isNew,
-                    copies: self.failover.succession?.onClient(claim.clientID) ?? [],
+                    replicas: self.failover.succession?.onClient(claim.clientID) ?? [],
                     now: self.loop.now
                 )
             }

@@ -20,19 +20,19 @@ extension TakeoverShell {
         switch message {
         case .claims(let claims): return try self.batcher.onClaims(claims, from: peer)
         case .claim(let claim):
-            if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
+            if self.isInReplica(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
             self.expedite(claim.clientID)
-            if !claim.isTransfer { self.tellOfCopies(claim, peer) }
+            if !claim.isTransfer { self.reportReplicas(claim, peer) }
         // The failover has finished, so that replica is obsolete.
-        case .copy(_, let owner) where self.failover.hasSuccessor(owner): return
+        case .replica(_, let owner) where self.failover.hasSuccessor(owner): return
         case .givenAway(_, let owner) where self.failover.hasSuccessor(owner): return
         case .standIn(let notice): self.failover.onStandIn(notice, at: peer)
         case .standInOver(let node, let isDone): self.failover.onStandInOver(node, isDone: isDone)
-        case .copiedElsewhere(let batch):
+        case .replicatedElsewhere(let batch):
             let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-            self.failover.keeper?.noteOtherBackup(of: owner, goesOn: !self.failover.beginsAnew(peer), batch)
-        case .backups(let nodes): self.failover.succession?.onBackups(nodes, of: peer)
-        case .noCopy(let owner): self.failover.succession?.onNoCopy(of: owner, at: peer)
+            self.failover.hostedReplicas?.noteOtherReplicaNode(of: owner, goesOn: !self.failover.beginsAnew(peer), batch)
+        case .replicaNodes(let nodes): self.failover.succession?.onReplicaNodes(nodes, of: peer)
+        case .noReplica(let owner): self.failover.succession?.onNoReplica(of: owner, at: peer)
         case .successors(let successors): self.failover.onSuccessors(successors, from: peer)
         // The unresponsive peer may hold the replica of a node whose sessions are not in the directory.
         case .bypass(let content) where content.step == .grant && !self.failover.core.pendingPromotions.isEmpty: return
@@ -90,7 +90,7 @@ extension TakeoverShell {
     /// delivered.
     func standIn(for clients: ClientIndex) {
         self.heldClaims = []
-        self.copiedClients = clients
+        self.replicatedClients = clients
         self.willBarrier = WillBarrier(hub: self.hub, failover: self.failover) { [broker] in broker.willCount }
     }
 
@@ -101,13 +101,13 @@ extension TakeoverShell {
     }
 
     /// Tells a claimant which replicas on this node contain the session.
-    func tellOfCopies(_ claim: TakeoverMessage.Claim, _ peer: String) {
+    func reportReplicas(_ claim: TakeoverMessage.Claim, _ peer: String) {
         guard let succession = self.failover.succession else { return }
         let owners: [NodeID] = succession.onClient(claim.clientID)
         guard !owners.isEmpty else { return }
         let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
         for owner in owners where owner != process {
-            succession.send(.copy(claim: claim.number, owner: owner), to: peer)
+            succession.send(.replica(claim: claim.number, owner: owner), to: peer)
         }
     }
 
@@ -128,11 +128,11 @@ extension TakeoverShell {
         {
             return self.broker.drainShards { [weak self] in self?.willFlush.flush(except: claimant, body) }
         }
-        guard self.isInCopy(claim.clientID), let barrier = self.willBarrier else { return body() }
+        guard self.isInReplica(claim.clientID), let barrier = self.willBarrier else { return body() }
         barrier.whenAnswerable(claim, fenced, body)
     }
 
-    private func isInCopy(_ clientID: String) -> Bool {
-        self.copiedClients?.contains(StableHash.hash(clientID)) == true
+    private func isInReplica(_ clientID: String) -> Bool {
+        self.replicatedClients?.contains(StableHash.hash(clientID)) == true
     }
 }

@@ -52,7 +52,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     var restAtHand: ReceivedRest?
     /// The backlogs in sessions that are not stored yet, by claim number.
     var earlyRests: [UInt64: [ReceivedRest]] = [:]
-    private(set) lazy var remnants: RemnantKeeper = RemnantKeeper(self)
+    private(set) lazy var remnants: ResidualQueues = ResidualQueues(self)
     /// Numbers the unfinished installations of routes, because a migration can restart under the same key.
     private var installs: [MoveKey: UInt64] = [:]
     private var lastInstall: UInt64 = 0
@@ -62,7 +62,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     /// The claims that arrived before this promoted replica could hand out sessions; nil once it can.
     var heldClaims: [(claim: TakeoverMessage, peer: String)]?
     /// Both are nil unless this is a promoted replica.
-    var copiedClients: ClientIndex?
+    var replicatedClients: ClientIndex?
     var willBarrier: WillBarrier?
     /// For the postponed wills of adopted sessions.
     private(set) lazy var adoptedWillBarrier: WillBarrier = WillBarrier(hub: self.hub, failover: self.failover) {
@@ -115,11 +115,11 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     func detached(peer: String) {
         self.slots[peer] = nil
         self.markers.onDetached(peer)
-        self.core.awaitNextStandIn(after: peer, if: self.failover.hasSeveralCopies, now: self.loop.now)
-        let hasCopies: Bool = self.failover.hasCopies(peer)
+        self.core.awaitNextStandIn(after: peer, if: self.failover.hasSeveralReplicas, now: self.loop.now)
+        let hasReplicas: Bool = self.failover.hasReplicas(peer)
         // Promoted replicas stop before the links do.
         let isStopping: Bool = self.hub.isStopping || self.failover.succession?.isStopping == true
-        self.carryOut(self.core.onPeerGone(peer, hasCopies: hasCopies, isStopping: isStopping, now: self.loop.now))
+        self.carryOut(self.core.onPeerGone(peer, hasReplicas: hasReplicas, isStopping: isStopping, now: self.loop.now))
         self.willFlush.onPeerGone(peer)
     }
 
@@ -176,7 +176,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private func carryOut(_ action: TakeoverCore.Action) {
         self.notePagingEnd(action)
         switch action {
-        case .send(.copy, let peer) where !self.failover.isLinked(peer): break
+        case .send(.replica, let peer) where !self.failover.isLinked(peer): break
         case .send(.givenAway, let peer) where !self.failover.isLinked(peer): break
         case .send(var message, let peer):
             if case .claim(let claim) = message {
@@ -387,7 +387,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         let isReadable = session.add(part) && (!isLast || session.complete(shift: shift))
         guard isLast || !isReadable else { return }
         self.carryOut(
-            self.core.onWhole(
+            self.core.onComplete(
                 move.number,
                 oldOwner: move.oldOwner,
                 isReadable: isReadable,
@@ -443,7 +443,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
                 metadata: ["client": "\(claim.clientID.logged)", "peer": "\(oldOwner.nodeDisplayName)"]
             )
         }
-        for session in arrived where !session.isWhole {
+        for session in arrived where !session.isComplete {
             self.logger.warning(
                 "session resumed without its queued messages; its previous node is unavailable",
                 metadata: ["client": "\(claim.clientID.logged)"]

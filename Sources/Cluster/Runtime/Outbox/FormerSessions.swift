@@ -26,7 +26,7 @@ final class FormerSessions: OutletBacking {
 
     /// Whether the member has kept its sessions, or all subscription tables are current.
     func isOver(_ failover: FailoverCoordinator) -> Bool {
-        if let peer: LinkPeer = failover.hub.peers[self.process.name], peer.table.isWhole,
+        if let peer: LinkPeer = failover.hub.peers[self.process.name], peer.table.isComplete,
             self.filters.take()?.allSatisfy({ peer.table[$0] != nil }) == true
         {
             return true

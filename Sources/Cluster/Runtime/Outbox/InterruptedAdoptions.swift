@@ -21,7 +21,7 @@ struct InterruptedAdoptions {
             let epoch: UInt64? = hub.peers[owner.name]?.epoch ?? hub.gone[owner.name]?.epoch
             let hasRestarted: Bool = owner.name == hub.configuration.name || epoch ?? owner.epoch != owner.epoch
             guard hasRestarted, let peer: LinkPeer = hub.peers[known.notice.node.name] else { continue }
-            if !peer.table.isWhole { peer.oldRoutes = routes.all }
+            if !peer.table.isComplete { peer.oldRoutes = routes.all }
             guard !peer.keptRoutes.isEmpty else { continue }
             self.hosts.insert(host)
             self.retained[peer.name] = host

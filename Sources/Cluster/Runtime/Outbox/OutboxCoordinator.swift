@@ -364,7 +364,7 @@ final class OutboxCoordinator {
 
     private func reviewMergeWait(of lane: OutboxLane) {
         guard lane.mergeWait != nil else { return }
-        let isBusy: Bool = self.hub.peers[lane.outlet.name]?.isInStep != true || self.failover.isMerging()
+        let isBusy: Bool = self.hub.peers[lane.outlet.name]?.isInSync != true || self.failover.isMerging()
         if lane.mergeWait?.isOver(isBusy: isBusy, now: self.hub.loop.now) == true { lane.mergeWait = nil }
     }
 

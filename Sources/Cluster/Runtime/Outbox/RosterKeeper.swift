@@ -64,7 +64,7 @@ final class RosterKeeper {
     }
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
-        if report.isDurable || self.failover.hasCopies(peer.name) {
+        if report.isDurable || self.failover.hasReplicas(peer.name) {
             self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))
         }
         if report.hasMessages {
@@ -100,7 +100,7 @@ final class RosterKeeper {
         self.peersWithMessages = self.peersWithMessages.filter { self.hub.peers[$0] != nil }
         self.doubted = self.doubted.filter { now < $0.value.until }
         // Release 0.3.0 sends no reports.
-        for peer in self.hub.peers.values where peer.outgoing.feed?.version == 3 && self.failover.hasCopies(peer.name) {
+        for peer in self.hub.peers.values where peer.outgoing.feed?.version == 3 && self.failover.hasReplicas(peer.name) {
             self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))
         }
         let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])

@@ -5,29 +5,29 @@ package import NIOCore
 extension ClusterService {
     /// How long a stopping node waits for its replicas. It exceeds the time after which an unresponsive one is given
     /// up.
-    private static let copiedTimeMax = TimeAmount.seconds(3)
+    private static let replicationTimeMax = TimeAmount.seconds(3)
 
     /// Sets up replication of the broker's storage, and opens the replicas that an earlier process has stored.
-    static func beginCopies(
+    static func beginReplication(
         of broker: Broker,
         _ links: NIOLoopBound<Links>,
         _ configuration: ClusterConfiguration
     ) async throws {
         let replicas = configuration.replicas
-        var found: [OwnerCopies] = []
+        var found: [ReplicaGenerations] = []
         if let directory = replicas.directory {
-            found = await OwnerCopies.find(in: directory, configuration.logger, onCorruption: broker.onCorruptReplica)
+            found = await ReplicaGenerations.find(in: directory, configuration.logger, onCorruption: broker.onCorruptReplica)
         }
-        let room = ReplicaRoom(in: replicas.directory, of: broker)
+        let spaceMonitor = ReplicaSpaceMonitor(in: replicas.directory, of: broker)
         let maker = LocalStandInMaker(host: broker, configuration: configuration)
         try await broker.linkLoop.submit { [found] in
-            links.value.beginCopies(of: broker, configuration, found: found, room: room, maker: maker)
+            links.value.beginReplication(of: broker, configuration, found: found, spaceMonitor: spaceMonitor, maker: maker)
         }.get()
     }
 
     /// Promotes the stored replicas of absent members, and returns when that is done or at the timeout. Call it after
     /// discovering the other members, and before serving clients.
-    package func openLeftCopies(within timeout: TimeAmount) async {
+    package func promoteStoredReplicas(within timeout: TimeAmount) async {
         // Fails only if the loop is gone.
         try? await self.loop.flatSubmit {
             self.state.value.failover.succession?.openLeft(within: timeout)
@@ -37,12 +37,12 @@ extension ClusterService {
 
     /// Whether another node could take over this one's sessions without loss.
     package func hasInSyncReplica() async -> Bool {
-        await self.run { self.state.value.backups?.inStep.isEmpty == false } ?? false
+        await self.run { self.state.value.replication?.inSync.isEmpty == false } ?? false
     }
 
     /// Stops or resumes storing replicas for other nodes. Those that exist stay on the disk.
     package func setRefusesReplicas(_ refuses: Bool) async {
-        await self.run { self.state.value.failover.keeper?.isRefusing = refuses }
+        await self.run { self.state.value.failover.hostedReplicas?.isRefusing = refuses }
     }
 
     /// Stops the promoted replicas. Their data stays on disk for the next start.
@@ -55,12 +55,12 @@ extension ClusterService {
 
     /// Waits until this node's replicas have everything that is stored, closes the connections to them, and then closes
     /// the replicas of other nodes. Call it when the links are closed.
-    func endCopies() async {
+    func endReplication() async {
         // These fail only if the loop is gone, and the links with it.
-        try? await self.broker.whenStored(within: Self.copiedTimeMax).get()
+        try? await self.broker.whenStored(within: Self.replicationTimeMax).get()
         let stores = try? await self.loop.submit {
-            self.state.value.backups?.stop()
-            return self.state.value.failover.keeper?.stores ?? []
+            self.state.value.replication?.stop()
+            return self.state.value.failover.hostedReplicas?.stores ?? []
         }.get()
         for store in stores ?? [] { await store.stop() }
     }
@@ -68,42 +68,42 @@ extension ClusterService {
 
 extension ClusterService.Links {
     /// - Parameter found: the replicas that an earlier process has stored.
-    func beginCopies(
+    func beginReplication(
         of broker: Broker,
         _ configuration: ClusterConfiguration,
-        found: [OwnerCopies],
-        room: ReplicaRoom,
+        found: [ReplicaGenerations],
+        spaceMonitor: ReplicaSpaceMonitor,
         maker: any StandInMaker
     ) {
         let hub = self.hub
         let replicas = configuration.replicas
-        let keeper = ReplicaKeeper(
+        let hostedReplicas = HostedReplicas(
             loop: hub.loop,
             directory: replicas.directory,
             found: found,
-            room: room,
+            spaceMonitor: spaceMonitor,
             executor: maker.executor,
             factory: maker.replicaStorage,
             logger: configuration.logger,
             onCorruption: { [weak broker] in broker?.onCorruptReplica($0) }
         )
-        self.failover.keeper = keeper
-        hub.copyReceiver = keeper
-        let gate = CopyGate()
-        let shell = BackupShell(
+        self.failover.hostedReplicas = hostedReplicas
+        hub.replicationReceiver = hostedReplicas
+        let gate = ReplicationGate()
+        let shell = ReplicationShell(
             hub: hub,
             failover: self.failover,
             configuration: replicas,
             gate: gate,
             wakeStorage: { [weak broker] in broker?.wakeStorage() }
         )
-        self.backups = shell
-        let succession = Succession(hub: hub, failover: self.failover, keeper: keeper, maker: maker)
+        self.replication = shell
+        let succession = Succession(hub: hub, failover: self.failover, hostedReplicas: hostedReplicas, maker: maker)
         succession.goesOn = { [weak shell] in shell?.goesOn($0) ?? true }
         succession.lacks = { [weak shell] in shell?.lacks(batch: $0, of: $1) ?? false }
-        succession.copiedElsewhere = { [weak shell] in shell?.copied(elsewhereThan: $0) }
-        if replicas.count > 1 { succession.backups = { [weak shell] in shell?.inStep ?? [] } }
-        self.failover.replicaCount = { [weak shell] in shell?.backupCount(of: $0) ?? 0 }
+        succession.replicatedElsewhere = { [weak shell] in shell?.replicated(elsewhereThan: $0) }
+        if replicas.count > 1 { succession.replicaNodes = { [weak shell] in shell?.inSync ?? [] } }
+        self.failover.replicaCount = { [weak shell] in shell?.replicaCount(of: $0) ?? 0 }
         self.failover.wantsSeveralReplicas = replicas.count > 1
         self.failover.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
         hub.onDeferredVerdict = { [weak shell] in shell?.updateMembers() }
@@ -111,30 +111,30 @@ extension ClusterService.Links {
         self.failover.succession = succession
         self.failover.replication = { [weak shell] in shell?.status }
         hub.tellsHeld = replicas.isHeldEnough
-        shell.beginCopies = { [unowned self, unowned shell, unowned broker] in
+        shell.beginReplication = { [unowned self, unowned shell, unowned broker] in
             // Clients may have sessions in a replica, so they need claims even without peers.
             self.host.onFirstPeer.take()?()
             broker.claimWithoutPeers()
-            let writer = BackupWriter(loop: hub.loop, shell: NIOLoopBound(shell, eventLoop: hub.loop), gate: gate)
-            return broker.setStorageCopies(writer, epoch: configuration.bootEpoch)
+            let writer = ReplicationEncoder(loop: hub.loop, shell: NIOLoopBound(shell, eventLoop: hub.loop), gate: gate)
+            return broker.setStorageReplication(writer, epoch: configuration.bootEpoch)
         }
-        if !replicas.isAutomatic || broker.hasHadCopies || !found.isEmpty { shell.begin() }
+        if !replicas.isAutomatic || broker.hadReplicas || !found.isEmpty { shell.begin() }
         self.failover.checkReplication(now: hub.loop.now)
         self.failover.updateCondition()
     }
 
     /// Tells other primaries to stop waiting for this node. Its own replica nodes stay until the end.
-    func beginEndingCopies() {
+    func beginEndingReplication() {
         // Losing the replicas would store the delivery histories. Do so now, so that the last batch includes them.
-        if self.backups != nil { self.failover.onDisturbance() }
-        self.failover.keeper?.dismissOwners()
-        self.backups?.keepMembers()
+        if self.replication != nil { self.failover.onDisturbance() }
+        self.failover.hostedReplicas?.dismissOwners()
+        self.replication?.keepMembers()
     }
 
     /// Nil without replicas.
     var replicaStatus: ReplicaStatus? {
-        guard var status = self.backups?.status else { return nil }
-        status.copies = (self.failover.keeper?.status ?? []) + (self.failover.succession?.loadingReplicas ?? [])
+        guard var status = self.replication?.status else { return nil }
+        status.replicas = (self.failover.hostedReplicas?.status ?? []) + (self.failover.succession?.loadingReplicas ?? [])
         status.standIns = self.failover.succession?.status ?? []
         status.unsafeBacklog = self.failover.unsafeBacklogMessages
         status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0

@@ -1,31 +1,31 @@
 /// A snapshot of a node's replication state.
 package struct ReplicaStatus: Sendable, Equatable {
     /// A node that has a replica of this node, or is receiving one.
-    package struct Backup: Sendable, Equatable {
+    package struct ReplicaNode: Sendable, Equatable {
         package var name: String
         /// It has everything that this node has acknowledged.
-        package var isInStep: Bool
+        package var isInSync: Bool
         /// The last batch that it has.
         package var batch: UInt64
 
-        package init(name: String, isInStep: Bool, batch: UInt64) {
+        package init(name: String, isInSync: Bool, batch: UInt64) {
             self.name = name
-            self.isInStep = isInStep
+            self.isInSync = isInSync
             self.batch = batch
         }
     }
 
     /// A replica that this node holds for another node.
-    package struct Copy: Sendable, Equatable {
+    package struct HostedReplica: Sendable, Equatable {
         package var owner: String
-        package var isWhole: Bool
+        package var isComplete: Bool
         package var batch: UInt64
         package var sessions: Int
         package var bytes: UInt64
 
-        package init(owner: String, isWhole: Bool, batch: UInt64, sessions: Int, bytes: UInt64) {
+        package init(owner: String, isComplete: Bool, batch: UInt64, sessions: Int, bytes: UInt64) {
             self.owner = owner
-            self.isWhole = isWhole
+            self.isComplete = isComplete
             self.batch = batch
             self.sessions = sessions
             self.bytes = bytes
@@ -54,10 +54,10 @@ package struct ReplicaStatus: Sendable, Equatable {
     /// The last batch that this node has stored.
     package var batch: UInt64 = 0
     /// By name.
-    package var backups: [Backup] = []
+    package var replicaNodes: [ReplicaNode] = []
     /// The in-sync replicas span fewer zones than they could.
     package var lacksZones: Bool = false
-    package var copies: [Copy] = []
+    package var replicas: [HostedReplica] = []
     package var standIns: [StandIn] = []
     /// The messages that were acknowledged while no replica was in sync, and for how many seconds none was.
     package var unsafeAnswers: UInt64 = 0

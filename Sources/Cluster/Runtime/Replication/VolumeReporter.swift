@@ -19,19 +19,19 @@ final class VolumeReporter {
 
     /// Call it at every heartbeat.
     func update() {
-        guard let broker = self.failover.broker, broker.hasQueueSpace, let keeper = self.failover.keeper,
+        guard let broker = self.failover.broker, broker.hasQueueSpace, let hostedReplicas = self.failover.hostedReplicas,
             !self.isMeasuring.withLockedValue({ $0 })
         else { return }
         let now = self.failover.hub.loop.now
-        let batches: [UInt64] = keeper.wholeOwners.map { keeper.batch(of: $0.name) }
+        let batches: [UInt64] = hostedReplicas.replicatedPrimaries.map { hostedReplicas.batch(of: $0.name) }
         guard batches != self.measured.batches || now >= self.measured.at + Self.idleInterval else { return }
         self.measured = (batches, now)
         self.isMeasuring.withLockedValue { $0 = true }
         // The task uses no event loop, so it may outlast the node.
-        Task { [stores = keeper.stores, isMeasuring] in
+        Task { [stores = hostedReplicas.stores, isMeasuring] in
             var total = (size: 0, used: 0)
             for store in stores {
-                guard let (size, used) = await (store.wholeStorage as? SQLiteStorage)?.pageUse() else { continue }
+                guard let (size, used) = await (store.completeStorage as? SQLiteStorage)?.pageUse() else { continue }
                 total = (total.size + size, total.used + used)
             }
             broker.noteReplicaSpace(size: total.size, used: total.used)

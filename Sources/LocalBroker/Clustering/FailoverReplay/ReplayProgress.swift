@@ -8,7 +8,7 @@ import Protocol
 final class ReplayProgress {
     /// How long the live copy of a replayed message may be in transit, and how long any message may be when its
     /// connection ends.
-    private static let copyMilliseconds: Int64 = 30_000
+    private static let liveCopyMilliseconds: Int64 = 30_000
     private static let transitMilliseconds: Int64 = 2_000
     /// Each restart of a node begins new streams.
     private static let streamsMax: Int = 256
@@ -55,7 +55,7 @@ final class ReplayProgress {
     }
 
     func onRoundEnded(now: UInt64) {
-        if !self.isPending { self.checksUntil = self.hasTicket ? now.shifted(by: Self.copyMilliseconds) : 0 }
+        if !self.isPending { self.checksUntil = self.hasTicket ? now.shifted(by: Self.liveCopyMilliseconds) : 0 }
     }
 
     func checksMessages(now: UInt64) -> Bool { now < self.checksUntil }

@@ -12,7 +12,7 @@ package final class ArrivingSession {
     /// How many of the waiting messages came from the source. They precede those that were routed here directly.
     private var movedCount = 0
     /// The session's state has arrived from the source and has been decoded.
-    package private(set) var isWhole = false
+    package private(set) var isComplete = false
 
     init(_ session: Session, _ crossing: Crossing, shard: Shard) {
         self.shard = shard
@@ -57,7 +57,7 @@ package final class ArrivingSession {
             )
         else { return false }
         self.image = ByteBuffer()
-        self.isWhole = true
+        self.isComplete = true
         self.session.state = state
         BridgeQueue(self.session, shard: self.shard)?.missedRetained.onArrived(state)
         if early.log.waitingCount > 0 { self.shard.queueRetained(for: self.session) }

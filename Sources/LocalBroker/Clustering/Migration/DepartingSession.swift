@@ -39,7 +39,7 @@ package final class DepartingSession {
         self.shard.delivery.afterFanOuts {
             self.crossing.isCaptured = true
             if let pages = self.pages { return self.captureRemainder(of: pages, done) }
-            self.shard.readWholeTail(of: self.session) {
+            self.shard.readCompleteTail(of: self.session) {
                 self.shard.whenReceiptsAreSafe(of: self.session) {
                     // The migration may have been rolled back in the meantime.
                     guard self.session.crossing === self.crossing else { return }

@@ -100,7 +100,7 @@ final class PageSink {
         switch self.target {
         case .staged(let queue):
             // A provisional session can exchange its queue only in memory. A new session has no tail.
-            self.shard.readWholeTail(of: self.session) {
+            self.shard.readCompleteTail(of: self.session) {
                 if self.isDropped {
                     reply.states.insert(queue.keep(), at: 0)
                     if reply.refusal == nil { reply.refusal = .serverUnavailable }

@@ -96,7 +96,7 @@ enum SessionImage {
         for message in messages {
             buffer.writeInteger(message.packetID)
             buffer.writeInteger(message.batch)
-            buffer.writeInteger(message.isCopied ? 1 : 0 as UInt8)
+            buffer.writeInteger(message.isReplicated ? 1 : 0 as UInt8)
         }
     }
 
@@ -241,9 +241,9 @@ enum SessionImage {
         var former = FormerNode(node: node, batch: batch, messages: [])
         for _ in 0..<count {
             guard let packetID = bytes.readInteger(as: UInt16.self), let batch = bytes.readInteger(as: UInt64.self),
-                let isCopied = bytes.readFlag()
+                let isReplicated = bytes.readFlag()
             else { return false }
-            former.messages.append(FormerNode.Message(packetID: packetID, batch: batch, isCopied: isCopied))
+            former.messages.append(FormerNode.Message(packetID: packetID, batch: batch, isReplicated: isReplicated))
         }
         state.former = former
         return true

@@ -4,7 +4,7 @@ import Protocol
 /// The destination side: receiving a session from the source node and passing it to the shard that claimed it.
 extension SessionMigration {
     /// Longer than the timeout for an unresponsive replica node.
-    static let copyPatience: TimeAmount = .seconds(3)
+    static let replicaTimeout: TimeAmount = .seconds(3)
 
     // MARK: On the link shard
 
@@ -69,7 +69,7 @@ extension SessionMigration {
         if reply.states.isEmpty, claim.connection == nil, !claim.isNew { self.holdRedirections(at: claim.target) }
         session.phase = .departing
         let from: SubscriberID = session.subscriberID
-        if arrived.first?.isWhole == false { session.lacksEarlier(self.shard.shared) }
+        if arrived.first?.isComplete == false { session.lacksEarlier(self.shard.shared) }
         // A session that arrived earlier for this claim may have brought the same subscription.
         var known: Set<FilterKey> = reply.states.reduce(into: claim.filters) { $0.formUnion($1.subscriptions.keys) }
         let lineage: [SessionHome] = claim.lineage + reply.states.flatMap { $0.ledger?.homes ?? [] }
@@ -179,9 +179,9 @@ extension SessionMigration {
     ///
     /// If this node fails, the replica recognizes a retransmitted message. Without the replica the session would
     /// continue on the source node, which would publish the message twice.
-    func awaitCopy(of session: Session) {
-        guard session.state.storedNumber != 0, self.shard.shared.storage?.hasCopies == true else { return }
-        session.copyAwaitedUntil = self.shard.now + Self.copyPatience
-        self.shard.whenStored { session.copyAwaitedUntil = .distantPast }
+    func awaitReplica(of session: Session) {
+        guard session.state.storedNumber != 0, self.shard.shared.storage?.hasReplicas == true else { return }
+        session.replicaAwaitedUntil = self.shard.now + Self.replicaTimeout
+        self.shard.whenStored { session.replicaAwaitedUntil = .distantPast }
     }
 }

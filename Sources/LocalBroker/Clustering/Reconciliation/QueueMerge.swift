@@ -51,7 +51,7 @@ import Protocol
 struct QueueMerge {
     /// How the older queue is passed to `filter`.
     enum Extent {
-        case whole
+        case complete
         /// In pages, in order. `mayHaveShrunk` is true if the queue can have lost messages while no client was
         /// connected.
         case pages(mayHaveShrunk: Bool)

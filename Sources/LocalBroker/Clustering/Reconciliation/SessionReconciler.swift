@@ -147,7 +147,7 @@ final class SessionReconciler {
         if session.state.log.tail.count > 0,
             reply.states.contains(where: { self.mayReplaceQueue(of: session, with: $0) })
         {
-            return self.shard.readWholeTail(of: session) { body(NumberRuns()) }
+            return self.shard.readCompleteTail(of: session) { body(NumberRuns()) }
         }
         guard self.isEnabled, session.state.log.tail.count > 0, reply.states.contains(where: { !$0.log.isEmpty }) else {
             return body(NumberRuns())

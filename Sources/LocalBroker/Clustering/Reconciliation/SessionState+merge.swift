@@ -10,7 +10,7 @@ extension SessionState {
     mutating func unite(_ other: SessionState, tail: NumberRuns = NumberRuns(), isBridge: Bool = false) -> OutboundLog {
         self.addSubscriptions(of: other)
         self.addHeldIdentifiers(of: other)
-        var merge = QueueMerge(of: other, into: self, extent: .whole, isBridge: isBridge)
+        var merge = QueueMerge(of: other, into: self, extent: .complete, isBridge: isBridge)
         let messages: OutboundLog = merge.filter(other.log, into: &self, tail: tail)
         for (_, filter) in other.shares.all where self.subscriptions[FilterKey(filter)] != nil {
             _ = self.shares.assign(filter)

@@ -23,13 +23,13 @@ extension Connection {
     /// Calls a hook for `count` items, one after another.
     ///
     /// - Parameters:
-    ///   - isWhole: `then` needs all outcomes in one call.
+    ///   - deliversTogether: `then` needs all outcomes in one call.
     ///   - then: called on this loop, even if the connection has ended in the meantime.
     @discardableResult
     func ask<Answer: Sendable>(
         _ hooks: ClientHooks,
         count: Int,
-        isWhole: Bool = true,
+        deliversTogether: Bool = true,
         call: @escaping @Sendable (Int) async throws -> Answer,
         then: @escaping (Connection, [HookSeries<Answer>.Outcome]) -> Void
     ) -> HookSeries<Answer> {
@@ -37,7 +37,7 @@ extension Connection {
         let series = HookSeries(
             count: count,
             timeout: hooks.timeout,
-            isWhole: isWhole,
+            deliversTogether: deliversTogether,
             pool: self.shard.shared.access.questions,
             origin: self.remote.origin,
             loop: self.shard.eventLoop,

@@ -115,7 +115,7 @@ extension Connection {
         if hooks.hasHeldBack { self.setReading(false) }
         let (entries, records, arrival, client) = (review.entries, review.records, review.arrival, self.clientInfo())
         let sizeMax = self.shard.shared.configuration.maximumPacketSize
-        review.series = self.ask(hooks, count: entries.count, isWhole: false) { index in
+        review.series = self.ask(hooks, count: entries.count, deliversTogether: false) { index in
             let entry = entries[index]
             guard let record = records.getSlice(at: entry.record.lowerBound, length: entry.record.count) else {
                 preconditionFailure("a message that was collected is missing")

@@ -48,7 +48,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
     private let state = Mutex(State())
     private let count: Int
     private let timeout: TimeAmount
-    private let isWhole: Bool
+    private let deliversTogether: Bool
     private let pool: DecisionPool
     private let origin: AddressOrigin?
     private let loop: any EventLoop
@@ -57,14 +57,14 @@ final class HookSeries<Answer: Sendable>: Sendable {
 
     /// - Parameters:
     ///   - count: the number of items; at least one.
-    ///   - isWhole: whether all outcomes must be delivered together, however long that takes.
+    ///   - deliversTogether: whether all outcomes must be delivered together, however long that takes.
     ///   - origin: the client's address. Slots are assigned round-robin by address.
     ///   - call: calls the hook for the item at this index.
     ///   - then: called on the loop with the next outcomes.
     init(
         count: Int,
         timeout: TimeAmount,
-        isWhole: Bool,
+        deliversTogether: Bool,
         pool: DecisionPool,
         origin: AddressOrigin?,
         loop: any EventLoop,
@@ -73,7 +73,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
     ) {
         self.count = count
         self.timeout = timeout
-        self.isWhole = isWhole
+        self.deliversTogether = deliversTogether
         self.pool = pool
         self.origin = origin
         self.loop = loop
@@ -140,7 +140,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
             state.outcomes.append(outcome)
             state.answered += 1
             let isLast = state.answered == self.count
-            let mustPost = !state.isPosted && (isLast || !self.isWhole && state.look == nil)
+            let mustPost = !state.isPosted && (isLast || !self.deliversTogether && state.look == nil)
             if mustPost { state.isPosted = true }
             guard !isLast, !self.pool.isClosed else { return (nil, mustPost) }
             state.calls += 1
@@ -157,7 +157,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         let (outcomes, isDone, look, limit) = self.state.withLock { state in
             state.isPosted = false
             let isDone = state.answered == self.count
-            guard isDone || !self.isWhole else {
+            guard isDone || !self.deliversTogether else {
                 return ([Outcome](), false, Scheduled<Void>?.none, Scheduled<Void>?.none)
             }
             let outcomes = state.outcomes

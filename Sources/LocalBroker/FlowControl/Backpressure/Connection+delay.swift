@@ -17,12 +17,12 @@ extension Connection {
     /// Whether reading pauses until a resumed session is replicated. If that takes long, its QoS 2 messages are delayed
     /// instead, so that the client's acknowledgements are still read.
     func stallsForReplica(of session: Session) -> Bool {
-        self.shard.now + SessionMigration.copyPatience - .milliseconds(500) < session.copyAwaitedUntil && !self.isEnding
+        self.shard.now + SessionMigration.replicaTimeout - .milliseconds(500) < session.replicaAwaitedUntil && !self.isEnding
     }
 
     @inline(__always)
     private func awaitsReplica(_ packet: PublishedPacket) -> Bool {
-        packet.qos == .exactlyOnce && self.shard.now < self.session?.copyAwaitedUntil ?? .distantPast && !self.isEnding
+        packet.qos == .exactlyOnce && self.shard.now < self.session?.replicaAwaitedUntil ?? .distantPast && !self.isEnding
     }
 
     /// Returns whether a new QoS 1 or 2 message may be routed now. Otherwise it is delayed or refused.
@@ -41,8 +41,8 @@ extension Connection {
     @inline(never)
     private func admitsDuringFault(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
         // Some clients retransmit after a timeout. The original's acknowledgement covers both.
-        let mayBeCopy: Bool = packet.isRepeated || packet.qos == .exactlyOnce
-        if mayBeCopy, self.delayed?.packetIDs.contains(packet.packetID) == true { return false }
+        let mayBeDuplicate: Bool = packet.isRepeated || packet.qos == .exactlyOnce
+        if mayBeDuplicate, self.delayed?.packetIDs.contains(packet.packetID) == true { return false }
         guard let refusal = self.delayed?.topics[StableHash.hash(message.topic)] ?? self.refusal(of: message, packet)
         else { return true }
         self.delivery.note(refusal, of: message)

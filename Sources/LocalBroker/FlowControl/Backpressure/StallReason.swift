@@ -45,7 +45,7 @@ enum StallReason {
     /// The link to a peer that must get the messages is full. Lasts until there is room, or the peer is gone.
     case congestedLink
     /// The replica node may not have the publisher's session yet.
-    case missingCopy
+    case missingReplica
     /// The client exceeds its rate limit.
     case rate
     /// The publisher's messages have kept the loop busy for long enough, so other clients come first. Lasts while the

@@ -5,7 +5,7 @@ struct FormerNode: Hashable, Sendable {
         /// See `MessageOrigin.Earlier.batch`.
         var batch: UInt64
         /// The replica has the message.
-        var isCopied = false
+        var isReplicated = false
         /// The client has retransmitted the message, so any later use of the identifier is a new one.
         var isAnswered = false
     }
@@ -17,8 +17,8 @@ struct FormerNode: Hashable, Sendable {
     var messages: [Message]
 
     /// Whether a session from the failed node's replica already has this retransmitted message.
-    func hasCopied(_ message: MessageView) -> Bool {
-        MessageOrigin(message.origin)?.earlier.map { $0.node == self.node && $0.isCopied } ?? false
+    func hasReplicated(_ message: MessageView) -> Bool {
+        MessageOrigin(message.origin)?.earlier.map { $0.node == self.node && $0.isReplicated } ?? false
     }
 
     /// Records a retransmission, and describes the original that the failed node may have had; nil if it cannot have
@@ -28,11 +28,11 @@ struct FormerNode: Hashable, Sendable {
             let message = self.messages[index]
             guard !message.isAnswered else { return nil }
             self.messages[index].isAnswered = true
-            return MessageOrigin.Earlier(node: self.node, batch: message.batch, isCopied: message.isCopied)
+            return MessageOrigin.Earlier(node: self.node, batch: message.batch, isReplicated: message.isReplicated)
         }
         guard self.batch != .max else { return nil }
         self.messages.append(Message(packetID: packetID, batch: self.batch, isAnswered: true))
-        return MessageOrigin.Earlier(node: self.node, batch: self.batch, isCopied: false)
+        return MessageOrigin.Earlier(node: self.node, batch: self.batch, isReplicated: false)
     }
 
     /// The client has retransmitted all of its unacknowledged messages.

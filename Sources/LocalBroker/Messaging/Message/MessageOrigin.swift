@@ -13,15 +13,15 @@ package struct MessageOrigin: Hashable, Sendable {
         /// with the same packet identifier.
         package var batch: UInt64
         /// The failed node's replica has the message, and so do the sessions in that replica.
-        package var isCopied: Bool
+        package var isReplicated: Bool
         /// The original's number in `TakenMessages` at the node that reads this; 0 if it never arrived there. Each node
         /// fills this in for itself.
         package var takenAs: UInt64 = 0
 
-        package init(node: UInt64, batch: UInt64, isCopied: Bool) {
+        package init(node: UInt64, batch: UInt64, isReplicated: Bool) {
             self.node = node
             self.batch = batch
-            self.isCopied = isCopied
+            self.isReplicated = isReplicated
         }
     }
 
@@ -60,7 +60,7 @@ package struct MessageOrigin: Hashable, Sendable {
         buffer.writeInteger(earlier.node)
         buffer.writeInteger(earlier.batch)
         buffer.writeInteger(earlier.takenAs)
-        buffer.writeInteger(earlier.isCopied ? 1 : 0 as UInt8)
+        buffer.writeInteger(earlier.isReplicated ? 1 : 0 as UInt8)
     }
 
     /// Nil if there are too few bytes. Later releases may add some.
@@ -77,7 +77,7 @@ package struct MessageOrigin: Hashable, Sendable {
             batch: integer(16)
         )
         guard Self.hasEarlier(bytes) else { return }
-        var earlier = Earlier(node: integer(26), batch: integer(34), isCopied: bytes[50] & 1 != 0)
+        var earlier = Earlier(node: integer(26), batch: integer(34), isReplicated: bytes[50] & 1 != 0)
         earlier.takenAs = integer(42)
         self.earlier = earlier
     }

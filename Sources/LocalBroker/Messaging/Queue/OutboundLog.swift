@@ -351,7 +351,7 @@ struct OutboundLog: Sendable {
         guard hasOrigins else { return self }
         var rest = OutboundLog()
         self.forEachWaiting { entry, record in
-            guard let message = MessageRecord.read(record), former?.hasCopied(message) != true else { return }
+            guard let message = MessageRecord.read(record), former?.hasReplicated(message) != true else { return }
             rest.append(
                 message,
                 qos: entry.qos,

@@ -138,7 +138,7 @@ package final class RoutingTable: @unchecked Sendable {
         guard self.onlyReader?.isCurrent() == true, self.outstanding.load(ordering: .sequentiallyConsistent) == 0,
             self.isVacant(copy: self.published())
         else { return false }
-        return self.writer.withLockIfAvailable { $0.applyWhole(operations, to: self.left) } == true
+        return self.writer.withLockIfAvailable { $0.applyAll(operations, to: self.left) } == true
     }
 
     /// Resumes pending work. Cheap when there is none.

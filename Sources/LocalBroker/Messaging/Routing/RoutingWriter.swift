@@ -76,7 +76,7 @@ struct RoutingWriter {
     }
 
     /// All phases for a table of one copy. Returns false if the batch is too long for one step.
-    func applyWhole(_ operations: [RouteOperation], to copy: RouteTrie) -> Bool {
+    func applyAll(_ operations: [RouteOperation], to copy: RouteTrie) -> Bool {
         guard operations.count <= self.changesMax else { return false }
         var (cursor, budget) = (RouteCursor(), Int.max)
         var changes: [RouteChange]? = self.onChange == nil ? nil : []

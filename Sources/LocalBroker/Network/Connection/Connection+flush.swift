@@ -56,7 +56,7 @@ extension Connection {
             }
         case .sent(let count):
             self.traceSent(buffer, count)
-            self.outbound.onWrittenWhole()
+            self.outbound.onFullyWritten()
             self.onTaken(count)
         }
     }
@@ -66,7 +66,7 @@ extension Connection {
             self.traceSent(buffer, buffer.readableBytes)
             self.onTaken(buffer.readableBytes)
             if self.listener.tls != nil { self.writeAllButLastPacket(of: &buffer, context) }
-            self.outbound.onWrittenWhole()
+            self.outbound.onFullyWritten()
             context.writeAndFlush(self.wrapOutboundOut(buffer), promise: nil)
             return
         }

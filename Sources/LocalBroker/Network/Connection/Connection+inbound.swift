@@ -149,7 +149,7 @@ extension Connection {
         var packet = PublishedPacket(publish)
         if packet.qos == .exactlyOnce {
             if self.stallsForReplica(of: session) {
-                self.stall(.missingCopy)
+                self.stall(.missingReplica)
                 return false
             }
             packet.isRepeated = PublisherReceipts(shard: self.shard, session: session).onPublish(message, packet)

@@ -38,10 +38,10 @@ struct SendBuffer {
         self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
     }
 
-    /// Removes all bytes. If they are written, `onWrittenWhole` or `keepRest` must follow.
+    /// Removes all bytes. If they are written, `onFullyWritten` or `keepRest` must follow.
     mutating func take() -> ByteBuffer { exchange(&self.bytes, with: ByteBuffer()) }
 
-    mutating func onWrittenWhole() { (self.head, self.recentStart) = (0, 0) }
+    mutating func onFullyWritten() { (self.head, self.recentStart) = (0, 0) }
 
     /// Copies a piece out of the buffer that `take` returned, and takes back the bytes after it, so that the buffer can
     /// continue to grow in place.
@@ -52,7 +52,7 @@ struct SendBuffer {
         // The bytes are copied before the closure returns.
         let piece: ByteBuffer = buffer.withUnsafeReadableBytes { ByteBuffer(bytes: $0[range.lowerBound..<end]) }
         guard end < buffer.readableBytes else {
-            self.onWrittenWhole()
+            self.onFullyWritten()
             return piece
         }
         self.head = PacketShedding.packetStart(in: buffer, head: self.head, atOrAfter: end) - end

@@ -53,7 +53,7 @@ extension Shard {
                 exposure.reasons.append(
                     session.connection?.connect.isCleanStart == false ? .noSessionExpiry : .cleanSession
                 )
-            } else if self.shared.peerCount.load(ordering: .relaxed) > 0, self.shared.storage?.hasCopies != true {
+            } else if self.shared.peerCount.load(ordering: .relaxed) > 0, self.shared.storage?.hasReplicas != true {
                 exposure.reasons.append(.noReplica)
             }
             let losesSession = !exposure.reasons.isEmpty

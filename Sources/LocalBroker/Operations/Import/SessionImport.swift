@@ -33,7 +33,7 @@ struct SessionImport {
         guard !self.mode.isDryRun else { return done(.imported) }
         // This makes a connecting client wait.
         session.isUniting = true
-        self.shard.readWholeTail(of: session) {
+        self.shard.readCompleteTail(of: session) {
             guard session.phase == .present else {
                 self.shard.retire(session, []) { session in
                     session.isUniting = false

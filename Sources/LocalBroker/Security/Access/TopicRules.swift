@@ -62,7 +62,7 @@ struct TopicRules: Sendable, Equatable {
 
     /// How much of a subscription's filter the client may read.
     enum Coverage {
-        case whole
+        case full
         /// The subscription is granted, and each message is checked.
         case part
         /// The subscription is refused.
@@ -78,10 +78,10 @@ struct TopicRules: Sendable, Equatable {
             if decision == false { return .nothing }
             if self.isSparkplugAware, let original = Sparkplug.original(of: asked) {
                 let coverage = self.coverage(of: original, qos: qos)
-                if coverage == .whole, self.ordered?.hides(partOf: asked, qos: qos) != true,
+                if coverage == .full, self.ordered?.hides(partOf: asked, qos: qos) != true,
                     !self.denied.contains(where: { FilterRelation.overlaps($0, asked) })
                 {
-                    return .whole
+                    return .full
                 }
                 return coverage == .nothing || part.count < filter.count ? .nothing : .part
             }
@@ -90,7 +90,7 @@ struct TopicRules: Sendable, Equatable {
                 self.ordered?.hides(partOf: asked, qos: qos) != true,
                 !self.denied.contains(where: { FilterRelation.overlaps($0, asked) })
             {
-                return .whole
+                return .full
             }
             guard part.count == filter.count,
                 isAllowed || self.subscribe.contains(where: { FilterRelation.overlaps($0, asked) }),

@@ -184,7 +184,7 @@ final class ClientAccess {
     /// How much of a filter the client may subscribe to; `nothing` if it needs an approval that has not been given.
     func coverage(of filter: [UInt8], qos: UInt8) -> TopicRules.Coverage {
         if let question = self.question(about: filter, qos: qos), self.heldAnswers[question] != true { return .nothing }
-        return self.rules?.coverage(of: filter, qos: qos) ?? .whole
+        return self.rules?.coverage(of: filter, qos: qos) ?? .full
     }
 
     /// Nil unless a subscription needs the approval of the authorizer or the service.

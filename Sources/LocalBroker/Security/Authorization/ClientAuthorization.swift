@@ -38,7 +38,7 @@ struct ClientAuthorization {
             guard byApplication, let coverage = access.rules?.coverage(of: filter, qos: route.options.qos) else {
                 continue
             }
-            if coverage != .whole { isCovered = false }
+            if coverage != .full { isCovered = false }
             if coverage == .nothing { access.suspension.exempt(FilterKey(filter)) }
         }
         let needsApproval: Bool = self.queueFilter?.approved != nil || session?.readable.filter?.approved != nil

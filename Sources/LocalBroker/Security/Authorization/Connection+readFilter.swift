@@ -21,7 +21,7 @@ extension Connection {
 
 extension TopicRules {
     func coversAllSubscriptions(of session: Session) -> Bool {
-        session.state.subscriptions.allSatisfy { self.coverage(of: $0.key.bytes, qos: $0.value.options.qos) == .whole }
+        session.state.subscriptions.allSatisfy { self.coverage(of: $0.key.bytes, qos: $0.value.options.qos) == .full }
     }
 }
 

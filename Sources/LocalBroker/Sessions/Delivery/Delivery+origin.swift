@@ -79,7 +79,7 @@ extension Delivery {
             session.state.updateLedger { $0.mayHaveDuplicates = true }
             return false
         }
-        if let former = session.state.former, former.node == earlier.node { return earlier.isCopied }
+        if let former = session.state.former, former.node == earlier.node { return earlier.isReplicated }
         return session.state.subscriptionStarts.precede(
             message: earlier.takenAs,
             matching: session.state.subscriptions.keys.lazy.filter { (filter: FilterKey) -> Bool in

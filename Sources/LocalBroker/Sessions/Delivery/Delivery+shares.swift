@@ -215,7 +215,7 @@ extension Delivery {
         for filter in groups.filters {
             var question = ShareChooser.Question(key: groups.key, isOwnOnly: true, isForwarded: isOwnFirst)
             if isOwnFirst, self.deliverToGroup(message, filter, question, &context) { continue }
-            if self.copiedShares?.withhold(message, for: filter, key: groups.key) == true { continue }
+            if self.replicatedShares?.withhold(message, for: filter, key: groups.key) == true { continue }
             question.isOwnOnly = groups.hops >= NamedGroups.hopsMax
             if self.deliverToGroup(message, filter, question, &context) || message.qos == .atMostOnce { continue }
             NamedGroups.append(message, forGroup: filter, key: groups.key, to: &unassigned)
@@ -231,7 +231,7 @@ extension Delivery {
     /// Gives the withheld group messages to members on other nodes, once this promoted replica's primary counts as
     /// dead.
     func releaseWithheldShares() {
-        guard let records = self.copiedShares?.release() else { return }
+        guard let records = self.replicatedShares?.release() else { return }
         self.shard.beginTick()
         self.publishToGroups(records)
     }

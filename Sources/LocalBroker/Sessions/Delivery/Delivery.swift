@@ -106,7 +106,7 @@ final class Delivery {
     /// Groups that had connected members here when the last process of this broker ended.
     var groupsServedBefore: Set<FilterKey> = []
     /// Nil unless this broker is a promoted replica.
-    var copiedShares: CopiedShares?
+    var replicatedShares: ReplicatedShares?
     /// See `OutboxRouter.onUnassigned`.
     var keepUnassigned: ((ByteBuffer) -> Bool)?
 
@@ -127,7 +127,7 @@ final class Delivery {
         self.shareChooser = ShareChooser(strategy: shard.configuration.shareStrategy, start: shard.index)
         self.hook = DeliveryHook(shard.shared.configuration.hooks)
         self.hookTopics = shard.shared.configuration.hooks.publish?.topics ?? HookTopics([])
-        self.copiedShares = shard.shared.configuration.standsIn == nil ? nil : CopiedShares()
+        self.replicatedShares = shard.shared.configuration.standsIn == nil ? nil : ReplicatedShares()
     }
 
     // MARK: The current message

@@ -4,7 +4,7 @@ extension Redirection {
     /// The redirection as a `MessageOrigin`. It is recognized by packet identifier 0, which no publisher can use.
     var encoded: ByteBuffer {
         var buffer: ByteBuffer = ByteBuffer()
-        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: self.formerNode, batch: 0, isCopied: false)
+        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: self.formerNode, batch: 0, isReplicated: false)
         MessageOrigin(node: self.restartedNode, publisher: self.client, packetID: 0, batch: 0, earlier: earlier)
             .write(to: &buffer)
         return buffer

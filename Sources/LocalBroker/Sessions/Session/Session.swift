@@ -151,7 +151,7 @@ final class Session {
     /// It has just received its stored number, so storage has no messages of it yet.
     var isNumberedOnArrival: Bool = false
     /// Until this time the client's QoS 2 messages wait, because the replica node may not have the session yet.
-    var copyAwaitedUntil = NIODeadline.distantPast
+    var replicaAwaitedUntil = NIODeadline.distantPast
     /// Until then, the node that it has migrated from may still have it on disk.
     var sourceSyncedAt: NIODeadline = .distantPast
     /// Another copy of the session is being claimed from another node, to be merged into this one.

@@ -146,7 +146,7 @@ extension Shard {
         session.state.userName = request.userName.map { UserName($0) }
         // Only with replication must a new session receive messages that were acknowledged while its client's old
         // session could not be found.
-        if !isPresent, request.isCleanStart || self.shared.storage?.hasCopies != true {
+        if !isPresent, request.isCleanStart || self.shared.storage?.hasReplicas != true {
             session.state.needsNoRepeated = true
         }
         guard connection.isOpen else {
@@ -165,7 +165,7 @@ extension Shard {
         self.storeEarly(session)
         self.wills.identify(connection, of: session)
         if let will = connection.will { self.storeWill(will, of: session) }
-        if isPresent { self.migration.awaitCopy(of: session) }
+        if isPresent { self.migration.awaitReplica(of: session) }
         session.phase = .joining
         self.onArrivalStored(session)
         let finish: () -> Void = {
@@ -314,9 +314,9 @@ extension Shard {
         }
         let isStoredEnd = ends && session.state.storedNumber != 0
         var movedThrough: UInt64 = 0
-        if case .earlier = request.newcomer, let copied = self.delivery.copiedShares {
+        if case .earlier = request.newcomer, let replicated = self.delivery.replicatedShares {
             // These jobs have migrated with the session.
-            movedThrough = copied.lastMessage(of: session.clientID)
+            movedThrough = replicated.lastMessage(of: session.clientID)
             session.state.log.forgetShares(through: movedThrough)
         } else if isStoredEnd, request.discards, !request.isTransfer {
             self.reconciler.onCleanStart(of: session.clientID)

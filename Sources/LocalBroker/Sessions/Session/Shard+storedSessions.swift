@@ -124,9 +124,9 @@ extension Shard {
         session.wasSubscribed = !loaded.state.subscriptions.isEmpty
         session.state.isAwayInGroups = true
         if let standsIn = self.shared.configuration.standsIn {
-            let copied = loaded.state.unconfirmed.all
-            session.state.former = standsIn.former.former(of: loaded.state.storedNumber, copied: copied)
-            self.delivery.copiedShares?.add(loaded.state, of: loaded.clientID)
+            let replicated = loaded.state.unconfirmed.all
+            session.state.former = standsIn.former.former(of: loaded.state.storedNumber, replicated: replicated)
+            self.delivery.replicatedShares?.add(loaded.state, of: loaded.clientID)
         }
         self.reconciler.onLoaded(session, identifiers: loaded.identifiers)
         if let endsAt = loaded.endsAt { session.endDue = self.due(at: endsAt) }

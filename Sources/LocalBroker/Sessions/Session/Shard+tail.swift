@@ -114,7 +114,7 @@ extension Shard {
                     .command { shard in
                         // A read can precede replication. After a failover, the publisher would repeat a forwarded message.
                         let awaitsReplica: Bool =
-                            bound.value.isBridge && shard.shared.storage?.hasCopies == true
+                            bound.value.isBridge && shard.shared.storage?.hasReplicas == true
                             && page.contains { $0.delivery.qos == QoS.exactlyOnce.rawValue }
                         shard.afterStorage(ifNeeded: awaitsReplica) {
                             shard.take(page, for: bound.value, number: number, after: tail.after, last: last)
@@ -147,7 +147,7 @@ extension Shard {
     }
 
     /// Reads the whole tail into memory, because the session migrates or its queue is replaced.
-    func readWholeTail(of session: Session, _ done: @escaping () -> Void) {
+    func readCompleteTail(of session: Session, _ done: @escaping () -> Void) {
         guard session.state.log.tail.count > 0 else { return done() }
         let mailbox = self.shared.mailboxes[self.index]
         let bound = NIOLoopBound((session: session, crossing: session.crossing, done: done), eventLoop: self.eventLoop)
@@ -173,7 +173,7 @@ extension Shard {
                             shard.append(message, to: session)
                         }
                         if page.isEmpty { shard.giveUpTail(of: session) }
-                        shard.readWholeTail(of: session, done)
+                        shard.readCompleteTail(of: session, done)
                     }
                 )
             }

@@ -62,7 +62,7 @@ struct WillStore {
     func putClient(of session: Session) -> JournalEntry? {
         let number: UInt64 = session.storedWill.number
         guard number != 0, number != session.state.storedNumber, session.state.expirySeconds == 0,
-            self.shared.storage?.hasCopies == true
+            self.shared.storage?.hasReplicas == true
         else { return nil }
         session.storedWill.namesClient = true
         let stored = Stored.Session(

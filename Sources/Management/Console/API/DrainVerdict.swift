@@ -36,7 +36,7 @@ struct DrainVerdict: Encodable, Equatable, Sendable {
         for peer in status.links?.peers ?? [] where !missing.contains(peer.name) {
             if peer.state != .connected {
                 self.reasons.append("there is no link between \(name) and \(peer.name.nodeDisplayName)")
-            } else if !peer.inStep {
+            } else if !peer.inSync {
                 self.reasons.append("\(peer.name.nodeDisplayName) and \(name) are not yet in sync")
             }
         }

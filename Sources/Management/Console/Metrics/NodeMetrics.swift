@@ -300,14 +300,14 @@ struct NodeMetrics: Sendable {
 
     private var ofReplicas: [Metric] {
         guard let replicas = self.status.replicas else { return [] }
-        let backups = replicas.backups.count(where: \.inStep)
+        let replicaNodes = replicas.replicaNodes.count(where: \.inSync)
         return [
-            Metric(.gauge, "dunlin_replica_backups", "In-sync replicas of this node's sessions.", backups),
+            Metric(.gauge, "dunlin_replica_backups", "In-sync replicas of this node's sessions.", replicaNodes),
             Metric(
                 .gauge,
                 "dunlin_replica_copies",
                 "Complete replicas that this node holds for other nodes.",
-                replicas.copies.count(where: \.whole)
+                replicas.hostedReplicas.count(where: \.complete)
             ),
             Metric(
                 .gauge,

@@ -192,7 +192,7 @@ struct NodeCondition: Sendable {
             )
         }
         guard let replicas: ReplicasSection = self.status.replicas else { return }
-        let inSync: Int = replicas.backups.count(where: { $0.inStep })
+        let inSync: Int = replicas.replicaNodes.count(where: { $0.inSync })
         let advice: String = "Restart missing nodes or add one, and check that the other nodes have free disk space."
         if inSync < replicas.wanted {
             let amount: String = inSync == 0 ? "no in-sync replica" : "only \(inSync) of \(replicas.wanted) replicas"
@@ -281,7 +281,7 @@ struct NodeCondition: Sendable {
                 "Node \(self.name) has no link to \(other)\(reason).",
                 "Check that the link port is reachable, and that keys and certificates match."
             )
-        } else if peer.state == .connected, !peer.inStep, isSettled {
+        } else if peer.state == .connected, !peer.inSync, isSettled {
             report(
                 .linkBehind,
                 .warning,

@@ -232,7 +232,7 @@ extension CheckQuestion.Difference {
                 hash buckets
                 """
             self.init(.retained, at: holder, with: other, message)
-        case .withoutBackup(let name):
+        case .withoutReplica(let name):
             let message =
                 "\(name.nodeDisplayName) has no in-sync replica; messages it acknowledges are stored only on that node"
             self.init(.backup, at: name, message)

@@ -76,10 +76,10 @@ package final class ImportReceiver: Sendable {
             }
             let fits: Bool = question.offset + part.count <= bytesMax
             if fits { upload?.bytes.writeBytes(part) }
-            guard question.isLast || !fits, let whole = upload.take() else { return nil }
-            whole.expiry.cancel()
+            guard question.isLast || !fits, let completed = upload.take() else { return nil }
+            completed.expiry.cancel()
             guard fits else { throw ControlFailure("a session exceeds max-queued-bytes") }
-            return whole.bytes
+            return completed.bytes
         }
     }
 

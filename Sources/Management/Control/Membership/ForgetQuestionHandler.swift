@@ -91,7 +91,7 @@ package struct ForgetQuestionHandler: Sendable {
         let status: ClusterStatus? = await self.cluster?.status()
         if status?.outbox.contains(where: { $0.member == name }) == true { return true }
         guard let replicas: ReplicaStatus = status?.replicas else { return false }
-        if replicas.copies.contains(where: { $0.owner == name }) { return true }
+        if replicas.replicas.contains(where: { $0.owner == name }) { return true }
         return replicas.standIns.contains(where: { $0.owner == name })
     }
 

@@ -31,7 +31,7 @@ package struct LinksSection: StatusSection {
         package var ageSeconds: Int
         /// The number of open connections for sending.
         package var lanes: Int
-        package var inStep: Bool
+        package var inSync: Bool
         /// Nil without a connection, or if the system does not report it.
         package var roundTripMilliseconds: Double?
         package var queuedMessages: Int
@@ -56,7 +56,7 @@ package struct LinksSection: StatusSection {
             case incomingVia = "incoming_via"
             case ageSeconds = "age_seconds"
             case lanes
-            case inStep = "in_step"
+            case inSync = "in_step"
             case roundTripMilliseconds = "round_trip_ms"
             case queuedMessages = "queued_messages"
             case queuedBytes = "queued_bytes"
@@ -166,7 +166,7 @@ extension LinksSection.Peer {
         self.incomingVia = link.incomingVia
         self.ageSeconds = Int(link.age.nanoseconds / 1_000_000_000)
         self.lanes = link.isUp ? 1 : 0
-        self.inStep = link.isInStep
+        self.inSync = link.isInSync
         self.roundTripMilliseconds = link.roundTripMicroseconds.map { Double($0) / 1_000 }
         self.queuedMessages = link.queuedMessages
         self.queuedBytes = link.queuedBytes
@@ -187,7 +187,7 @@ extension LinksSection.Peer {
             self.roundTripMilliseconds.map { "\($0) ms" } ?? "-",
             self.queuedMessages == 0 ? "0" : "\(self.queuedMessages) (\(StatusText.bytes(self.queuedBytes)))",
             self.traffic("sent"), self.traffic("received"),
-            self.table.text + (self.inStep ? "" : ", not in sync"),
+            self.table.text + (self.inSync ? "" : ", not in sync"),
         ].map(\.escaped)
     }
 

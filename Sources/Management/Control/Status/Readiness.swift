@@ -30,7 +30,7 @@ package enum Readiness {
         if status.node.isRejected == true { findings.append(.rejected) }
         // A peer that started later has no data yet that this node lacks.
         let peers = status.links?.peers.filter { $0.state != .unlinked && $0.bootEpoch < status.node.bootEpoch } ?? []
-        if !peers.isEmpty, !peers.contains(where: \.inStep) { findings.append(.behind) }
+        if !peers.isEmpty, !peers.contains(where: \.inSync) { findings.append(.behind) }
         return findings
     }
 }

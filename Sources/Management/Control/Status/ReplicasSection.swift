@@ -3,31 +3,31 @@ package import Cluster
 /// This node's replicas on other nodes, and the replicas that it holds for others.
 package struct ReplicasSection: StatusSection {
     /// A replica node that has this node's replica, or is receiving it.
-    package struct Backup: Codable, Equatable, Sendable {
+    package struct ReplicaNode: Codable, Equatable, Sendable {
         package var name: String
         /// It has everything that this node has acknowledged.
-        package var inStep: Bool
+        package var inSync: Bool
         /// The last batch that it has.
         package var batch: UInt64
 
         package enum CodingKeys: String, CodingKey {
             case name
-            case inStep = "in_step"
+            case inSync = "in_step"
             case batch
         }
     }
 
     /// A replica that this node holds.
-    package struct Copy: Codable, Equatable, Sendable {
+    package struct HostedReplica: Codable, Equatable, Sendable {
         package var owner: String
-        package var whole: Bool
+        package var complete: Bool
         package var batch: UInt64
         package var sessions: Int
         package var bytes: UInt64
 
         private enum CodingKeys: String, CodingKey {
             case owner = "owner"
-            case whole = "whole"
+            case complete = "whole"
             case batch, sessions, bytes
         }
     }
@@ -48,8 +48,8 @@ package struct ReplicasSection: StatusSection {
     package var wanted: Int
     /// The last batch that this node has stored.
     package var batch: UInt64
-    package var backups: [Backup]
-    package var copies: [Copy]
+    package var replicaNodes: [ReplicaNode]
+    package var hostedReplicas: [HostedReplica]
     package var standIns: [StandIn]
     /// The messages acknowledged while no replica was in sync. `aloneSeconds` is the total time in that state.
     package var unsafeMessages: UInt64
@@ -62,7 +62,7 @@ package struct ReplicasSection: StatusSection {
     package var ledgerOverflows: UInt64?
 
     package enum CodingKeys: String, CodingKey {
-        case wanted, batch, backups = "backups", copies = "copies"
+        case wanted, batch, replicaNodes = "backups", hostedReplicas = "copies"
         case standIns = "stand_ins"
         case unsafeMessages = "unsafe"
         case aloneSeconds = "alone_seconds"
@@ -72,11 +72,11 @@ package struct ReplicasSection: StatusSection {
     }
 
     package var text: String {
-        let backups = self.backups.map { "\($0.name) \($0.inStep ? "in sync" : "syncing")" }
-        let copies = self.copies.map { copy in
+        let replicaNodes = self.replicaNodes.map { "\($0.name) \($0.inSync ? "in sync" : "syncing")" }
+        let hostedReplicas = self.hostedReplicas.map { replica in
             """
-            \(copy.owner) \(copy.whole ? "complete" : "syncing"), sessions \(copy.sessions), \
-            \(StatusText.bytes(copy.bytes))
+            \(replica.owner) \(replica.complete ? "complete" : "syncing"), sessions \(replica.sessions), \
+            \(StatusText.bytes(replica.bytes))
             """
         }
         let standIns = self.standIns.map { "\($0.owner), sessions \($0.sessions)" }
@@ -84,15 +84,15 @@ package struct ReplicasSection: StatusSection {
         var section = StatusText.section(
             "replicas",
             [
-                ("replicated to", backups.isEmpty ? "none" : backups.joined(separator: ", ")),
+                ("replicated to", replicaNodes.isEmpty ? "none" : replicaNodes.joined(separator: ", ")),
                 ("unreplicated", "\(alone), messages \(self.unsafeMessages)"),
-                ("replicas held", copies.isEmpty ? "none" : copies.joined(separator: "; ")),
+                ("replicas held", hostedReplicas.isEmpty ? "none" : hostedReplicas.joined(separator: "; ")),
             ] + (standIns.isEmpty ? [] : [("promoted for", standIns.joined(separator: "; "))])
         )
         if let backlog: Int = self.unsafeBacklog, backlog > 0 {
             section += "  messages held only in memory for unreachable nodes: \(backlog)\n"
         }
-        guard self.wanted > 0, !self.backups.contains(where: \.inStep) else { return section }
+        guard self.wanted > 0, !self.replicaNodes.contains(where: \.inSync) else { return section }
         return section + "  no replica is in sync; newly acknowledged messages exist only on this node\n"
     }
 }
@@ -102,9 +102,9 @@ extension ReplicasSection {
         self.init(
             wanted: status.wanted,
             batch: status.batch,
-            backups: status.backups.map { Backup(name: $0.name, inStep: $0.isInStep, batch: $0.batch) },
-            copies: status.copies.map {
-                Copy(owner: $0.owner, whole: $0.isWhole, batch: $0.batch, sessions: $0.sessions, bytes: $0.bytes)
+            replicaNodes: status.replicaNodes.map { ReplicaNode(name: $0.name, inSync: $0.isInSync, batch: $0.batch) },
+            hostedReplicas: status.replicas.map {
+                HostedReplica(owner: $0.owner, complete: $0.isComplete, batch: $0.batch, sessions: $0.sessions, bytes: $0.bytes)
             },
             standIns: status.standIns.map { StandIn(owner: $0.owner, sessions: $0.sessions) },
             unsafeMessages: status.unsafeAnswers,
@@ -118,8 +118,8 @@ extension ReplicasSection {
     /// The statistics as topics below `$SYS/broker`.
     package static func systemFigures(_ status: ReplicaStatus) -> [(name: String, value: Int)] {
         [
-            ("replicas/backups", status.backups.count(where: \.isInStep)),
-            ("replicas/copies", status.copies.count(where: \.isWhole)),
+            ("replicas/backups", status.replicaNodes.count(where: \.isInSync)),
+            ("replicas/copies", status.replicas.count(where: \.isComplete)),
             ("replicas/stand-ins", status.standIns.count),
             ("replicas/unsafe", Int(clamping: status.unsafeAnswers)),
             ("replicas/alone-seconds", Int(clamping: status.aloneSeconds)),

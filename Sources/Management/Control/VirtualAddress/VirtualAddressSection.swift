@@ -97,6 +97,6 @@ extension StatusQuestion.Answer {
 
     /// Whether the node has all the in-sync replicas that it should have, and at least one.
     package var isReplicated: Bool {
-        self.replicas.map { $0.backups.count(where: \.inStep) >= max(1, $0.wanted) } ?? false
+        self.replicas.map { $0.replicaNodes.count(where: \.inSync) >= max(1, $0.wanted) } ?? false
     }
 }

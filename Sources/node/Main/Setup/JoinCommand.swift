@@ -70,7 +70,7 @@ struct JoinCommand: ParsableCommand {
         for message in check.differences.map(\.message) + (check.settings ?? []) {
             report("Warning: \(message.escaped)")
         }
-        let hasReplicas: Bool = services.ask(StatusQuestion())?.replicas?.backups.isEmpty == false
+        let hasReplicas: Bool = services.ask(StatusQuestion())?.replicas?.replicaNodes.isEmpty == false
         report(
             "\(host.name) has joined the cluster. \(hasReplicas ? "The replicas are in sync." : "It has no replica.")"
         )
@@ -148,7 +148,7 @@ struct JoinCommand: ParsableCommand {
             found = obstacles([.backup, .directory])
             if let reason = found.first, .now() > reportAt {
                 reportAt = .now() + Self.reportInterval
-                let bytes = services.ask(StatusQuestion())?.replicas?.copies.reduce(0) { $0 + Int(clamping: $1.bytes) }
+                let bytes = services.ask(StatusQuestion())?.replicas?.hostedReplicas.reduce(0) { $0 + Int(clamping: $1.bytes) }
                 report("Still waiting, with \(StatusText.bytes(bytes ?? 0)) copied: \(reason).")
             }
             return found.isEmpty

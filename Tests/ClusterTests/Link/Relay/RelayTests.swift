@@ -72,7 +72,7 @@ struct RelayTests {
         #expect(try await cut.b.wait { seen, _ in seen.messages == 100 && seen.routes["a"] == ["t": 2] })
         #expect(
             try await cut.b.wait { _, statistics in
-                statistics.contains { $0.peer == "a" && $0.incomingVia == "c" && $0.isInStep }
+                statistics.contains { $0.peer == "a" && $0.incomingVia == "c" && $0.isInSync }
             }
         )
         #expect(try await cut.a.statistics().first { $0.peer == "b" }?.directFailure == "connection refused")
@@ -130,7 +130,7 @@ struct RelayTests {
         for node in [cut.a, cut.b] { try await node.meet("c", at: relay.address) }
         try await cut.heal()
         #expect(try await self.isLinked(cut, via: nil))
-        #expect(try await relay.wait { _, statistics in statistics.count == 2 && statistics.allSatisfy(\.isInStep) })
+        #expect(try await relay.wait { _, statistics in statistics.count == 2 && statistics.allSatisfy(\.isInSync) })
         cut.cut()
         #expect(try await self.isLinked(cut, via: "c"))
         #expect(try await cut.a.seen().dead == [])
@@ -170,9 +170,9 @@ struct RelayTests {
         try await self.publish(total..<(total + 100), at: cut)
         #expect(try await cut.b.wait { seen, _ in seen.numbers.last?.number == total + 99 })
         let numbers = try await cut.b.seen().numbers.map(\.number)
-        let isWhole = numbers == Array(0..<(total + 100))
+        let isComplete = numbers == Array(0..<(total + 100))
         let gap = zip(numbers, numbers.dropFirst()).first { $1 != $0 + 1 }
-        #expect(isWhole, "\(numbers.count) came; first gap \(String(describing: gap))")
+        #expect(isComplete, "\(numbers.count) came; first gap \(String(describing: gap))")
         try await cut.stop()
     }
 

@@ -234,13 +234,13 @@ struct LinkShellTests {
             try await a.wait { _, links in
                 links.first?.state
                     == .connecting(reason: "refused: the acceptor does not know the initiator as a member yet")
-                    && links.first?.isInStep == false
+                    && links.first?.isInSync == false
             }
         )
         try await b.meet("a", at: a.address)
         #expect(try await a.wait { _, links in links.first?.state == .connected })
         #expect(try await b.wait { _, links in links.first?.state == .connected })
-        #expect(try await a.wait { _, links in links.first?.isInStep == true })
+        #expect(try await a.wait { _, links in links.first?.isInSync == true })
         try await a.run { _, hub in hub.ownTableChanged([TableChange(filter: Array("x".utf8), interest: 1)]) }
         let status = try await a.status()
         #expect(status.tableCount == 1 && status.tableSequence == 1 && status.tableDigest != 0)
@@ -259,7 +259,7 @@ struct LinkShellTests {
             }
         )
         let down = try #require(try await a.status().links.first)
-        #expect(down.roundTripMicroseconds == nil && !down.isUp && !down.isInStep)
+        #expect(down.roundTripMicroseconds == nil && !down.isUp && !down.isInSync)
         try await a.stop()
     }
 

@@ -12,10 +12,10 @@ struct DetachedReplicaTests {
     private static let logger = Logger(label: "test")
 
     /// Writes and closes a complete replica with one session and its will.
-    private func replica(epoch: UInt64, wasPromoted: Bool, in root: String) async throws -> StoredCopy {
-        let position = CopyPosition(generation: 1, batch: 5, page: 1)
-        let head = CopyHead(owner: "a", epoch: epoch, position: position, isWhole: true)
-        let copy = try await StoredCopy(head, in: "\(root)/a/\(epoch)-1")
+    private func replica(epoch: UInt64, wasPromoted: Bool, in root: String) async throws -> StoredReplica {
+        let position = ReplicaPosition(generation: 1, batch: 5, page: 1)
+        let head = ReplicaHeader(owner: "a", epoch: epoch, position: position, isComplete: true)
+        let replica = try await StoredReplica(head, in: "\(root)/a/\(epoch)-1")
         let session = Stored.Session(number: 1, clientID: "c", userName: nil, expirySeconds: 9, disconnectedAt: 0)
         let will = Stored.Will(session: 1, record: [0, 0, 1, 0x74], expirySeconds: nil, delaySeconds: 0, dueAt: 0)
         // Only a broker writes its clock, whereas provisional marks are replicated.
@@ -23,24 +23,24 @@ struct DetachedReplicaTests {
         let changes: [StorageChange] = [
             .put(.setting(head.setting)), .put(.setting(setting)), .put(.session(session)), .put(.will(will)),
         ]
-        try await copy.storage.write(changes, isDurable: false)
-        await copy.close()
-        return copy
+        try await replica.storage.write(changes, isDurable: false)
+        await replica.close()
+        return replica
     }
 
     @Test("detaching moves a replica to a new name, keeps its sessions and deletes its wills")
     func detach() async throws {
         try await TemporaryDirectory.with { (root: String) async throws -> Void in
-            let copy: StoredCopy = try await self.replica(epoch: 7, wasPromoted: true, in: root)
-            let result: StoredCopy? = await copy.detached(in: root, Self.logger)
-            let detached: StoredCopy = try #require(result)
+            let replica: StoredReplica = try await self.replica(epoch: 7, wasPromoted: true, in: root)
+            let result: StoredReplica? = await replica.detached(in: root, Self.logger)
+            let detached: StoredReplica = try #require(result)
             let wills = try await detached.storage.read(.wills, after: nil, limit: 10)
             await detached.close()
             let left: [String] = try TemporaryDirectory.names("\(root)/a")
             #expect(wills.isEmpty)
             #expect(left.isEmpty)
             #expect(detached.head.owner != "a")
-            #expect(detached.head.position == copy.head.position)
+            #expect(detached.head.position == replica.head.position)
             #expect(detached.status().sessions == 1)
         }
     }
@@ -53,9 +53,9 @@ struct DetachedReplicaTests {
             let expected: [UInt64] = wasPromoted ? [8, 7] : [8]
             // A second restart finds the same replicas.
             for _ in 0..<2 {
-                let found: [OwnerCopies] = await OwnerCopies.find(in: root, Self.logger)
-                for copies in found { await copies.close() }
-                let epochs: [UInt64] = found.compactMap { $0.whole?.head.epoch }
+                let found: [ReplicaGenerations] = await ReplicaGenerations.find(in: root, Self.logger)
+                for replicas in found { await replicas.close() }
+                let epochs: [UInt64] = found.compactMap { $0.complete?.head.epoch }
                 let left: [String] = try TemporaryDirectory.names("\(root)/a")
                 #expect(epochs == expected)
                 #expect(left == ["8-1"])

@@ -32,7 +32,7 @@ struct AlertTests {
         var link = LinkStatistics()
         link.peer = to
         link.state = .connected
-        link.isInStep = true
+        link.isInSync = true
         link.age = .seconds(5)
         change(&link)
         var status = ClusterStatus()
@@ -61,7 +61,7 @@ struct AlertTests {
     @Test func links() {
         #expect(Self.link { _ in } == [])
         #expect(Self.link { $0.state = .connecting(reason: nil) }.map(\.kind) == ["link_down"])
-        #expect(Self.link { $0.isInStep = false }.map(\.kind) == ["link_behind"])
+        #expect(Self.link { $0.isInSync = false }.map(\.kind) == ["link_behind"])
         #expect(Self.link { $0.isCongested = true }.map(\.kind) == ["link_congested"])
         #expect(Self.link { $0.wallLead = 60_000 } == [])
         let new = Self.link {

@@ -87,7 +87,7 @@ struct CheckTests {
     @Test("a node without an in-sync replica is reported with the consequence")
     func backup() {
         let answer = Self.answer {
-            $0.lacksBackup = true
+            $0.lacksReplica = true
         }
         #expect(answer.differences.map(\.kind) == [.backup] && !answer.isEqual)
         #expect(

@@ -28,7 +28,7 @@ struct ReplicasSectionTests {
 
     @Test("a replica that is being filled does not count as in sync")
     func filling() {
-        let status = Self.status { $0.backups = [.init(name: "n2", isInStep: false, batch: 3)] }
+        let status = Self.status { $0.replicaNodes = [.init(name: "n2", isInSync: false, batch: 3)] }
         let text = ReplicasSection(status).text
         #expect(text.contains("  replicated to  n2 syncing\n"))
         #expect(text.contains("no replica is in sync"))
@@ -36,12 +36,12 @@ struct ReplicasSectionTests {
     }
 
     @Test("in-sync, hosted and promoted replicas appear in the text and in $SYS")
-    func inStep() {
+    func inSync() {
         let status = Self.status {
-            $0.backups = [.init(name: "n\u{1b}2", isInStep: true, batch: 3)]
-            $0.copies = [
-                .init(owner: "n2", isWhole: true, batch: 9, sessions: 12, bytes: 4_096),
-                .init(owner: "n3", isWhole: false, batch: 1, sessions: 0, bytes: 10),
+            $0.replicaNodes = [.init(name: "n\u{1b}2", isInSync: true, batch: 3)]
+            $0.replicas = [
+                .init(owner: "n2", isComplete: true, batch: 9, sessions: 12, bytes: 4_096),
+                .init(owner: "n3", isComplete: false, batch: 1, sessions: 0, bytes: 10),
             ]
             $0.standIns = [.init(owner: "n4", sessions: 7)]
             $0.unsafeAnswers = 40
@@ -86,8 +86,8 @@ struct ReplicasSectionTests {
     func json() throws {
         let section = ReplicasSection(
             Self.status {
-                $0.backups = [.init(name: "n2", isInStep: true, batch: 3)]
-                $0.copies = [.init(owner: "n2", isWhole: true, batch: 9, sessions: 12, bytes: 4_096)]
+                $0.replicaNodes = [.init(name: "n2", isInSync: true, batch: 3)]
+                $0.replicas = [.init(owner: "n2", isComplete: true, batch: 9, sessions: 12, bytes: 4_096)]
             }
         )
         let data = try JSONEncoder().encode(section)
@@ -99,9 +99,9 @@ struct ReplicasSectionTests {
                 "under_replicated", "ledger_overflows",
             ]
         )
-        let backup = try #require((fields["backups"] as? [[String: Any]])?.first)
-        #expect(Set(backup.keys) == ["name", "in_step", "batch"])
-        let copy = try #require((fields["copies"] as? [[String: Any]])?.first)
-        #expect(Set(copy.keys) == ["owner", "whole", "batch", "sessions", "bytes"])
+        let replicaNode = try #require((fields["backups"] as? [[String: Any]])?.first)
+        #expect(Set(replicaNode.keys) == ["name", "in_step", "batch"])
+        let replica = try #require((fields["copies"] as? [[String: Any]])?.first)
+        #expect(Set(replica.keys) == ["owner", "whole", "batch", "sessions", "bytes"])
     }
 }

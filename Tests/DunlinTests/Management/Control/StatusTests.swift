@@ -76,7 +76,7 @@ struct StatusTests {
     func readiness() {
         var answer = Self.answer { _, _, cluster in
             var link = Self.link("n2", .connected)
-            link.isInStep = true
+            link.isInSync = true
             cluster.links = [link, Self.link("n3", .connecting(reason: "no"))]
         }
         #expect(Readiness.obstacles(answer) == ["the node is starting or stopping and does not accept clients"])
@@ -86,7 +86,7 @@ struct StatusTests {
         answer.storage?.failing = true
         #expect(Readiness.obstacles(answer) == ["storage writes are failing; see the log"])
         answer.storage = nil
-        answer.links?.peers[0].inStep = false
+        answer.links?.peers[0].inSync = false
         #expect(Readiness.obstacles(answer) == ["the node is not in sync with any peer that started before it"])
         answer.links?.peers[0].bootEpoch = answer.node.bootEpoch + 1
         answer.links?.peers[1].bootEpoch = answer.node.bootEpoch + 1
@@ -198,7 +198,7 @@ struct StatusTests {
             }
             var up = Self.link("n2", .connected)
             up.isUp = true
-            up.isInStep = true
+            up.isInSync = true
             up.bytesRaw = 4_096
             up.bytesSent = 1_024
             up.roundTripMicroseconds = 412

@@ -18,16 +18,16 @@ struct ReplayBufferTests {
     }
 
     @Test("a peer can copy the buffer in parts of any size", arguments: [1, 22, 23, 50, 1_000])
-    func copy(size: Int) {
+    func replica(size: Int) {
         let source = self.filled()
-        var (copy, pending, position) = (ReplayBuffer(), [UInt8](), 0)
+        var (replica, pending, position) = (ReplayBuffer(), [UInt8](), 0)
         while position < source.end {
             let part = source.read(from: position, since: 4, bytesMax: size)
             position = part.position + part.bytes.count
             pending += part.bytes
-            copy.append(entriesOf: &pending)
+            replica.append(entriesOf: &pending)
         }
-        #expect(self.times(copy) == Array(4...10))
+        #expect(self.times(replica) == Array(4...10))
     }
 
     @Test("the oldest messages are evicted, and the gap is recorded")

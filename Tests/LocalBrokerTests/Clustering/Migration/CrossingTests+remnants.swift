@@ -41,7 +41,7 @@ extension CrossingTests {
         let storage = MemoryStorage()
         let configuration = BrokerConfiguration.test { $0.storage = .custom(storage) }
         try await TestBroker.run(configuration) { broker async throws in
-            broker.broker.setStorageCopies(TestCopies(), epoch: 1)
+            broker.broker.setStorageReplication(TestReplication(), epoch: 1)
             let straggler = try await broker.attachPeer("c")
             let client = try await broker.connect("s", keeps: true)
             try await client.subscribe("t")

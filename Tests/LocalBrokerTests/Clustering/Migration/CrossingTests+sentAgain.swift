@@ -18,10 +18,10 @@ extension CrossingTests {
             let session = try await self.receive(["t": 2], "s", at: broker)
             try await session.eventLoop.submit { session.value.onMarker(from: peer.slot) }.get()
             // The replica of node 7 has the first message but not the second. Node 6 is another failed node.
-            for (payload, node, isCopied) in [("1", 7, true), ("2", 7, false), ("3", 6, true)]
+            for (payload, node, isReplicated) in [("1", 7, true), ("2", 7, false), ("3", 6, true)]
                 as [(String, UInt64, Bool)]
             {
-                let earlier = MessageOrigin.Earlier(node: node, batch: 0, isCopied: isCopied)
+                let earlier = MessageOrigin.Earlier(node: node, batch: 0, isReplicated: isReplicated)
                 let origin = MessageOrigin(node: 8, publisher: 99, packetID: 5, batch: 1, earlier: earlier)
                 _ = try await peer.publish("t", payload, qos: .exactlyOnce, origin: origin)
             }

@@ -44,7 +44,7 @@ struct QueuePagingTests {
         return try #require(claim)
     }
 
-    private func copy(
+    private func transfer(
         pages: Int,
         from source: TestBroker,
         to target: TestBroker,
@@ -113,12 +113,12 @@ struct QueuePagingTests {
                 let departure = try #require(try await self.crossing.fence("s", at: source))
                 let arriving = try await self.crossing.receive(["t": 1], "s", at: target)
                 let image = try await departure.capture()
-                let isWhole: Bool = try await self.call(target) { broker, result in
+                let isComplete: Bool = try await self.call(target) { broker, result in
                     let isDecoded = arriving.value.add(image) && arriving.value.complete()
                     broker.finish(claim, arrived: [arriving.value], refusal: nil) { result.succeed(isDecoded) }
                     for _ in 0..<2 { Self.redirect("t", at: broker) }
                 }
-                #expect(isWhole)
+                #expect(isComplete)
                 try await departure.run { $0.leave(keepsRoutes: false) }
                 try await client.expectMessage("t", "t")
                 try await client.expectNothing()
@@ -156,7 +156,7 @@ struct QueuePagingTests {
         for number in 2..<60 { try await publisher.publish("t", "\(number)") }
         let releases: Bool = interruption == .afterRelease
         if interruption != .never {
-            let (departure, claim) = try await self.copy(pages: 30, from: source, to: target, releases: releases)
+            let (departure, claim) = try await self.transfer(pages: 30, from: source, to: target, releases: releases)
             try await departure.run { $0.takeBack() }
             try await self.crossing.answer(claim, at: target, refusal: .serverBusy)
             try await eventually("only a released prefix is kept") { target.broker.hasSession(of: "s") == releases }
@@ -164,15 +164,15 @@ struct QueuePagingTests {
             let hasShrunk: Bool = remaining < 60
             #expect(hasShrunk == releases)
         }
-        let (departure, claim) = try await self.copy(pages: 25, from: source, to: target, releases: releases)
+        let (departure, claim) = try await self.transfer(pages: 25, from: source, to: target, releases: releases)
         try await publisher.publish("t", "60")
         let arriving = try await self.crossing.receive(["t": 1], "s", at: target)
         let image: ByteBuffer = try await departure.capture()
-        let isWhole: Bool = try await self.call(target) { broker, result in
+        let isComplete: Bool = try await self.call(target) { broker, result in
             let isDecoded: Bool = arriving.value.add(image) && arriving.value.complete()
             broker.finish(claim, arrived: [arriving.value], refusal: nil) { result.succeed(isDecoded) }
         }
-        #expect(isWhole)
+        #expect(isComplete)
         try await departure.run { $0.leave(keepsRoutes: false) }
         let again = try await target.reconnect("s")
         for number in 0...60 { try await again.expectMessage("t", "\(number)", dup: number < 2) }

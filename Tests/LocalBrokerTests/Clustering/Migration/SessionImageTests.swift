@@ -154,7 +154,7 @@ struct SessionImageTests {
     func formerNode() throws {
         var state = self.state()
         let messages = [
-            FormerNode.Message(packetID: 3, batch: 8, isCopied: true), FormerNode.Message(packetID: 4, batch: 9),
+            FormerNode.Message(packetID: 3, batch: 8, isReplicated: true), FormerNode.Message(packetID: 4, batch: 9),
             FormerNode.Message(packetID: 5, batch: 9, isAnswered: true),
         ]
         state.former = FormerNode(node: 77, batch: 6, messages: messages)

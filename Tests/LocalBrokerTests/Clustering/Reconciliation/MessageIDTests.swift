@@ -25,7 +25,7 @@ struct MessageIDTests {
         // This prefix is as long as an identity.
         if hasPublisher { RetainedPublisher.write(clientID: "thermostat", userName: "ann", to: &origin) }
         let earlier: MessageOrigin.Earlier? =
-            shape == 2 ? MessageOrigin.Earlier(node: 9, batch: 0, isCopied: false) : nil
+            shape == 2 ? MessageOrigin.Earlier(node: 9, batch: 0, isReplicated: false) : nil
         if shape > 0 {
             MessageOrigin(node: 1, publisher: 2, packetID: 3, batch: 4, earlier: earlier).write(to: &origin)
         }

@@ -157,7 +157,7 @@ struct SessionMergeTests {
     }
 
     @Test("a message that both copies have queued takes the identifier with which one of them has sent it")
-    func sentByOtherCopy() {
+    func sentByOtherReplica() {
         var own = self.subscriber(after: 5_001)
         own.log.appendWaiting(of: self.state([1, 2], qos: .exactlyOnce).log)
         for (index, packetID) in zip(own.log.entries.indices, [UInt16(5_000), 5_001]) {

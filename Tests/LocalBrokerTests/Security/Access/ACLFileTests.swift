@@ -19,14 +19,14 @@ struct ACLFileTests {
     }
 
     private func subscribes(_ rules: TopicRules, _ filter: String) -> Bool {
-        rules.coverage(of: Array(filter.utf8)) == .whole
+        rules.coverage(of: Array(filter.utf8)) == .full
     }
 
     @Test(
         "the ACL covers a filter fully, partly or not at all, and never covers a shared subscription partly",
         arguments: [
-            ("plant/a/+", TopicRules.Coverage.whole), ("#", .part), ("+/a", .part), ("plant/#", .part),
-            ("plant/safe/+", .nothing), ("office/#", .nothing), ("$SYS/#", .nothing), ("$share/g/plant/a", .whole),
+            ("plant/a/+", TopicRules.Coverage.full), ("#", .part), ("+/a", .part), ("plant/#", .part),
+            ("plant/safe/+", .nothing), ("office/#", .nothing), ("$SYS/#", .nothing), ("$share/g/plant/a", .full),
             ("$share/g/#", .nothing),
         ]
     )

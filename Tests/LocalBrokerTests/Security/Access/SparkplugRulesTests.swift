@@ -22,6 +22,6 @@ struct SparkplugRulesTests {
         func certificate(_ rest: String) -> [UInt8] { Array("$sparkplug/certificates/spBv1.0/\(rest)".utf8) }
         let readable = ["lab/NBIRTH/a", "hall/NBIRTH/a"].map { certificate($0).withUnsafeBytes(rules.allowsReading) }
         #expect(readable == [false, true])
-        #expect(["lab/#", "#", "hall/#"].map { rules.coverage(of: certificate($0)) } == [.nothing, .part, .whole])
+        #expect(["lab/#", "#", "hall/#"].map { rules.coverage(of: certificate($0)) } == [.nothing, .part, .full])
     }
 }

@@ -14,13 +14,13 @@ struct MessageOriginTests {
     }
 
     /// The origin of the same message when the client resends it to node 8.
-    private func again(after batch: UInt64 = 0, isCopied: Bool = false, packetID: UInt16 = 5) -> MessageOrigin {
+    private func again(after batch: UInt64 = 0, isReplicated: Bool = false, packetID: UInt16 = 5) -> MessageOrigin {
         MessageOrigin(
             node: 8,
             publisher: 99,
             packetID: packetID,
             batch: 1,
-            earlier: .init(node: 7, batch: batch, isCopied: isCopied)
+            earlier: .init(node: 7, batch: batch, isReplicated: isReplicated)
         )
     }
 
@@ -30,7 +30,7 @@ struct MessageOriginTests {
     func record() throws {
         var records = ByteBuffer()
         var plain = ByteBuffer()
-        let origins = [nil, self.first(), self.again(after: 3, isCopied: true), nil]
+        let origins = [nil, self.first(), self.again(after: 3, isReplicated: true), nil]
         for (index, origin) in origins.enumerated() {
             var bytes = ByteBuffer()
             origin?.write(to: &bytes)
@@ -66,7 +66,7 @@ struct MessageOriginTests {
         taken.note(self.first(batch: 10))
         taken.note(self.first(batch: 11, packetID: 6))
         func number(_ node: UInt64, after batch: UInt64, _ packetID: UInt16) -> UInt64 {
-            let earlier = MessageOrigin.Earlier(node: node, batch: batch, isCopied: false)
+            let earlier = MessageOrigin.Earlier(node: node, batch: batch, isReplicated: false)
             return taken.number(of: earlier, publisher: 99, packetID: packetID)
         }
         #expect(number(7, after: 10, 5) == 1)
@@ -94,21 +94,21 @@ struct MessageOriginTests {
         freed.note(.delete(.receipt(session: 1, packetID: 6)), in: 7)
         freed.note(.delete(.receipt(session: 2, packetID: 6)), in: 8)
         let former = freed.formerNodes(77)
-        var first = former.former(of: 1, copied: [6, 9])
+        var first = former.former(of: 1, replicated: [6, 9])
         // The client resends identifiers whose receipts are in the replica (6, 9), were deleted (5), or never existed
         // (10).
-        #expect(first.messageSentAgain(6) == .init(node: 77, batch: 7, isCopied: true))
-        #expect(first.messageSentAgain(9) == .init(node: 77, batch: 4, isCopied: true))
-        #expect(first.messageSentAgain(5) == .init(node: 77, batch: 6, isCopied: false))
-        #expect(first.messageSentAgain(10) == .init(node: 77, batch: 4, isCopied: false))
+        #expect(first.messageSentAgain(6) == .init(node: 77, batch: 7, isReplicated: true))
+        #expect(first.messageSentAgain(9) == .init(node: 77, batch: 4, isReplicated: true))
+        #expect(first.messageSentAgain(5) == .init(node: 77, batch: 6, isReplicated: false))
+        #expect(first.messageSentAgain(10) == .init(node: 77, batch: 4, isReplicated: false))
         // A second use of an identifier is a new message.
         for packetID in [5, 6, 9, 10] as [UInt16] { #expect(first.messageSentAgain(packetID) == nil) }
         first.endRepetition()
         #expect(first.messageSentAgain(11) == nil)
         #expect(first.node == 77)
-        var other = former.former(of: 2, copied: [])
-        #expect(other.messageSentAgain(6) == .init(node: 77, batch: 8, isCopied: false))
-        #expect(other.messageSentAgain(7) == .init(node: 77, batch: 3, isCopied: false))
+        var other = former.former(of: 2, replicated: [])
+        #expect(other.messageSentAgain(6) == .init(node: 77, batch: 8, isReplicated: false))
+        #expect(other.messageSentAgain(7) == .init(node: 77, batch: 3, isReplicated: false))
     }
 
     @Test("a session keeps only the latest freed identifiers, and assumes nothing from before the replica began")
@@ -117,12 +117,12 @@ struct MessageOriginTests {
         for packetID in 1...UInt16(3_000) {
             freed.note(.delete(.receipt(session: 1, packetID: packetID)), in: UInt64(packetID))
         }
-        var former = freed.formerNodes(7).former(of: 1, copied: [])
+        var former = freed.formerNodes(7).former(of: 1, replicated: [])
         #expect(former.messages.count == 1_000)
         #expect(former.messageSentAgain(2_500)?.batch == 2_500)
         #expect(former.messageSentAgain(1)?.batch == 2_000)
-        var unknown = FreedIdentifiers(after: .max).formerNodes(7).former(of: 1, copied: [3])
-        #expect(unknown.messageSentAgain(3)?.isCopied == true)
+        var unknown = FreedIdentifiers(after: .max).formerNodes(7).former(of: 1, replicated: [3])
+        #expect(unknown.messageSentAgain(3)?.isReplicated == true)
         #expect(unknown.messageSentAgain(4) == nil)
     }
 
@@ -134,7 +134,7 @@ struct MessageOriginTests {
             freed.note(.delete(.receipt(session: number, packetID: 1)), in: number)
             freed.note(removesAllRows ? .deleteSession(number) : .delete(.session(number)), in: number)
         }
-        var former = freed.formerNodes(7).former(of: 1, copied: [])
+        var former = freed.formerNodes(7).former(of: 1, replicated: [])
         #expect(former.messageSentAgain(5)?.batch == 2)
         #expect(former.messageSentAgain(6)?.batch == 0)
     }

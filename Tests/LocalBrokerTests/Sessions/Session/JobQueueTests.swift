@@ -68,12 +68,12 @@ struct JobQueueTests {
     }
 
     @Test("the copies of a session use disjoint ranges", arguments: 0..<16 as Range<UInt16>)
-    func copies(index: UInt16) {
+    func replicas(index: UInt16) {
         let own = IdentifierRange(containing: index << 12)
         var offsets = PacketIDOffsets(seed: UInt64(index))
-        let copies: [PacketIDOffsets.Copy] = [.restarted, .takenBack] + (0...3).map { .promoted(turn: $0) }
-        let bases = copies.map { copy in
-            Set((0..<50).map { _ in IdentifierRange(containing: offsets.start(of: copy, after: own)).base })
+        let replicas: [PacketIDOffsets.Copy] = [.restarted, .takenBack] + (0...3).map { .promoted(turn: $0) }
+        let bases = replicas.map { replica in
+            Set((0..<50).map { _ in IdentifierRange(containing: offsets.start(of: replica, after: own)).base })
         }
         let all = Set(bases.joined())
         #expect(all.count == bases.map(\.count).reduce(0, +))

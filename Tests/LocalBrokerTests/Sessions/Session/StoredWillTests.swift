@@ -65,7 +65,7 @@ struct StoredWillTests {
         let storage = MemoryStorage()
         var left = storage
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            if !isConnectedFirst { broker.broker.setStorageCopies(TestCopies(), epoch: 1) }
+            if !isConnectedFirst { broker.broker.setStorageReplication(TestReplication(), epoch: 1) }
             let subscriber = try await broker.connect("s", keeps: true)
             try await subscriber.subscribe("w")
             try await subscriber.disconnect()
@@ -73,7 +73,7 @@ struct StoredWillTests {
             if isConnectedFirst {
                 #expect(try await eventually { try await storage.all(.wills).count == 1 })
                 #expect(try await self.clients(storage) == ["s"])
-                broker.broker.setStorageCopies(TestCopies(), epoch: 1)
+                broker.broker.setStorageReplication(TestReplication(), epoch: 1)
             }
             #expect(try await eventually { try await self.clients(storage) == ["c", "s"] })
             left = try await self.copy(storage)

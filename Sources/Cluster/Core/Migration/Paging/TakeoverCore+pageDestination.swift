@@ -16,7 +16,7 @@ extension TakeoverCore {
         now: NIODeadline
     ) -> [Action] {
         // As in `onSubscriptions`, a peer that was briefly declared dead may respond late or begin again.
-        let isMissed: Bool = self.id(of: peer).map { self.claims[number]?.copies[$0] != nil } ?? false
+        let isMissed: Bool = self.id(of: peer).map { self.claims[number]?.replicas[$0] != nil } ?? false
         let earlier: Arrival? = self.claims[number]?.arrivals[peer]
         let isAwaited: Bool = self.claims[number]?.awaited.contains(peer) == true
         var head: ByteBuffer = self.claims[number]?.paging.partialHeads.removeValue(forKey: peer) ?? ByteBuffer()
@@ -86,8 +86,8 @@ extension TakeoverCore {
     /// The peer has a session, so the claim waits neither for its replica nor for its response.
     private mutating func noteHolder(_ number: UInt64, _ peer: String) {
         self.noteAnswer(number, of: peer)
-        guard let copies = self.claims[number]?.copies else { return }
-        self.claims[number]?.copies = copies.filter { $0.key.name != peer }
+        guard let replicas = self.claims[number]?.replicas else { return }
+        self.claims[number]?.replicas = replicas.filter { $0.key.name != peer }
         self.claims[number]?.owners[peer] = nil
     }
 
@@ -163,11 +163,11 @@ extension TakeoverCore {
     }
 
     /// The peer's disk and replica still have the whole queue, so the claim continues with the promoted replica.
-    mutating func onPageSourceGone(_ number: UInt64, _ peer: String, hasCopies: Bool, now: NIODeadline) -> [Action] {
+    mutating func onPageSourceGone(_ number: UInt64, _ peer: String, hasReplicas: Bool, now: NIODeadline) -> [Action] {
         let hasBegun: Bool = self.claims[number]?.paging.partialHeads.removeValue(forKey: peer) != nil
         guard hasBegun || self.awaitsPagedSession(number, from: peer) else { return [] }
         self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
-        if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
+        if hasReplicas { self.awaitStandIn(of: peer, for: number, now: now) }
         return self.exclude(number, peer, .sourceGone)
     }
 }

@@ -185,7 +185,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     private func onFrame(_ frame: LinkFrame) throws(LinkError) {
         guard let peer = self.peer else {
-            if let owner = self.owner { return try self.onCopyFrame(frame, from: owner) }
+            if let owner = self.owner { return try self.onReplicationFrame(frame, from: owner) }
             if case .relay(let call) = frame { return try self.onRelayCall(call) }
             guard case .hello(let hello) = frame else {
                 throw LinkError(.notALink, "the first frame is not a hello frame")
@@ -256,7 +256,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .skipped:
             break
         case .hello, .helloAnswer, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .answer, .relay,
-            .relayAnswer, .copy, .copied, .held, .written:
+            .relayAnswer, .replication, .replicated, .held, .written:
             throw LinkError(.unexpectedFrame, "frame type \(frame.type) from the initiator")
         }
     }
@@ -343,7 +343,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.writeReporter = self.peer.map { WriteReporter(link: self, peer: $0) }
         try self.setUpInput(isCompressed: answer.compression == .zstd)
         guard let owner = self.owner else { return }
-        self.hub.copyReceiver?.onConnected(self, from: owner, epoch: hello.originEpoch)
+        self.hub.replicationReceiver?.onConnected(self, from: owner, epoch: hello.originEpoch)
         self.hub.onConnected()
     }
 
@@ -357,11 +357,11 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.input.matcher = ParallelMatcher(workers: workers, expiryShift: shift, onReady: onReady)
     }
 
-    /// Replication frames have no sequence numbers. The `CopyLaneReceiver` confirms them.
-    private func onCopyFrame(_ frame: LinkFrame, from owner: String) throws(LinkError) {
+    /// Replication frames have no sequence numbers. The `ReplicationLaneReceiver` confirms them.
+    private func onReplicationFrame(_ frame: LinkFrame, from owner: String) throws(LinkError) {
         switch frame {
-        case .copy(let copy): try self.hub.copyReceiver?.onCopy(copy, from: owner, by: self)
-        case .clocks(let clocks): self.hub.copyReceiver?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
+        case .replication(let replication): try self.hub.replicationReceiver?.onReplication(replication, from: owner, by: self)
+        case .clocks(let clocks): self.hub.replicationReceiver?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
         case .goodbye(let reason): throw LinkError(.goodbye, reason.explanation)
         case .skipped: break
         default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) on a replication connection")
@@ -381,10 +381,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private func onHeartbeat(_ beat: LinkHeartbeat, from peer: LinkPeer) throws(LinkError) {
         try peer.receiver.onHeartbeat(sequence: beat.sequence)
         self.carryOut(peer.table.onHeartbeat(sequence: beat.tableSequence, digest: beat.tableDigest), for: peer)
-        if !peer.oldRoutes.isEmpty, peer.table.isWhole, self.hub.routePolicy?.keepsOldRoutes(of: peer) != true {
+        if !peer.oldRoutes.isEmpty, peer.table.isComplete, self.hub.routePolicy?.keepsOldRoutes(of: peer) != true {
             self.replaceRoutes(peer.table.all, of: peer)
         }
-        self.isTableCurrent = peer.table.isWhole
+        self.isTableCurrent = peer.table.isComplete
         if !peer.departedShares.isEmpty, !self.keepsDepartedShares(of: peer) {
             self.hub.host.applyRoutes(peer.departedShares.release(), of: peer.outlet)
         }
@@ -482,7 +482,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         if !self.isIdentified { self.hub.onIdentified(self.source) }
         if let peer = self.peer, peer.incoming === self { self.hub.host.setPressure([], of: peer.outlet) }
         self.peer?.onIncomingClosed(self)
-        if let owner = self.owner { self.hub.copyReceiver?.onClosed(self, from: owner) }
+        if let owner = self.owner { self.hub.replicationReceiver?.onClosed(self, from: owner) }
         self.hub.onIncomingClosed(self)
     }
 }

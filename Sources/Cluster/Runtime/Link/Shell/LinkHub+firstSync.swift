@@ -8,7 +8,7 @@ extension LinkHub {
     ///
     /// - Parameter patience: how long to wait for a first peer; nil for `timeout`.
     /// - Returns: false after a timeout, or if the wait was cancelled.
-    package func whenInStep(within timeout: TimeAmount, orAloneFor patience: TimeAmount? = nil) -> EventLoopFuture<Bool>
+    package func whenInSync(within timeout: TimeAmount, orAloneFor patience: TimeAmount? = nil) -> EventLoopFuture<Bool>
     {
         guard !self.isFirstSyncOver else { return self.loop.makeSucceededFuture(false) }
         let promise = self.loop.makePromise(of: Bool.self)
@@ -46,13 +46,13 @@ extension LinkHub {
     /// A peer has caught up further, or is gone.
     func onProgress() {
         if self.rejection.isRejected { self.rejection.update(from: self) }
-        guard self.firstSync != nil, self.isInStep, self.knowsAllMembers else { return }
+        guard self.firstSync != nil, self.isInSync, self.knowsAllMembers else { return }
         guard self.admission?.delaysFirstSync != true else { return }
         self.finishFirstSync(true)
     }
 
-    func finishFirstSync(_ isInStep: Bool) {
+    func finishFirstSync(_ isInSync: Bool) {
         self.isFirstSyncOver = true
-        self.firstSync.take()?.succeed(isInStep)
+        self.firstSync.take()?.succeed(isInSync)
     }
 }

@@ -24,7 +24,7 @@ package final class LinkHub {
     var routePolicy: (any PeerRoutePolicy)?
     var requestHandler: (any LinkRequestHandler)?
     /// Nil if replication connections are refused.
-    var copyReceiver: (any CopyLaneReceiver)?
+    var replicationReceiver: (any ReplicationLaneReceiver)?
     /// This node's own table of subscriptions. Each link reads from it what its peer lacks.
     package private(set) var ownTable = OwnTable()
     let transport: any LinkTransport
@@ -254,7 +254,7 @@ package final class LinkHub {
     }
 
     /// Whether there are peers, and this node and all of them have caught up with each other.
-    var isInStep: Bool { !self.peers.isEmpty && self.peers.values.allSatisfy(\.isInStep) }
+    var isInSync: Bool { !self.peers.isEmpty && self.peers.values.allSatisfy(\.isInSync) }
 
     // MARK: Incoming links
 
@@ -311,8 +311,8 @@ package final class LinkHub {
         }
         guard let peer, hello.originEpoch <= peer.epoch else { return .unknownMember }
         if hello.originEpoch < peer.epoch { return .staleOrigin }
-        let isForCopies = hello.lane == LinkProtocol.copyLane && self.copyReceiver != nil
-        return hello.lane == LinkProtocol.messageLane || isForCopies ? .accepted : .wrongStream
+        let isReplication = hello.lane == LinkProtocol.replicationLane && self.replicationReceiver != nil
+        return hello.lane == LinkProtocol.messageLane || isReplication ? .accepted : .wrongStream
     }
 
     /// A batch from a member is stored. The link on which it arrived may have closed since.

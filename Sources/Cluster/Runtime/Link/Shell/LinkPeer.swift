@@ -77,8 +77,8 @@ package final class LinkPeer {
     }
 
     /// Whether both links are open, and each side has caught up with what the other had when they were made.
-    var isInStep: Bool {
-        self.outgoing.phase == .up && self.incoming != nil && self.table.isWhole && self.retainedSync.isSettled
+    var isInSync: Bool {
+        self.outgoing.phase == .up && self.incoming != nil && self.table.isComplete && self.retainedSync.isSettled
     }
 
     var statisticsNow: LinkStatistics {
@@ -90,7 +90,7 @@ package final class LinkPeer {
         statistics.tableSequence = self.table.sequence
         statistics.tableCount = self.table.count
         statistics.tableDigest = self.table.digest
-        statistics.isInStep = self.isInStep
+        statistics.isInSync = self.isInSync
         statistics.wallLead = self.clock.wallLead
         self.outgoing.report(into: &statistics)
         if statistics.isUp, self.incoming == nil {

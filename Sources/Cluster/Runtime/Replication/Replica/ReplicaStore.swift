@@ -6,17 +6,17 @@ import Synchronization
 
 /// Stores the replicas of one primary. A dedicated task runs the operations in submission order, off the event loops.
 ///
-/// `ReplicaKeeper` submits the operations from the link loop, and `BackupSet` describes replication as a whole. The
-/// task owns an `OwnerCopies`, which has up to two replicas: the newest generation and, while that is being filled, the
+/// `HostedReplicas` submits the operations from the link loop, and `ReplicaSet` describes replication as a whole. The
+/// task owns an `ReplicaGenerations`, which has up to two replicas: the newest generation and, while that is being filled, the
 /// previous complete one. A rebuild thus never leaves the primary without a replica to promote.
 ///
 /// The link loop must not wait for the disk, so the task publishes a summary after each operation (`status` and the
-/// `whole…` properties). It publishes the complete replica before it reports a batch as applied, because the primary
+/// `complete…` properties). It publishes the complete replica before it reports a batch as applied, because the primary
 /// may die as soon as it has the confirmation.
 ///
-/// Batches are written without a sync. `ReplicaKeeper` schedules one within a second.
+/// Batches are written without a sync. `HostedReplicas` schedules one within a second.
 ///
-/// A failure is reported as the `CopyRefusal` to send to the primary, and the remaining batches of that generation are
+/// A failure is reported as the `ReplicaRefusal` to send to the primary, and the remaining batches of that generation are
 /// ignored:
 /// - A comparison finds a difference, or the database is corrupt. The result is `different`, and the primary rebuilds
 ///   the replica here at once.
@@ -27,13 +27,13 @@ import Synchronization
 /// Unless the disk is nearly full, a failed replica is kept if it is the only complete one.
 final class ReplicaStore: Sendable {
     private enum Job: Sendable {
-        case apply(ReplicaReceiver.Batch, epoch: UInt64, shift: Int64, done: @Sendable (CopyRefusal?) -> Void)
-        case compare(CopyComparison, epoch: UInt64, done: @Sendable (CopyRefusal?) -> Void)
+        case apply(ReplicaReceiver.Batch, epoch: UInt64, shift: Int64, done: @Sendable (ReplicaRefusal?) -> Void)
+        case compare(ReplicaComparison, epoch: UInt64, done: @Sendable (ReplicaRefusal?) -> Void)
         case sync(done: @Sendable (_ hasSucceeded: Bool) -> Void)
         case delete(done: @Sendable () -> Void)
-        case takeOut(done: @Sendable (StoredCopy?) -> Void)
+        case takeOut(done: @Sendable (StoredReplica?) -> Void)
         /// For tests.
-        case look(@Sendable (OwnerCopies) async -> Void)
+        case look(@Sendable (ReplicaGenerations) async -> Void)
     }
 
     /// How often the size of the replica's files is measured.
@@ -42,9 +42,9 @@ final class ReplicaStore: Sendable {
     let owner: String
     private let jobs = AsyncStream.makeStream(of: Job.self)
     private let task = Mutex<Task<Void, Never>?>(nil)
-    private let lastStatus: Mutex<ReplicaStatus.Copy?>
+    private let lastStatus: Mutex<ReplicaStatus.HostedReplica?>
     /// The latest complete replica, and the clients that have sessions in it.
-    private let lastWhole: Mutex<(head: CopyHead, clients: ClientIndex, storage: any Storage)?>
+    private let lastComplete: Mutex<(head: ReplicaHeader, clients: ClientIndex, storage: any Storage)?>
     /// A failure has been logged, and no replica has been completed since.
     private let hasReported = Atomic<Bool>(false)
     private let logger: Logger
@@ -53,34 +53,34 @@ final class ReplicaStore: Sendable {
     /// - Parameter executor: runs the task. With nil, replicas on disk use a `StorageExecutor`, and those in memory the
     ///   default executor.
     init(
-        _ copies: OwnerCopies,
+        _ replicas: ReplicaGenerations,
         executor: (any TaskExecutor)? = nil,
         logger: Logger,
         onCorruption: @escaping @Sendable (SQLiteStorage.Damage) -> Void = { _ in }
     ) {
         self.onCorruption = onCorruption
-        self.owner = copies.owner
-        self.lastStatus = Mutex(copies.best?.status())
-        self.lastWhole = Mutex(copies.whole.map { ($0.head, $0.clients, $0.storage) })
+        self.owner = replicas.owner
+        self.lastStatus = Mutex(replicas.best?.status())
+        self.lastComplete = Mutex(replicas.complete.map { ($0.head, $0.clients, $0.storage) })
         self.logger = logger
-        let preferred: (any TaskExecutor)? = executor == nil && copies.directory != nil ? StorageExecutor() : executor
-        self.task.withLock { $0 = Task(executorPreference: preferred) { await self.run(copies) } }
+        let preferred: (any TaskExecutor)? = executor == nil && replicas.directory != nil ? StorageExecutor() : executor
+        self.task.withLock { $0 = Task(executorPreference: preferred) { await self.run(replicas) } }
     }
 
     /// The status of the complete replica, or else of the one being filled; nil if there is neither.
-    var status: ReplicaStatus.Copy? { self.lastStatus.withLock { $0 } }
+    var status: ReplicaStatus.HostedReplica? { self.lastStatus.withLock { $0 } }
 
     /// The process of which there is a complete replica; nil if there is none.
-    var wholeOwner: NodeID? { self.wholeHead?.process }
+    var replicatedPrimary: NodeID? { self.completeHeader?.process }
 
     /// The metadata of the complete replica.
-    var wholeHead: CopyHead? { self.lastWhole.withLock { $0?.head } }
+    var completeHeader: ReplicaHeader? { self.lastComplete.withLock { $0?.head } }
 
     /// For the simulator, which carries it over to the next process.
-    var wholeStorage: (any Storage)? { self.lastWhole.withLock { $0?.storage } }
+    var completeStorage: (any Storage)? { self.lastComplete.withLock { $0?.storage } }
 
     /// The clients that have sessions in the complete replica.
-    var wholeClients: ClientIndex? { self.lastWhole.withLock { $0?.clients } }
+    var completeClients: ClientIndex? { self.lastComplete.withLock { $0?.clients } }
 
     /// - Parameters:
     ///   - shift: how far the primary's clock for message expiry is behind this node's.
@@ -90,7 +90,7 @@ final class ReplicaStore: Sendable {
         _ batch: ReplicaReceiver.Batch,
         epoch: UInt64,
         shift: Int64,
-        done: @escaping @Sendable (CopyRefusal?) -> Void
+        done: @escaping @Sendable (ReplicaRefusal?) -> Void
     ) {
         self.jobs.continuation.yield(.apply(batch, epoch: epoch, shift: shift, done: done))
     }
@@ -98,7 +98,7 @@ final class ReplicaStore: Sendable {
     /// Compares the replica with a page of the primary's storage.
     ///
     /// - Parameter done: called on any thread, with nil if the replica is still usable and otherwise with the reason.
-    func compare(_ page: CopyComparison, epoch: UInt64, done: @escaping @Sendable (CopyRefusal?) -> Void) {
+    func compare(_ page: ReplicaComparison, epoch: UInt64, done: @escaping @Sendable (ReplicaRefusal?) -> Void) {
         self.jobs.continuation.yield(.compare(page, epoch: epoch, done: done))
     }
 
@@ -117,13 +117,13 @@ final class ReplicaStore: Sendable {
     /// Hands out the complete replica for promotion, and deletes any other. The store accepts no further operations.
     ///
     /// - Parameter done: called on any thread.
-    func takeOut(done: @escaping @Sendable (StoredCopy?) -> Void) {
+    func takeOut(done: @escaping @Sendable (StoredReplica?) -> Void) {
         self.jobs.continuation.yield(.takeOut(done: done))
         self.jobs.continuation.finish()
     }
 
     /// For tests: calls `body` when all earlier operations have finished.
-    func look<Result: Sendable>(_ body: @escaping @Sendable (OwnerCopies) async -> Result) async -> Result {
+    func look<Result: Sendable>(_ body: @escaping @Sendable (ReplicaGenerations) async -> Result) async -> Result {
         await withCheckedContinuation { continuation in
             self.jobs.continuation.yield(.look { continuation.resume(returning: await body($0)) })
         }
@@ -138,39 +138,39 @@ final class ReplicaStore: Sendable {
         await self.task.withLock { $0 }?.value
     }
 
-    private func run(_ copies: OwnerCopies) async {
-        var copies = copies
+    private func run(_ replicas: ReplicaGenerations) async {
+        var replicas = replicas
         var statusAt = ContinuousClock.now
-        self.startScrubbing(copies.whole)
+        self.startScrubbing(replicas.complete)
         for await job in self.jobs.stream {
             switch job {
             case .apply(let batch, let epoch, let shift, let done):
-                await self.apply(batch, epoch, shift, to: &copies, done)
-            case .compare(let page, let epoch, let done): done(await self.compare(page, epoch, with: &copies))
-            case .sync(let done): done(await self.sync(copies))
+                await self.apply(batch, epoch, shift, to: &replicas, done)
+            case .compare(let page, let epoch, let done): done(await self.compare(page, epoch, with: &replicas))
+            case .sync(let done): done(await self.sync(replicas))
             case .delete(let done):
-                await copies.deleteAll()
+                await replicas.deleteAll()
                 done()
-            case .takeOut(let done): done(await copies.takeOut())
-            case .look(let body): await body(copies)
+            case .takeOut(let done): done(await replicas.takeOut())
+            case .look(let body): await body(replicas)
             }
             let isOld = ContinuousClock.now - statusAt >= Self.statusTime
             if isOld { statusAt = .now }
             // Measuring the files is slow, so reuse the last size in between.
             let bytes = isOld ? nil : self.status?.bytes
-            let status = copies.best.map { $0.status(bytes: $0.directory == nil ? nil : bytes) }
+            let status = replicas.best.map { $0.status(bytes: $0.directory == nil ? nil : bytes) }
             self.lastStatus.withLock { $0 = status }
-            self.noteWhole(of: copies)
+            self.noteComplete(of: replicas)
         }
-        await copies.close()
+        await replicas.close()
     }
 
     /// A replica that cannot be synced is kept, because its primary may already be dead.
-    private func sync(_ copies: OwnerCopies) async -> Bool {
+    private func sync(_ replicas: ReplicaGenerations) async -> Bool {
         do {
             // A fault of the previous replica must not keep the new one from being built.
-            try? await copies.older?.storage.write([], isDurable: true)
-            if copies.newest?.head.isWhole == true { try await copies.newest?.storage.write([], isDurable: true) }
+            try? await replicas.older?.storage.write([], isDurable: true)
+            if replicas.newest?.head.isComplete == true { try await replicas.newest?.storage.write([], isDurable: true) }
             return true
         } catch {
             self.report(error)
@@ -178,45 +178,45 @@ final class ReplicaStore: Sendable {
         }
     }
 
-    private func startScrubbing(_ copy: StoredCopy?) {
-        (copy?.storage as? SQLiteStorage)?.startScrubbing(onDecay: self.onCorruption)
+    private func startScrubbing(_ replica: StoredReplica?) {
+        (replica?.storage as? SQLiteStorage)?.startScrubbing(onDecay: self.onCorruption)
     }
 
-    private func noteWhole(of copies: OwnerCopies) {
-        self.lastWhole.withLock { $0 = copies.whole.map { ($0.head, $0.clients, $0.storage) } }
+    private func noteComplete(of replicas: ReplicaGenerations) {
+        self.lastComplete.withLock { $0 = replicas.complete.map { ($0.head, $0.clients, $0.storage) } }
     }
 
     private func apply(
         _ batch: ReplicaReceiver.Batch,
         _ epoch: UInt64,
         _ shift: Int64,
-        to copies: inout OwnerCopies,
-        _ done: @Sendable (CopyRefusal?) -> Void
+        to replicas: inout ReplicaGenerations,
+        _ done: @Sendable (ReplicaRefusal?) -> Void
     ) async {
         do {
-            guard try await copies.apply(batch, epoch: epoch, shift: shift) else { return }
+            guard try await replicas.apply(batch, epoch: epoch, shift: shift) else { return }
             if batch.isLast {
                 self.hasReported.store(false, ordering: .relaxed)
-                self.startScrubbing(copies.whole)
+                self.startScrubbing(replicas.complete)
             }
             // Publish the replica first, because the primary may die as soon as it has the confirmation.
-            self.noteWhole(of: copies)
+            self.noteComplete(of: replicas)
             done(nil)
         } catch {
-            done(await self.onFailure(error, of: &copies))
+            done(await self.onFailure(error, of: &replicas))
         }
     }
 
     private func compare(
-        _ page: CopyComparison,
+        _ page: ReplicaComparison,
         _ epoch: UInt64,
-        with copies: inout OwnerCopies
-    ) async -> CopyRefusal? {
+        with replicas: inout ReplicaGenerations
+    ) async -> ReplicaRefusal? {
         do {
-            if let damage: SQLiteStorage.Damage = copies.newest?.corruption {
+            if let damage: SQLiteStorage.Damage = replicas.newest?.corruption {
                 throw StorageError.failed(reason: damage.reason)
             }
-            guard let difference = try await copies.difference(from: page, epoch: epoch) else { return nil }
+            guard let difference = try await replicas.difference(from: page, epoch: epoch) else { return nil }
             var metadata: Logger.Metadata = ["owner": "\(self.owner)", "table": "\(page.table)"]
             switch difference {
             case .missing(let key): metadata["missing"] = "\(key.words)"
@@ -226,7 +226,7 @@ final class ReplicaStore: Sendable {
             // The replica is kept until the rebuilt one is complete.
             return .different
         } catch {
-            return await self.onFailure(error, of: &copies)
+            return await self.onFailure(error, of: &replicas)
         }
     }
 
@@ -238,19 +238,19 @@ final class ReplicaStore: Sendable {
         )
     }
 
-    private func onFailure(_ error: any Error, of copies: inout OwnerCopies) async -> CopyRefusal {
-        if let damage: SQLiteStorage.Damage = copies.newest?.corruption {
+    private func onFailure(_ error: any Error, of replicas: inout ReplicaGenerations) async -> ReplicaRefusal {
+        if let damage: SQLiteStorage.Damage = replicas.newest?.corruption {
             self.onCorruption(damage)
-            await copies.abandonNewest()
+            await replicas.abandonNewest()
             // The disk works otherwise, so the primary can rebuild the replica here at once.
             return .different
         }
         self.report(error)
-        if let directory: String = copies.directory, ReplicaRoom.isDiskShort(directory) {
+        if let directory: String = replicas.directory, ReplicaSpaceMonitor.isDiskShort(directory) {
             // The node needs the space for its own storage.
-            await copies.deleteAll()
+            await replicas.deleteAll()
         } else {
-            await copies.abandonNewest()
+            await replicas.abandonNewest()
         }
         return .diskShort
     }

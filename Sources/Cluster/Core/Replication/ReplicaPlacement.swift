@@ -1,0 +1,202 @@
+import DunlinClusterTypes
+package import NIOCore
+
+/// Chooses a node's replica nodes among the other members.
+///
+/// The members of each zone are ranked by a hash of their names. A node prefers those with its own rank in other zones,
+/// and then the next ones in its own zone. Zones of equal size therefore give every node the same number of replicas.
+package struct ReplicaPlacement: Sendable {
+    /// Another member, as the primary knows it.
+    package struct Member: Hashable, Sendable {
+        package var name: String
+        package var epoch: UInt64 = 0
+        /// The boot epoch of the process that last used its data directory; nil if it has started without data.
+        package var previousEpoch: UInt64?
+        package var zone: String?
+        package var isLinked: Bool
+        package var hasReplicas: Bool
+        package var isDraining: Bool
+        /// Whether it has a data directory.
+        package var hasStorage: Bool
+
+        package init(
+            name: String,
+            zone: String? = nil,
+            isLinked: Bool = true,
+            hasReplicas: Bool = true,
+            isDraining: Bool = false,
+            hasStorage: Bool = true
+        ) {
+            self.name = name
+            self.zone = zone
+            self.isLinked = isLinked
+            self.hasReplicas = hasReplicas
+            self.isDraining = isDraining
+            self.hasStorage = hasStorage
+        }
+    }
+
+    /// How long a better choice must persist before it is used, unless it adds a zone. A new replica is a full
+    /// transfer.
+    package static let changeTime = TimeAmount.seconds(30)
+    /// How long a member that has failed as a replica node ranks last, and the longest pause before it is asked again.
+    package static let avoidTime = TimeAmount.seconds(30)
+    /// How soon a member is asked again if it has refused before receiving anything.
+    private static let retryTime: TimeAmount = .seconds(2)
+    /// How many times longer than a wasted transfer the following pause may be.
+    private static let pausePerTransferTime: Int64 = 10
+    /// How long after a refusal the next one counts as a repetition.
+    private static let repetitionTime: TimeAmount = .minutes(5)
+
+    private struct Refusal: Sendable {
+        var until: NIODeadline
+        /// The longest pause after the next wasted transfer.
+        var backoff: TimeAmount = .seconds(1)
+    }
+
+    private let owner: Member
+    private let count: Int
+    package private(set) var chosen: [String] = []
+    private var members: [Member] = []
+    private var better: (names: [String], since: NIODeadline)?
+    private var silent: [String: NIODeadline] = [:]
+    private var refusing: [String: Refusal] = [:]
+
+    /// - Parameter count: the configured number of replicas.
+    package init(owner: Member, count: Int) {
+        self.owner = owner
+        self.count = count
+    }
+
+    /// Whether a member can still have the replicas that it had at the last call of `onMembers`.
+    func hasKeptReplicas(_ member: Member) -> Bool {
+        self.members.contains { $0.name == member.name && [member.epoch, member.previousEpoch].contains($0.epoch) }
+    }
+
+    /// All other members that are alive, in any order. Call it whenever one of them has changed.
+    package mutating func onMembers(_ members: [Member], now: NIODeadline) {
+        // A new process may accept replicas, even if it has restarted before it was missed.
+        let epochs = Dictionary(self.members.map { ($0.name, $0.epoch) }) { $1 }
+        let unchanged = Set(members.filter { epochs[$0.name] == $0.epoch }.map(\.name))
+        self.members = self.ring(members)
+        self.refusing = self.refusing.filter { unchanged.contains($0.key) }
+        self.silent = self.silent.filter { unchanged.contains($0.key) }
+        self.choose(now)
+    }
+
+    /// A member has failed as a replica node. Depending on the reason, it may be chosen again at once.
+    ///
+    /// - Parameter hadData: it had stored part of the replica, which must now be transferred again.
+    package mutating func onGivenUp(
+        _ name: String,
+        _ ending: ReplicaSender.Ending,
+        hadData: Bool = false,
+        now: NIODeadline
+    ) {
+        switch ending {
+        case .silent: self.silent[name] = now
+        case .refused(.unwilling): self.refusing[name] = Refusal(until: now + Self.avoidTime)
+        case .refused(let reason) where !reason.canBeFilled:
+            var refusal: Refusal = self.refusing[name] ?? Refusal(until: now)
+            // A quick transfer wastes little, and a long pause would leave a pair without its replica after a repair.
+            let justified: TimeAmount = max(Self.retryTime, (now - refusal.until) * Self.pausePerTransferTime)
+            let pause: TimeAmount = hadData ? min(refusal.backoff, justified) : Self.retryTime
+            refusal.until = now + pause
+            if hadData { refusal.backoff = min(pause * 2, Self.avoidTime) }
+            self.refusing[name] = refusal
+            self.silent[name] = now
+        case .refused, .missingBatch, .dismissed: break
+        }
+        self.chosen.removeAll { $0 == name }
+        self.choose(now)
+    }
+
+    /// Call it regularly, because a better choice takes effect only after `changeTime`.
+    package mutating func onTime(_ now: NIODeadline) {
+        self.choose(now)
+    }
+
+    private mutating func choose(_ now: NIODeadline) {
+        self.silent = self.silent.filter { now - $0.value < Self.avoidTime }
+        self.refusing = self.refusing.filter { now - $0.value.until < Self.repetitionTime }
+        let fitting = self.members.filter(self.fits)
+        // A replica node stays chosen while its link is briefly down. If that lasts, its sender gives it up.
+        self.chosen.removeAll { name in !fitting.contains { $0.name == name } }
+        let ready: [Member] = fitting.filter { (member: Member) -> Bool in
+            let isRefusing: Bool = now < self.refusing[member.name]?.until ?? now
+            return !isRefusing && (member.isLinked || self.chosen.contains(member.name))
+        }
+        let ordered =
+            self.spread(ready.filter { self.silent[$0.name] == nil }) + ready.filter { self.silent[$0.name] != nil }
+        let best = ordered.prefix(self.count).map(\.name)
+        for name in best where self.chosen.count < self.count && !self.chosen.contains(name) {
+            self.chosen.append(name)
+        }
+        if self.zoneCount(of: best) > self.zoneCount(of: self.chosen) { self.chosen = best }
+        guard Set(best) != Set(self.chosen) else {
+            self.better = nil
+            return
+        }
+        guard let better = self.better, better.names == best else {
+            self.better = (best, now)
+            return
+        }
+        guard now - better.since >= Self.changeTime else { return }
+        self.chosen = best
+        self.better = nil
+    }
+
+    /// Whether a node with a data directory can begin automatic replication.
+    package static func allowsReplication(_ members: [Member]) -> Bool {
+        members.contains { $0.hasReplicas && $0.hasStorage && $0.isLinked }
+    }
+
+    /// Whether as many replicas on other members would span more zones than those on these members do.
+    package func couldSpanMoreZones(than names: [String]) -> Bool {
+        let possible: Int = self.zoneCount(of: self.members.filter(self.fits).map(\.name))
+        return self.zoneCount(of: names) < min(possible, names.count, self.count)
+    }
+
+    /// Does not count the primary's zone.
+    private func zoneCount(of names: [String]) -> Int {
+        Set(self.members.lazy.filter { $0.zone != self.owner.zone && names.contains($0.name) }.map(\.zone)).count
+    }
+
+    private func fits(_ member: Member) -> Bool { self.canHold(member) && !member.isDraining }
+
+    private func canHold(_ member: Member) -> Bool {
+        member.hasReplicas && (member.hasStorage || !self.owner.hasStorage)
+    }
+
+    /// One member of each other zone comes before a second one of any.
+    private func spread(_ members: [Member]) -> [Member] {
+        var zones: Set = [self.owner.zone]
+        let first = members.filter { zones.insert($0.zone).inserted }
+        return first + members.filter { !first.contains($0) }
+    }
+
+    /// The members in the order in which they are preferred.
+    private func ring(_ members: [Member]) -> [Member] {
+        let own = Self.place(self.owner)
+        // Draining members keep their ranks, so that the other replicas stay in place.
+        let sorted = members.filter(self.canHold).sorted { Self.place($0) < Self.place($1) }
+        var zones = Dictionary(grouping: sorted) { $0.zone ?? "" }
+        let ownZone = self.owner.zone ?? ""
+        let neighbors = zones.removeValue(forKey: ownZone) ?? []
+        let rank = neighbors.count { Self.place($0) < own }
+        let others = zones.sorted { $0.key < $1.key }.map { $0.value.rotated(by: rank) }
+            .rotated(by: zones.keys.count { $0 < ownZone } + rank)
+        let rounds = (0..<(others.map(\.count).max() ?? 0)).map { round in
+            others.compactMap { $0.dropFirst(round).first }
+        }
+        return rounds.flatMap(\.self) + neighbors.rotated(by: rank)
+    }
+
+    private static func place(_ member: Member) -> (UInt64, String) {
+        (Array(member.name.utf8).withUnsafeBytes { StableHash.hash($0) }, member.name)
+    }
+}
+
+extension Array {
+    fileprivate func rotated(by offset: Int) -> [Element] { self.indices.map { self[($0 + offset) % self.count] } }
+}

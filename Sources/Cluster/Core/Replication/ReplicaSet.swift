@@ -1,0 +1,238 @@
+package import DunlinStorage
+package import NIOCore
+
+/// A primary's replica nodes: which they are, which are in sync, and up to which batch clients may be acknowledged.
+///
+/// An acknowledged message must survive the loss of the node that acknowledged it. Each node, as a *primary*, therefore
+/// sends every *batch* that its storage writes to one or more *replica nodes*. A *replica* contains the sessions,
+/// subscriptions, messages, deliveries, QoS 2 receipts and wills, and the primary's position in each peer's stream. It
+/// omits retained messages, which every node has. Replication uses a connection of its own (`ReplicationLink`), so that it and
+/// the messages cannot block each other.
+///
+/// The invariant: a batch is *released*, which lets its acknowledgements go out, only when every in-sync replica has
+/// confirmed it. Any in-sync replica can thus be promoted without loss (see `Succession`).
+///
+/// ```text
+/// storage writer            primary's link loop              replica node
+///   │                             │◀── copied: no replica ─────│  `ReplicaPlacement` has selected the node
+///   │── page 1 ──────────────────▶│── copy ───────────────────▶│  starts an empty replica
+///   │── batch 7 ─────────────────▶│── copy ───────────────────▶│  nothing waits for this replica yet
+///   │── last page ───────────────▶│── copy ───────────────────▶│  the replica is complete
+///   │                             │◀── copied ─────────────────│  and now in sync
+///   │── batch 8 ─────────────────▶│── copy ───────────────────▶│
+///   │◀── released ────────────────│◀── copied ─────────────────│  PUBACKs for batch 8 go out
+/// ```
+///
+/// Each attempt to build a replica is a *generation*, with its own `ReplicaSender`. On the replica node,
+/// `HostedReplicas` receives the frames and `ReplicaStore` writes them.
+///
+/// Failures:
+/// - The connection breaks. The primary keeps batches until they are confirmed, and resumes at the position that the
+///   replica node reports.
+/// - The replica falls behind. The storage writer pauses while `mayStore` is false.
+/// - The replica node is unresponsive or refuses, because it is short of disk or memory or is stopping. The primary
+///   gives it up and chooses again.
+/// - The replica lacks a batch, or differs from the primary's storage. A new generation rebuilds it. The replica node
+///   keeps its previous complete replica until then.
+/// - No replica is in sync (`isAlone`). Depending on `--without-replica`, batches are released at once or wait for the
+///   next replica.
+/// - A better replica node appears. The one that it replaces stays in use until the new one is in sync.
+///
+/// A former replica node must not promote its stale replica. Whenever a replica is complete, and on each new link, the
+/// primary therefore sends `replicatedElsewhere` to the other members. A partitioned node can miss that. Proof of the
+/// primary's death thus triggers an immediate promotion only if the node has received a replication frame within the
+/// last 2 s, which is how long a primary waits for it, or if all other members have reported the failovers that they
+/// know of.
+///
+/// A value without I/O or clock. `ReplicationShell` opens the connections and reads the storage.
+package struct ReplicaSet: Sendable {
+    package enum Instruction: Hashable, Sendable {
+        /// Open a replication connection to this member, and reopen it whenever it breaks.
+        case connect(String)
+        case disconnect(String)
+        case send(ReplicationMessage, to: String)
+        /// Read a page. The result must name the generation, and follow all batches that were written before it.
+        case read(StorageRead, generation: UInt64)
+        /// Release the acknowledgements that wait for these batches.
+        case replicated(through: UInt64)
+        case inSync(String)
+        case givenUp(String, ReplicaSender.Ending)
+    }
+
+    private struct ReplicaNode: Sendable {
+        var name: String
+        var sender: ReplicaSender
+        var isInSync: Bool { self.sender.phase == .inSync }
+    }
+
+    private let count: Int
+    /// Acknowledgements go out even while no replica is in sync.
+    private let mayBeAlone: Bool
+    private let limits: ReplicaSender.Limits
+    private var choice: ReplicaPlacement
+    private var replicaNodes: [ReplicaNode] = []
+    private var generation: UInt64 = 0
+    /// The last batch that the storage has written, and the last one that has been released.
+    private var stored: UInt64
+    package private(set) var released: UInt64
+
+    /// - Parameters:
+    ///   - count: the configured number of replicas.
+    ///   - mayBeAlone: whether acknowledgements go out while no replica is in sync.
+    ///   - stored: the last batch that the storage has written.
+    package init(
+        owner: ReplicaPlacement.Member,
+        count: Int,
+        mayBeAlone: Bool = true,
+        stored: UInt64,
+        limits: ReplicaSender.Limits = ReplicaSender.Limits()
+    ) {
+        self.count = count
+        self.mayBeAlone = mayBeAlone
+        self.limits = limits
+        self.choice = ReplicaPlacement(owner: owner, count: count)
+        self.stored = stored
+        self.released = stored
+    }
+
+    /// No replica is in sync, so a message that is acknowledged now exists only on this node.
+    package var isAlone: Bool { !self.replicaNodes.contains(where: \.isInSync) }
+
+    /// Whether the in-sync replicas span fewer zones than they could.
+    package var lacksZones: Bool { self.choice.couldSpanMoreZones(than: self.replicaNodes.filter(\.isInSync).map(\.name)) }
+
+    /// Whether the storage may write the next batch. If not, it must wait for the replicas to catch up.
+    package var mayStore: Bool { !self.replicaNodes.contains(where: \.sender.isFull) }
+
+    /// The members that have a replica or are receiving one, and the phase of each.
+    package var phases: [(name: String, phase: ReplicaSender.Phase)] {
+        self.replicaNodes.map { ($0.name, $0.sender.phase) }
+    }
+
+    /// The same, with the last batch that each member has confirmed.
+    package var replicas: [(name: String, phase: ReplicaSender.Phase, batch: UInt64)] {
+        self.replicaNodes.map { ($0.name, $0.sender.phase, $0.sender.confirmed.batch) }
+    }
+
+    // MARK: Events
+
+    /// All other members that are alive.
+    package mutating func onMembers(_ members: [ReplicaPlacement.Member], now: NIODeadline) -> [Instruction] {
+        // The connection to a replaced machine can stay open and silent, so it does not show that the replica is gone.
+        let kept = members.filter(self.choice.hasKeptReplicas).map(\.name)
+        self.choice.onMembers(members, now: now)
+        var instructions: [Instruction] = []
+        for node in self.replicaNodes where !kept.contains(node.name) {
+            instructions += self.carryOut([.givenUp(.dismissed)], of: node.name, now)
+        }
+        return instructions + self.update(now)
+    }
+
+    /// The storage has written a batch.
+    ///
+    /// - Parameter changes: in the form of `ReplicatedChanges`.
+    package mutating func onStored(batch: UInt64, changes: ByteBuffer, now: NIODeadline) -> [Instruction] {
+        self.stored = batch
+        return self.forEach(now) { $0.onStored(batch: batch, changes: changes, now: now) }
+    }
+
+    package mutating func onRead(_ page: ReplicaPage, generation: UInt64, now: NIODeadline) -> [Instruction] {
+        self.forEach(now) { $0.generation == generation ? $0.onRead(page, now: now) : [] }
+    }
+
+    /// A *copied* frame has arrived on the current connection to this member.
+    ///
+    /// - Throws: `LinkError` if the connection must be closed.
+    package mutating func onAnswer(
+        _ answer: ReplicationResponse,
+        from name: String,
+        now: NIODeadline
+    ) throws(LinkError) -> [Instruction] {
+        guard let index = self.replicaNodes.firstIndex(where: { $0.name == name }) else { return [] }
+        let wasInSync = self.replicaNodes[index].isInSync
+        let instructions = try self.replicaNodes[index].sender.onAnswer(answer, now: now)
+        let isNew = !wasInSync && self.replicaNodes[index].isInSync
+        return (isNew ? [.inSync(name)] : []) + self.carryOut(instructions, of: name, now) + self.update(now)
+    }
+
+    package mutating func onDisconnected(_ name: String, now: NIODeadline) {
+        guard let index = self.replicaNodes.firstIndex(where: { $0.name == name }) else { return }
+        self.replicaNodes[index].sender.onDisconnected(now: now)
+    }
+
+    /// Must be called a few times a second.
+    package mutating func onTime(_ now: NIODeadline) -> [Instruction] {
+        self.choice.onTime(now)
+        return self.forEach(now) { $0.onTime(now) }
+    }
+
+    // MARK: Details
+
+    private mutating func forEach(
+        _ now: NIODeadline,
+        _ body: (inout ReplicaSender) -> [ReplicaSender.Instruction]
+    ) -> [Instruction] {
+        var all: [(name: String, instructions: [ReplicaSender.Instruction])] = []
+        for index in self.replicaNodes.indices {
+            all.append((self.replicaNodes[index].name, body(&self.replicaNodes[index].sender)))
+        }
+        return all.flatMap { self.carryOut($0.instructions, of: $0.name, now) } + self.update(now)
+    }
+
+    private mutating func carryOut(
+        _ instructions: [ReplicaSender.Instruction],
+        of name: String,
+        _ now: NIODeadline
+    ) -> [Instruction] {
+        guard let index = self.replicaNodes.firstIndex(where: { $0.name == name }) else { return [] }
+        let generation = self.replicaNodes[index].sender.generation
+        let hadData: Bool = self.replicaNodes[index].sender.confirmed.page > 0
+        return instructions.flatMap { instruction -> [Instruction] in
+            switch instruction {
+            case .send(let message): return [.send(message, to: name)]
+            case .read(let read): return [.read(read, generation: generation)]
+            case .givenUp(let ending):
+                self.replicaNodes.removeAll { $0.name == name }
+                self.choice.onGivenUp(name, ending, hadData: hadData, now: now)
+                return [.givenUp(name, ending), .disconnect(name)]
+            }
+        }
+    }
+
+    /// Starts and ends replicas to match `choice`, and releases the batches that need not wait any longer.
+    private mutating func update(_ now: NIODeadline) -> [Instruction] {
+        var instructions: [Instruction] = []
+        let chosen = self.choice.chosen
+        let areAllInSync =
+            chosen.count == self.count
+            && chosen.allSatisfy { name in self.replicaNodes.contains { $0.name == name && $0.isInSync } }
+        for node in self.replicaNodes where !chosen.contains(node.name) && (areAllInSync || !node.isInSync) {
+            instructions += [.send(.dismissal, to: node.name), .disconnect(node.name)]
+            self.replicaNodes.removeAll { $0.name == node.name }
+        }
+        for name in chosen where !self.replicaNodes.contains(where: { $0.name == name }) {
+            self.generation += 1
+            let sender = ReplicaSender(generation: self.generation, stored: self.stored, limits: self.limits, now: now)
+            self.replicaNodes.append(ReplicaNode(name: name, sender: sender))
+            instructions.append(.connect(name))
+        }
+        let through =
+            self.replicaNodes.filter(\.isInSync).map(\.sender.confirmed.batch).min()
+            ?? (self.mayBeAlone ? self.stored : self.released)
+        if through > self.released {
+            self.released = through
+            instructions.append(.replicated(through: through))
+        }
+        return instructions
+    }
+
+    package var violatedInvariant: String? {
+        var generation: UInt64 = 0
+        for node in self.replicaNodes {
+            if node.sender.generation <= generation { return "replica generations do not increase" }
+            generation = node.sender.generation
+            if let violation = node.sender.violatedInvariant { return "\(node.name): \(violation)" }
+        }
+        return self.released <= self.stored ? nil : "a batch was released before it was stored"
+    }
+}

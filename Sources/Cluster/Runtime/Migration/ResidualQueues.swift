@@ -1,0 +1,206 @@
+import DunlinClusterCore
+import LocalBroker
+import Logging
+import NIOCore
+import Support
+
+/// Holds the residual queues of sessions that have left this node, until their messages are safe elsewhere.
+///
+/// A lagging peer (see `StragglerTracker`) forgets its messages once this node has acknowledged them, although their
+/// session is no longer here. If the session is stored, this node therefore stores its non-shared subscriptions and its
+/// backlog as a *residual queue*, which is replicated like a session.
+///
+/// Each forwarded backlog is one *chunk*. The destination responds to every nonempty one with `restStored`, and the
+/// chunk is deleted once it is confirmed. It moves to the outbox instead if it is refused, if the destination has ended
+/// or failed over, or if the link has been up for 30 s without a response (`RestDelivery`). A session accepts such
+/// redirected messages even before their sender's marker, if they have identities.
+///
+/// A client can have several residual queues. After a restart or failover, the broker loads the client's latest
+/// ordinary session, or else its latest residual queue, and appends the messages of the others. A residual queue is not
+/// loaded later than the session expiry interval plus one hour after the migration, or after its backlog began to
+/// arrive.
+///
+/// Owned by the link loop.
+final class ResidualQueues {
+    /// What identifies a backlog in control messages.
+    private struct Address: Hashable {
+        var key: ClaimKey
+        var straggler: NodeID?
+    }
+
+    private struct Chunk {
+        let remnant: Remnant
+        /// Its number in the residual queue.
+        let number: Int
+        let address: Address
+        /// The process that it was sent to, if any.
+        let destination: NodeID?
+        var delivery: RestDelivery
+        var isInOutbox: Bool = false
+    }
+
+    private static let checkInterval: TimeAmount = .milliseconds(250)
+
+    private unowned let shell: TakeoverShell
+    private var remnantsByClient: [String: [Remnant]] = [:]
+    /// By serial number, which is the order of their messages.
+    private var chunks: [Int: Chunk] = [:]
+    private var serials: [Address: Int] = [:]
+    private var lastSerial: Int = Remnant.finalChunk
+    private var isTimerArmed: Bool = false
+    private var nextLimitWarning: NIODeadline = .distantPast
+
+    init(_ shell: TakeoverShell) {
+        self.shell = shell
+    }
+
+    var isEmpty: Bool { self.remnantsByClient.isEmpty }
+    var hasChunks: Bool { !self.chunks.isEmpty }
+
+    func hasRemnant(of clientID: String) -> Bool { self.remnantsByClient[clientID] != nil }
+
+    // MARK: Events
+
+    /// Call it before `DepartingSession.leave`.
+    func willLeave(_ key: ClaimKey, keepsRoutes: Bool) {
+        if self.shell.core.isAtLeftoverLimit, self.shell.loop.now >= self.nextLimitWarning {
+            self.nextLimitWarning = self.shell.loop.now + .minutes(1)
+            self.shell.logger.warning(
+                "too many sessions have migrated while a node is unreachable; further ones may miss its messages"
+            )
+        }
+        guard keepsRoutes || self.shell.departing[key]?.hasRest == true else { return }
+        self.remnant(of: key)?.expectsBacklog = self.shell.core.awaitsBacklog(key)
+    }
+
+    /// Encodes a peer's backlog for the destination, and keeps a copy if the session has a residual queue.
+    ///
+    /// - Parameter isOrphaned: the destination has stopped or failed, so the copy must be redirected.
+    func takeRest(_ key: ClaimKey, of node: NodeID, isOrphaned: Bool = false, _ done: @escaping (ByteBuffer) -> Void) {
+        let remnant: Remnant? = self.remnant(of: key)
+        let destination: NodeID? = isOrphaned ? nil : self.shell.core.id(of: key.newOwner)
+        let number: Int = self.nextSerial()
+        self.shell.departing[key]?.takeRest(chunk: number) { [weak self] image in
+            if let remnant { self?.track(number, of: remnant, Address(key: key, straggler: node), sentTo: destination) }
+            done(image)
+        }
+    }
+
+    func onAnswer(_ key: ClaimKey, straggler: NodeID, isStored: Bool) {
+        guard let serial = self.serials[Address(key: key, straggler: straggler)], let chunk = self.chunks[serial] else {
+            return
+        }
+        self.log(isStored ? "remnant messages confirmed" : "remnant messages refused", chunk.remnant, chunk.address)
+        if isStored { self.delete(serial) } else { self.chunks[serial]?.delivery.onRefused() }
+    }
+
+    func onCleanStart(of clientID: String) {
+        for remnant in self.remnantsByClient[clientID] ?? [] { remnant.deleteStored() }
+    }
+
+    // MARK: Residual queues
+
+    /// The residual queue of a departing session, created on first use; nil if this cluster keeps none.
+    func remnant(of key: ClaimKey) -> Remnant? {
+        guard let session = self.shell.departing[key] else { return nil }
+        guard session.remnant == nil, self.shell.keepsRemnants else { return session.remnant }
+        let remnant: Remnant = session.makeRemnant()
+        let address: Address = Address(key: key, straggler: nil)
+        remnant.onFinalChunk = { [weak self] in self?.track(Remnant.finalChunk, of: $0, address, sentTo: nil) }
+        remnant.onEnded = { [weak self] in self?.remove($0, address) }
+        self.remnantsByClient[remnant.clientID, default: []].append(remnant)
+        self.log("session remnant created", remnant, address)
+        return remnant
+    }
+
+    private func remove(_ remnant: Remnant, _ address: Address) {
+        self.log("session remnant ended", remnant, address)
+        let others: [Remnant] = self.remnantsByClient[remnant.clientID, default: []].filter { $0 !== remnant }
+        self.remnantsByClient[remnant.clientID] = others.isEmpty ? nil : others
+    }
+
+    // MARK: Chunks
+
+    private func nextSerial() -> Int {
+        self.lastSerial += 1
+        return self.lastSerial
+    }
+
+    private func track(_ number: Int, of remnant: Remnant, _ address: Address, sentTo destination: NodeID?) {
+        guard remnant.holds(number) else { return }
+        let serial: Int = self.nextSerial()
+        self.chunks[serial] = Chunk(
+            remnant: remnant,
+            number: number,
+            address: address,
+            destination: destination,
+            delivery: RestDelivery(sentAt: self.shell.loop.now)
+        )
+        if destination != nil {
+            self.serials[address] = serial
+            self.log("remnant messages forwarded", remnant, address)
+        }
+        self.setTimer()
+    }
+
+    private func delete(_ serial: Int) {
+        guard let chunk = self.chunks.removeValue(forKey: serial) else { return }
+        if self.serials[chunk.address] == serial { self.serials[chunk.address] = nil }
+        chunk.remnant.confirm(chunk.number)
+    }
+
+    private func setTimer() {
+        guard !self.isTimerArmed, self.hasChunks, !self.shell.hub.isStopping else { return }
+        self.isTimerArmed = true
+        self.shell.loop.assumeIsolated().scheduleTask(in: Self.checkInterval) { [weak self] in
+            guard let self, !self.shell.hub.isStopping else { return }
+            self.isTimerArmed = false
+            self.checkChunks()
+            self.setTimer()
+        }
+    }
+
+    private func checkChunks() {
+        for serial in self.chunks.keys.sorted() {
+            guard var chunk = self.chunks[serial], chunk.remnant.holds(chunk.number) else {
+                self.delete(serial)
+                continue
+            }
+            // Until then the migration may be rolled back.
+            guard chunk.remnant.hasLeft else { continue }
+            let destination: RestDelivery.Destination = self.state(of: chunk.destination)
+            let hasFailed: Bool = chunk.delivery.hasFailed(destination, now: self.shell.loop.now)
+            self.chunks[serial] = chunk
+            if hasFailed, !chunk.isInOutbox { self.moveToOutbox(chunk, serial) }
+        }
+    }
+
+    private func moveToOutbox(_ chunk: Chunk, _ serial: Int) {
+        guard let outbox: OutboxCoordinator = self.shell.failover.outbox else { return }
+        self.log("remnant messages redirected", chunk.remnant, chunk.address)
+        self.chunks[serial]?.isInOutbox = true
+        let own = NodeID(name: self.shell.hub.configuration.name, epoch: self.shell.hub.configuration.epoch)
+        outbox.redirect(chunk.remnant.records(of: chunk.number), of: own, isOrphaned: true)
+        outbox.whenStored { [weak self] in self?.delete(serial) }
+    }
+
+    private func state(of destination: NodeID?) -> RestDelivery.Destination {
+        guard let destination, self.shell.core.isKnown(destination), !self.shell.failover.hasSuccessor(destination)
+        else { return .lost }
+        return self.shell.hub.peers[destination.name]?.outgoing.phase == .up ? .linked : .unlinked
+    }
+
+    private func log(_ event: String, _ remnant: Remnant, _ address: Address) {
+        guard self.shell.logger.logLevel <= .debug else { return }
+        var metadata: Logger.Metadata = [
+            "client": "\(remnant.clientID.logged)",
+            "peer": "\(address.key.newOwner.nodeDisplayName)",
+            "claim": "\(address.key.number)",
+        ]
+        if let straggler = address.straggler { metadata["origin"] = "\(straggler.name.nodeDisplayName)" }
+        self.shell.logger.debug("\(event)", metadata: metadata)
+    }
+}
+
+@available(*, unavailable)
+extension ResidualQueues: Sendable {}

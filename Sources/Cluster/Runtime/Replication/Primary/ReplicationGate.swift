@@ -1,0 +1,77 @@
+import LocalBroker
+import Synchronization
+
+/// The state shared by the storage writer's task and the link loop: which pages to read, and whether the writer must
+/// wait for the replicas.
+final class ReplicationGate: Sendable {
+    private struct State {
+        /// Bytes that were handed over and that the link loop has not taken yet.
+        var untaken = 0
+        /// Too much is unconfirmed.
+        var isFull = false
+        var waiting: CheckedContinuation<Void, Never>?
+        /// The last released batch; nil while acknowledgements wait for no replica.
+        var answered: UInt64?
+        var reads: [(read: StorageRead, generation: UInt64)] = []
+
+        var isShut: Bool { self.isFull || self.untaken >= ReplicationGate.untakenMax }
+
+        mutating func open() -> CheckedContinuation<Void, Never>? { self.isShut ? nil : self.waiting.take() }
+    }
+
+    private static let untakenMax = 8 << 20
+
+    private let state = Mutex(State())
+
+    // MARK: On the writer's task
+
+    func onHandedOver(_ bytes: Int) {
+        self.state.withLock { $0.untaken += bytes }
+    }
+
+    /// Waits while the replicas are too far behind.
+    func pass() async {
+        await withCheckedContinuation { continuation in
+            let isShut = self.state.withLock { state in
+                if state.isShut { state.waiting = continuation }
+                return state.isShut
+            }
+            if !isShut { continuation.resume() }
+        }
+    }
+
+    var answered: UInt64? { self.state.withLock { $0.answered } }
+
+    var wantedRead: StorageRead? { self.state.withLock { $0.reads.first?.read } }
+
+    /// The oldest requested page has been read.
+    ///
+    /// - Returns: the generation that requested it.
+    func onRead() -> UInt64? {
+        self.state.withLock { $0.reads.isEmpty ? nil : $0.reads.removeFirst().generation }
+    }
+
+    // MARK: On the link loop
+
+    func onTaken(_ bytes: Int) {
+        self.state.withLock { state in
+            state.untaken -= bytes
+            return state.open()
+        }?.resume()
+    }
+
+    func setAnswered(_ batch: UInt64?) {
+        self.state.withLock { $0.answered = batch }
+    }
+
+    func setFull(_ isFull: Bool) {
+        self.state.withLock { state in
+            state.isFull = isFull
+            return state.open()
+        }?.resume()
+    }
+
+    func want(_ read: StorageRead, generation: UInt64) {
+        self.state.withLock { $0.reads.append((read, generation)) }
+    }
+}

@@ -1,0 +1,213 @@
+import DunlinClusterCore
+import LocalBroker
+import Logging
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The replicas of one primary: the newest and, while that is being filled, the previous complete one.
+struct ReplicaGenerations: Sendable {
+    let owner: String
+    /// The parent of each replica's directory; nil if they are in memory.
+    let directory: String?
+    var factory: StoredReplica.StorageFactory?
+    private(set) var newest: StoredReplica?
+    private(set) var older: StoredReplica?
+
+    /// The directory of an earlier replica that is currently promoted.
+    private let opened: String?
+
+    /// - Parameters:
+    ///   - root: the parent of each primary's directory; nil if replicas are in memory.
+    ///   - opened: the directory of a replica that was handed out, if it is still in use.
+    init(of owner: String, in root: String?, opened: String? = nil) {
+        self.owner = owner
+        self.opened = opened
+        self.directory = root.map { "\($0)/\(Self.fileName(of: owner))" }
+    }
+
+    /// The newest complete replica.
+    var complete: StoredReplica? { self.newest?.head.isComplete == true ? self.newest : self.older }
+
+    /// The newest complete replica, or else the one being filled.
+    var best: StoredReplica? { self.newest?.head.isComplete == true ? self.newest : self.older ?? self.newest }
+
+    /// - Returns: false if the batch belongs to a replica that has been given up.
+    mutating func apply(_ batch: ReplicaReceiver.Batch, epoch: UInt64, shift: Int64 = 0) async throws -> Bool {
+        if batch.isFirst { try await self.begin(batch.position.generation, epoch: epoch) }
+        guard let head = self.newest?.head, head.epoch == epoch, head.position.generation == batch.position.generation
+        else { return false }
+        // Mutate in place, because a second reference would make each batch copy the replica's dictionaries.
+        try await self.newest?.apply(batch, shift: shift)
+        guard batch.isLast else { return true }
+        // Otherwise a power failure could leave no complete replica.
+        if self.older != nil { try await self.newest?.storage.write([], isDurable: true) }
+        await self.deleteOlder()
+        return true
+    }
+
+    /// - Returns: the first difference; nil if there is none, or if no replica is at the comparison's position.
+    func difference(from page: ReplicaComparison, epoch: UInt64) async throws -> ReplicaComparison.Difference? {
+        guard let replica = self.newest, replica.head.epoch == epoch, replica.head.position == page.position else { return nil }
+        return try await replica.difference(from: page)
+    }
+
+    private mutating func begin(_ generation: UInt64, epoch: UInt64) async throws {
+        if let newest = self.newest.take() {
+            if newest.head.isComplete {
+                await self.older?.delete()
+                self.older = newest
+            } else {
+                await newest.delete()
+            }
+        }
+        let position = ReplicaPosition(generation: generation, batch: 0, page: 0)
+        let head = ReplicaHeader(owner: self.owner, epoch: epoch, position: position, isComplete: false)
+        self.newest = try await StoredReplica(
+            head,
+            in: self.directory.map { "\($0)/\(epoch)-\(generation)" },
+            factory: self.factory
+        )
+    }
+
+    /// Deletes all but the newest and the promoted replica, including files that could not be opened.
+    private mutating func deleteOlder() async {
+        await self.older.take()?.delete()
+        guard let directory = self.directory else { return }
+        let kept = [self.newest?.directory, self.opened]
+        for name in Self.names(in: directory) where !kept.contains("\(directory)/\(name)") {
+            try? FileManager.default.removeItem(atPath: "\(directory)/\(name)")
+        }
+    }
+
+    /// Removes and returns the complete replica, and deletes the other one.
+    mutating func takeOut() async -> StoredReplica? {
+        guard let complete = self.complete else { return nil }
+        if self.newest?.directory == complete.directory, self.newest?.head == complete.head {
+            self.newest = nil
+            await self.older.take()?.delete()
+        } else {
+            self.older = nil
+            await self.newest.take()?.delete()
+        }
+        return complete
+    }
+
+    /// Stops updating the newest replica after a failure. If it is the only complete one, it stays until it is
+    /// replaced.
+    mutating func abandonNewest() async {
+        guard var replica: StoredReplica = self.newest.take() else { return }
+        guard replica.head.isComplete, self.older == nil else { return await replica.delete() }
+        if replica.needsRepair { replica.markDamaged() } else { replica.markOld() }
+        self.older = replica
+    }
+
+    mutating func deleteAll() async {
+        await self.newest.take()?.delete()
+        await self.deleteOlder()
+        self.removeEmptyFolder()
+    }
+
+    func removeEmptyFolder() {
+        guard let directory = self.directory, Self.names(in: directory).isEmpty else { return }
+        try? FileManager.default.removeItem(atPath: directory)
+    }
+
+    func close() async {
+        await self.newest?.close()
+        await self.older?.close()
+    }
+
+    // MARK: Replicas from an earlier process
+
+    /// Opens all replicas in a directory.
+    static func find(
+        in root: String,
+        _ logger: Logger,
+        onCorruption: (SQLiteStorage.Damage) -> Void = { _ in }
+    ) async -> [ReplicaGenerations] {
+        var replicas: [StoredReplica] = []
+        for folder in Self.names(in: root) {
+            for name in Self.names(in: "\(root)/\(folder)") {
+                let directory = "\(root)/\(folder)/\(name)"
+                do {
+                    if let replica = try await StoredReplica(in: directory, onCorruption: onCorruption) {
+                        replicas.append(replica)
+                    } else {
+                        try FileManager.default.removeItem(atPath: directory)
+                    }
+                } catch {
+                    logger.warning(
+                        "cannot use a stored replica; keeping its files until a new replica replaces it",
+                        metadata: ["directory": "\(directory)", "reason": "\(plainDescription(of: error))"]
+                    )
+                }
+            }
+        }
+        return await Self.group(replicas, in: root, logger)
+    }
+
+    /// Sorts replicas by primary. One that was promoted is not superseded by a later one.
+    static func group(_ replicas: [StoredReplica], in root: String?, _ logger: Logger) async -> [ReplicaGenerations] {
+        var byOwner: [String: [StoredReplica]] = [:]
+        for replica in replicas {
+            var kept: StoredReplica? = replica
+            if replica.head.wasPromoted, replicas.count(where: { $0.head.owner == replica.head.owner }) > 1 {
+                await replica.close()
+                kept = await replica.detached(in: root, logger)
+            }
+            if let kept { byOwner[kept.head.owner, default: []].append(kept) }
+        }
+        var found: [ReplicaGenerations] = []
+        for (owner, replicas) in byOwner.sorted(by: { $0.key < $1.key }) {
+            var all: ReplicaGenerations = ReplicaGenerations(of: owner, in: root)
+            await all.take(replicas)
+            found.append(all)
+        }
+        return found
+    }
+
+    private mutating func take(_ replicas: [StoredReplica]) async {
+        let ordered = replicas.sorted {
+            ($0.head.epoch, $0.head.position.generation) > ($1.head.epoch, $1.head.position.generation)
+        }
+        for replica in ordered {
+            if self.newest == nil {
+                self.newest = replica
+            } else if self.newest?.head.isComplete == false, self.older == nil, replica.head.isComplete {
+                self.older = replica
+            } else {
+                await replica.delete()
+            }
+        }
+    }
+
+    private static func names(in directory: String) -> [String] {
+        // A missing directory has no entries.
+        ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).sorted()
+    }
+
+    /// A file name that is unique to the primary. A node can have any name, even "..".
+    static func fileName(of owner: String) -> String {
+        var name = ""
+        for byte in owner.utf8 {
+            switch byte {
+            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"),
+                UInt8(ascii: "_"):
+                name.unicodeScalars.append(Unicode.Scalar(byte))
+            case UInt8(ascii: ".") where !name.isEmpty: name += "."
+            // Escape upper case too, because some file systems are case-insensitive.
+            default: name += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16)
+            }
+        }
+        guard name.utf8.count > Self.fileNameMax else { return name }
+        let hash = Array(owner.utf8).withUnsafeBytes { StableHash.hash($0) }
+        return "\(name.prefix(Self.fileNameMax - 17))%\(String(hash, radix: 16))"
+    }
+
+    private static let fileNameMax = 200
+}

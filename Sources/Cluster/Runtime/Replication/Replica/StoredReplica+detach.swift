@@ -1,0 +1,53 @@
+import DunlinClusterCore
+import LocalBroker
+import Logging
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+extension StoredReplica {
+    /// Turns a replica that was promoted into the replica of a node that does not exist, so that it can be promoted
+    /// again alongside its primary. It may hold the only copy of messages that it accepted. The storage must be closed.
+    ///
+    /// - Parameters:
+    ///   - root: the folder of all replicas; nil if they are in memory.
+    ///   - keepsWills: its primary may have discarded its own, relying on a promotion that did not finish.
+    /// - Returns: nil if that fails, which is logged.
+    func detached(in root: String?, keepsWills: Bool = false, _ logger: Logger) async -> StoredReplica? {
+        var head: ReplicaHeader = self.head
+        head.owner = StandIn.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
+        do {
+            var storage: any Storage = self.storage
+            var directory: String?
+            if let old = self.directory, let folder = ReplicaGenerations(of: head.owner, in: root).directory {
+                let new: String = "\(folder)/\(head.epoch)-\(head.position.generation)"
+                try FileManager.default.createDirectory(
+                    atPath: folder,
+                    withIntermediateDirectories: true,
+                    attributes: [.posixPermissions: 0o750 as UInt]
+                )
+                if old != new { try FileManager.default.moveItem(atPath: old, toPath: new) }
+                Self.syncPath(to: new)
+                storage = try await SQLiteStorage.open(directory: new)
+                directory = new
+            }
+            // Otherwise the node that has the sessions now is responsible for their wills.
+            while !keepsWills, case let wills = try await storage.read(.wills, after: nil, limit: 1_000), !wills.isEmpty
+            {
+                try await storage.write(wills.map { .delete($0.key) }, isDurable: false)
+            }
+            try await storage.write([.put(.setting(head.setting))], isDurable: true)
+            return try await StoredReplica(storage: storage, directory: directory)
+        } catch {
+            logger.error(
+                "cannot reopen a promoted replica; messages that only it holds are unavailable; check the disk and restart",
+                metadata: ["owner": "\(self.head.owner)", "reason": "\(plainDescription(of: error))"]
+            )
+            return nil
+        }
+    }
+}

@@ -1,0 +1,56 @@
+import LocalBroker
+import Synchronization
+import TestSupport
+import Testing
+
+@testable import Cluster
+
+@Suite("Between the storage writer and the link loop")
+struct ReplicationGateTests {
+    private final class Passes: Sendable {
+        private let passed = Atomic(0)
+        var count: Int { self.passed.load(ordering: .acquiring) }
+
+        func add() { self.passed.add(1, ordering: .acquiringAndReleasing) }
+    }
+
+    @Test("the writer waits while too many bytes are unconfirmed or not yet taken by the link loop")
+    func waiting() async throws {
+        let gate = ReplicationGate()
+        let passes = Passes()
+        gate.onHandedOver(100)
+        await gate.pass()
+        gate.setFull(true)
+        let task = Task {
+            await gate.pass()
+            passes.add()
+            gate.onHandedOver(8 << 20)
+            await gate.pass()
+            passes.add()
+        }
+        #expect(passes.count == 0)
+        gate.onTaken(100)
+        #expect(passes.count == 0)
+        gate.setFull(false)
+        #expect(try await eventually { passes.count == 1 })
+        gate.onTaken(8 << 20)
+        await task.value
+        #expect(passes.count == 2)
+    }
+
+    @Test("reads for several replicas are served in the order of their requests")
+    func reads() {
+        let gate = ReplicationGate()
+        #expect(gate.wantedRead == nil)
+        #expect(gate.onRead() == nil)
+        let first = StorageRead(table: .messages, after: .message(5), limit: 10)
+        let second = StorageRead(table: .sessions, after: nil, limit: 100)
+        gate.want(first, generation: 1)
+        gate.want(second, generation: 2)
+        #expect(gate.wantedRead == first)
+        #expect(gate.onRead() == 1)
+        #expect(gate.wantedRead == second)
+        #expect(gate.onRead() == 2)
+        #expect(gate.wantedRead == nil)
+    }
+}

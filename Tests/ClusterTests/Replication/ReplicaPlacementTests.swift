@@ -1,0 +1,209 @@
+import NIOCore
+import Testing
+
+@testable import Cluster
+@testable import DunlinClusterCore
+
+@Suite("Choosing replica nodes")
+struct ReplicaPlacementTests {
+    typealias Member = ReplicaPlacement.Member
+
+    private static let start = NIODeadline.uptimeNanoseconds(0)
+    private static let names = ["a", "b", "c", "d", "e"]
+
+    private static func members(without name: String) -> [Member] {
+        self.names.filter { $0 != name }.map { Member(name: $0) }
+    }
+
+    /// The replica nodes of a primary, in order of preference.
+    private static func ranking(_ owner: String) -> [String] {
+        var choice = ReplicaPlacement(owner: Member(name: owner), count: 4)
+        choice.onMembers(self.members(without: owner), now: self.start)
+        return choice.chosen
+    }
+
+    @Test("each node chooses its successors in a fixed cycle, whatever the order of the member list")
+    func ring() {
+        let ring = ["a"] + Self.ranking("a")
+        #expect(Set(ring) == Set(Self.names))
+        for (index, owner) in ring.enumerated() {
+            var choice = ReplicaPlacement(owner: Member(name: owner), count: 2)
+            choice.onMembers(Self.members(without: owner).reversed(), now: Self.start)
+            #expect(choice.chosen == [ring[(index + 1) % 5], ring[(index + 2) % 5]])
+        }
+    }
+
+    @Test("a member that refused replicas while stopping is chosen as soon as it has restarted")
+    func quickRestart() {
+        var (choice, partner) = (ReplicaPlacement(owner: Member(name: "a"), count: 1), Member(name: "b"))
+        choice.onMembers([partner], now: Self.start)
+        choice.onGivenUp("b", .refused(.unwilling), now: Self.start)
+        choice.onMembers([partner], now: Self.start)
+        #expect(choice.chosen == [])
+        partner.epoch += 1
+        choice.onMembers([partner], now: Self.start)
+        #expect(choice.chosen == ["b"])
+    }
+
+    @Test("members in another zone are preferred")
+    func zones() {
+        let ranking = Self.ranking("a")
+        var choice = ReplicaPlacement(owner: Member(name: "a", zone: "x"), count: 2)
+        choice.onMembers(
+            ranking.map { Member(name: $0, zone: $0 == ranking[3] ? "y" : "x") },
+            now: Self.start
+        )
+        #expect(choice.chosen == [ranking[3], ranking[0]])
+    }
+
+    @Test(
+        "a member that cannot hold a replica is not chosen",
+        arguments: [
+            Member(name: "b", isLinked: false),
+            Member(name: "b", hasReplicas: false),
+            Member(name: "b", isDraining: true), Member(name: "b", hasStorage: false),
+        ]
+    )
+    func unfit(member: Member) {
+        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        choice.onMembers([member], now: Self.start)
+        #expect(choice.chosen == [])
+    }
+
+    @Test("a primary without a disk accepts members without one")
+    func memoryOnly() {
+        var choice = ReplicaPlacement(owner: Member(name: "a", hasStorage: false), count: 1)
+        choice.onMembers([Member(name: "b", hasStorage: false)], now: Self.start)
+        #expect(choice.chosen == ["b"])
+    }
+
+    @Test("a better member is chosen after 30 seconds, and a missing one is replaced at once")
+    func better() {
+        let ranking = Self.ranking("a")
+        let worse = [Member(name: ranking[1])]
+        let all = worse + [Member(name: ranking[0])]
+        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        choice.onMembers(worse, now: Self.start)
+        choice.onMembers(all, now: Self.start)
+        choice.onTime(Self.start + .seconds(29))
+        #expect(choice.chosen == [ranking[1]])
+        // The better member was briefly absent, so the 30 seconds start again.
+        choice.onMembers(worse, now: Self.start + .seconds(29))
+        choice.onMembers(all, now: Self.start + .seconds(29))
+        choice.onTime(Self.start + .seconds(58))
+        #expect(choice.chosen == [ranking[1]])
+        choice.onTime(Self.start + .seconds(59))
+        #expect(choice.chosen == [ranking[0]])
+        choice.onMembers(worse, now: Self.start + .seconds(60))
+        #expect(choice.chosen == [ranking[1]])
+    }
+
+    @Test("a replica node stays chosen while its link is briefly down")
+    func brokenLink() {
+        let ranking = Self.ranking("a")
+        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        choice.onMembers(ranking.map { Member(name: $0) }, now: Self.start)
+        choice.onMembers(ranking.map { Member(name: $0, isLinked: $0 != ranking[0]) }, now: Self.start)
+        #expect(choice.chosen == [ranking[0]])
+    }
+
+    @Test(
+        "a member that refuses is asked again soon, and less often if long transfers are wasted",
+        arguments: [
+            (false, 5_000, [2, 2, 2]), (true, 5_000, [1, 2, 4, 8, 16, 30, 30]), (true, 500, [1, 2, 4, 5, 5]),
+            (true, 10, [1, 2, 2]),
+        ] as [(Bool, Int64, [Int64])]
+    )
+    func refusing(hadData: Bool, transferMilliseconds: Int64, pauses: [Int64]) {
+        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        var now = Self.start
+        choice.onMembers([Member(name: "b")], now: now)
+        for seconds in pauses {
+            now = now + .milliseconds(transferMilliseconds)
+            choice.onGivenUp("b", .refused(.diskShort), hadData: hadData, now: now)
+            now = now + .seconds(seconds)
+            choice.onTime(now - .milliseconds(1))
+            #expect(choice.chosen == [])
+            choice.onTime(now)
+            #expect(choice.chosen == ["b"])
+        }
+    }
+
+    @Test("an unresponsive member is ranked last, and one that refuses is skipped for a while")
+    func failed() {
+        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        choice.onMembers([Member(name: "b")], now: Self.start)
+        choice.onGivenUp("b", .silent, now: Self.start)
+        #expect(choice.chosen == ["b"])
+        choice.onGivenUp("b", .refused(.diskShort), now: Self.start)
+        #expect(choice.chosen == [])
+        choice.onTime(Self.start + .seconds(30))
+        #expect(choice.chosen == ["b"])
+        for refusal in [ReplicaRefusal.missingBatch, .different] {
+            choice.onGivenUp("b", .refused(refusal), now: Self.start + .seconds(30))
+            #expect(choice.chosen == ["b"])
+        }
+        choice.onMembers([Member(name: "b"), Member(name: "c")], now: Self.start + .seconds(30))
+        choice.onGivenUp("b", .silent, now: Self.start + .seconds(30))
+        #expect(choice.chosen == ["c"])
+    }
+
+    @Test("a member that refuses and then leaves is chosen again when it returns")
+    func restarted() {
+        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        choice.onMembers([Member(name: "b")], now: Self.start)
+        choice.onGivenUp("b", .refused(.unwilling), now: Self.start)
+        choice.onMembers([Member(name: "b")], now: Self.start)
+        #expect(choice.chosen == [])
+        choice.onMembers([], now: Self.start)
+        choice.onMembers([Member(name: "b")], now: Self.start)
+        #expect(choice.chosen == ["b"])
+    }
+
+    @Test("another zone is used as soon as its node is back, and is reported as unused until then")
+    func zoneReturns() {
+        let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
+        var choice = ReplicaPlacement(owner: Member(name: "a", zone: "x"), count: 1)
+        choice.onMembers([near, far], now: Self.start)
+        choice.onGivenUp("far", .silent, now: Self.start)
+        #expect(choice.chosen == ["near"] && choice.couldSpanMoreZones(than: ["near"]))
+        choice.onMembers([near], now: Self.start)
+        #expect(!choice.couldSpanMoreZones(than: ["near"]))
+        choice.onMembers([near, far], now: Self.start)
+        #expect(choice.chosen == ["far"] && !choice.couldSpanMoreZones(than: ["near", "far"]))
+    }
+
+    @Test("several replica nodes are placed in different zones")
+    func spread() {
+        var choice = ReplicaPlacement(owner: .init(name: "owner", zone: "a"), count: 2)
+        let members = ["a1", "b1", "b2", "b3", "b4", "b5", "b6", "c1"].map {
+            ReplicaPlacement.Member(name: $0, zone: String($0.prefix(1)))
+        }
+        choice.onMembers(members, now: .uptimeNanoseconds(0))
+        #expect(Set(choice.chosen.map { $0.prefix(1) }) == ["b", "c"])
+    }
+
+    @Test(
+        "automatic replication starts only when another member may have a data directory"
+    )
+    func automatic() {
+        let fitting = ReplicaPlacement.Member(name: "a")
+        let diskless = ReplicaPlacement.Member(name: "b", hasReplicas: false, hasStorage: false)
+        #expect(!ReplicaPlacement.allowsReplication([]) && !ReplicaPlacement.allowsReplication([diskless]))
+        #expect(ReplicaPlacement.allowsReplication([fitting, diskless]))
+        #expect(ReplicaPlacement.allowsReplication([fitting, .init(name: "unknown", isLinked: false, hasReplicas: false)]))
+    }
+
+    @Test("zones of equal size give every node the same number of replicas", arguments: 1...4, 1...3)
+    func balancedZones(zones: Int, replicas: Int) {
+        let all = (0..<4 * zones).map { Member(name: "node\($0)", zone: "zone\($0 % zones)") }
+        var held: [String: Int] = [:]
+        for owner in all {
+            var choice = ReplicaPlacement(owner: owner, count: replicas)
+            choice.onMembers(all.filter { $0 != owner }, now: Self.start)
+            #expect(!choice.couldSpanMoreZones(than: choice.chosen))
+            for name in choice.chosen { held[name, default: 0] += 1 }
+        }
+        #expect(all.allSatisfy { held[$0.name] == replicas })
+    }
+}

@@ -1,0 +1,84 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+/// Migrations on a node that has a replica node.
+extension CrossingTests {
+    private func run(
+        _ storage: MemoryStorage,
+        _ replication: TestReplication,
+        _ body: (TestBroker) async throws -> Void
+    )
+        async throws
+    {
+        let configuration = BrokerConfiguration.test {
+            $0.storage = .custom(storage)
+            $0.queueMemoryBytes = 1024
+        }
+        try await TestBroker.run(configuration) { broker async throws in
+            defer { replication.letGo() }
+            broker.broker.setStorageReplication(replication, epoch: 1)
+            try await body(broker)
+        }
+    }
+
+    @Test(
+        "messages after a marker are stored until the migration ends, and are not sent with the session",
+        arguments: [false, true]
+    )
+    func storesBeside(stays: Bool) async throws {
+        let storage = MemoryStorage()
+        let storedCount = { try await storage.read(.deliveries, after: nil, limit: 1000).count }
+        try await self.run(storage, TestReplication()) { broker in
+            let peer = try await broker.attachPeer("b")
+            let client = try await broker.connect("s", keeps: true)
+            try await client.subscribe("t")
+            try await client.disconnect()
+            let publisher = try await broker.connect("p")
+            // Publish enough messages that the last ones are only in storage.
+            for number in 0..<100 { try await publisher.publish("t", "\(number)") }
+            let departure = try #require(try await self.fence("s", at: broker))
+            try await departure.run { $0.onMarker(from: nil) }
+            for number in 101..<120 { try await publisher.publish("t", "\(number)") }
+            _ = try await peer.publish("t", "100")
+            #expect(try await eventually { try await storedCount() == 120 })
+            #expect(self.payloads(try await departure.capture()) == (0...100).map(String.init))
+            if stays {
+                try await departure.run { $0.takeBack() }
+                let (again, _) = try await broker.connected(.test("s", keeps: true))
+                for number in 0..<120 { try await again.expectMessage("t", "\(number)") }
+                try await again.expectNothing()
+            } else {
+                try await departure.run { $0.leave(keepsRoutes: false) }
+            }
+            #expect(try await eventually { try await storedCount() == 0 })
+        }
+    }
+
+    @Test("a QoS 2 message from a resumed session is published only after the session is replicated")
+    func awaitsReplica() async throws {
+        let replication = TestReplication()
+        try await self.run(MemoryStorage(), replication) { broker in
+            let subscriber = try await broker.connect("s")
+            try await subscriber.subscribe("t", .atMostOnce)
+            try await broker.connect("p", keeps: true).disconnect()
+            replication.hold()
+            let (publisher, answer) = try await broker.connected(.test("p", keeps: true))
+            #expect(answer.sessionPresent)
+            // The wait for the replica must not time out on a slow machine.
+            _ = try await broker.connection(of: "p") { (connection: Connection) -> Void in
+                guard let session = connection.session, session.replicaAwaitedUntil != .distantPast else { return }
+                session.replicaAwaitedUntil = session.replicaAwaitedUntil + .hours(1)
+            }
+            try await publisher.send(.message("t", "first"))
+            try await publisher.send(.message("t", "second", .exactlyOnce, id: 1))
+            try await subscriber.expectMessage("t", "first", .atMostOnce)
+            try await subscriber.expectNothing()
+            replication.letGo()
+            try await subscriber.expectMessage("t", "second", .atMostOnce)
+        }
+    }
+}

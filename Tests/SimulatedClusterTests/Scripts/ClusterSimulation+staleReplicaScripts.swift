@@ -1,0 +1,144 @@
+import Protocol
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
+@testable import LocalBroker
+
+/// Scripts in which a failure leaves a node or replica with less than another disk has.
+extension ClusterSimulation {
+    /// The replica lacks a session, because its host was down or the primary had stopped using it.
+    func promoteOldReplica(_ roles: Roles, isRestarted: Bool) {
+        roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort)
+        let publisher = self.join(roles.third, isKept: false)
+        if isRestarted { self.end(roles.replicaNode, isTold: true) } else { self.forceRelay(roles) }
+        self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"]).drop()
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.start(roles.replicaNode)
+        for _ in 0..<40 {
+            for topic in ["t/0", "s/0"] { self.send(1, on: topic, by: publisher) }
+            self.runWhileSound(milliseconds: 150)
+        }
+        if !self.ledger.opened.contains(roles.owner.epoch) { self.breaks("the old replica was not promoted") }
+        roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
+        self.startAndWait(roles.owner)
+        self.waitForRecovery()
+    }
+
+    /// The primary discards its adopted session, and the adopting node dies before it has sent its routes.
+    func restartAfterAdoption(_ roles: Roles) {
+        self.stopGracefully(roles.third)
+        self.waitForReplicas()
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        self.ledger.owedByAllNodes.insert(subscriber.index)
+        self.end(roles.owner, isTold: true)
+        self.runWhileSound(milliseconds: 2_000)
+        self.start(roles.owner)
+        self.wait("the primary hears of the adoption", stepMilliseconds: 0.005) {
+            roles.owner.process?.failover.firstWords?.successor != nil
+        }
+        self.end(roles.replicaNode, isTold: true)
+        self.wait("the primary accepts clients") { roles.owner.isServing }
+        let publisher = self.join(roles.owner, isKept: false)
+        self.send(3, by: publisher)
+        self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
+        for node in [roles.replicaNode, roles.third] { self.startAndWait(node) }
+        self.waitForRecovery()
+    }
+
+    /// A missing marker delays the migration of a group's only member, which takes messages at its destination.
+    func dieWithArrivingMember(_ roles: Roles) {
+        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        let publisher = self.join(roles.replicaNode, isKept: false)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.connect(member, to: roles.replicaNode, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.send(3, on: "s/0", by: publisher)
+        self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
+        if member.isOnline { self.breaks("the migration is over already") }
+        self.end(roles.replicaNode, isTold: true)
+        self.network.healAll()
+        self.runWhileSound(milliseconds: 1_000)
+        self.startAndWait(roles.replicaNode)
+        self.waitForRecovery()
+    }
+
+    func dieWithDepartingMember(_ roles: Roles) {
+        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        let publisher = self.join(roles.owner, isKept: false)
+        // The destination confirms the migration only when it has stored the session.
+        roles.third.drive.inject(.hung)
+        self.connect(member, to: roles.third, closingFirst: true)
+        for _ in 0..<200 {
+            self.send(1, on: "s/0", by: publisher)
+            self.runWhileSound(milliseconds: 0.5)
+        }
+        self.runWhileSound(milliseconds: 300)
+        self.end(roles.owner, isTold: true)
+        roles.third.drive.repair()
+        self.runWhileSound(milliseconds: 5_000)
+    }
+
+    func acknowledgeBesideSilentNode(_ roles: Roles) {
+        self.membership.ignoresPartitions = true
+        self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.owner, isKept: false)
+        self.isolate(roles.third)
+        self.send(3, by: publisher)
+        self.runWhileSound(milliseconds: 2_500)
+        self.expectStoredHistory(true, at: roles.owner)
+        self.healPartition()
+    }
+
+    func acknowledgeAfterMigration(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        self.queueMessages(for: subscriber, by: self.join(roles.third, isKept: false))
+        self.expectStoredHistory(false, at: roles.replicaNode)
+        self.move(subscriber, to: roles.replicaNode)
+        self.runWhileSound(milliseconds: 700)
+        self.expectStoredHistory(true, at: roles.replicaNode)
+    }
+
+    /// A client reconnects to a node that fails before any peer has heard of that connection.
+    func restartWithUnannouncedConnection(_ roles: Roles) {
+        let device = self.join(roles.owner, hasWill: true)
+        let earlier = roles.owner.process?.session(of: device.clientID)?.connection?.will?.id
+        self.isolate(roles.owner)
+        self.move(device, to: roles.owner)
+        self.runWhileSound(milliseconds: 3_000)
+        self.end(roles.owner, isTold: true)
+        self.startAndWait(roles.owner)
+        if earlier.flatMap({ roles.owner.process?.broker.shared.wills.isSuperseded($0, asOf: .max) }) != true {
+            self.breaks("the restarted node would deliver the will of an earlier connection")
+        }
+        self.healPartition()
+        self.waitForRecovery()
+    }
+
+    func expectStoredHistory(_ isExpected: Bool, at node: VirtualNode) {
+        guard let process = node.process, let disk = node.disk else { return self.breaks("the node has no storage") }
+        Task(executorPreference: process.executor) {
+            do {
+                let isStored = try await disk.read(.settings, after: nil, limit: 1_000).contains {
+                    if case .setting(let name) = $0.key { name.hasPrefix("ledger/") } else { false }
+                }
+                if isStored != isExpected { self.breaks("\(node.name) has \(isStored ? "a" : "no") stored history") }
+            } catch {
+                self.breaks("cannot read the settings: \(error)")
+            }
+        }
+        self.run(milliseconds: 1)
+    }
+
+    /// Replication does not use relays, so the primary continues without its replica.
+    private func forceRelay(_ roles: Roles) {
+        self.hasSilentLinks = true
+        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.replicaNode.site, roles.owner.site)
+        self.wait("the link is relayed") {
+            let link = roles.replicaNode.process?.hub.peers[roles.owner.name]?.outgoing
+            return link?.phase == .up && link?.via != nil
+        }
+    }
+}
