@@ -49,7 +49,7 @@ private struct LifecycleDelegate: NodeLifecycleDelegate {
 
     func releaseBridges() async { await self.node.bridgeService.release() }
 
-    func awaitBridgeSuccessors() async { await self.node.bridgeService.awaitSuccessors() }
+    func awaitBridgeAdoption() async { await self.node.bridgeService.awaitHandoff() }
 
     func willCloseLinks() async {
         await self.node.replayService?.stop()

@@ -246,7 +246,7 @@ public final class ClusterNode: Service {
         /// A phrase for the log that explains how to end that wait.
         package var drainHint = ""
         /// Called when no client is left, before the node leaves the cluster.
-        package var onClientsGone: @Sendable () async -> Void = {}
+        package var onClientsDisconnected: @Sendable () async -> Void = {}
         /// Called before the node stops because of its disk. It may end the process instead.
         package var onDiskFault: @Sendable (ClusterNodeError) -> Void = { _ in }
 
@@ -286,7 +286,7 @@ public final class ClusterNode: Service {
         }
         await self.lifecycle().closeClients()
         await self.handover.waitUntilReported()
-        await conduct.onClientsGone()
+        await conduct.onClientsDisconnected()
         await self.stop()
         if let error = self.fate.error { throw error }
     }

@@ -173,7 +173,7 @@ struct PlacementModelTests {
     }
 
     @Test("each side of a partition runs the bridge, and a survivor succeeds a dead node", arguments: UInt64(0)..<6)
-    func succession(seed: UInt64) throws {
+    func failover(seed: UInt64) throws {
         var model = PlacementModel(seed: seed)
         model.run(seconds: 10)
         model.nodes[0].side = 1

@@ -125,7 +125,7 @@ struct ClusterSimulationTests {
                     Issue.record("DUNLIN_SIMULATION_SEED=\(seed) (after \(packets) packets): \(wrong)\(story)")
                 }
                 guard simulation.broken == nil else { break }
-                guard simulation.wasSuccessionOver else { continue }
+                guard simulation.wasFailoverOver else { continue }
                 #expect(packets > 10)
                 break
             }

@@ -79,7 +79,7 @@ package actor BridgeService {
     }
 
     /// Waits briefly until other nodes have claimed the released sessions, which would otherwise migrate twice.
-    package func awaitSuccessors() async {
+    package func awaitHandoff() async {
         await self.settle(within: Self.handoverTimeout) { false }
     }
 

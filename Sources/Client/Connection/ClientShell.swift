@@ -138,9 +138,9 @@ final class ClientShell {
         receipt.settle(.failed(.cancelled))
     }
 
-    private func dropWaiting(_ error: MQTTError, where isGone: (OutgoingMessage) -> Bool) {
+    private func dropWaiting(_ error: MQTTError, where shouldRemove: (OutgoingMessage) -> Bool) {
         guard self.queue.count > 0 else { return }
-        let dropped = self.queue.removeAll(where: isGone)
+        let dropped = self.queue.removeAll(where: shouldRemove)
         guard !dropped.isEmpty else { return }
         self.mailbox.onSent(count: dropped.count, bytes: dropped.reduce(0) { $0 + $1.bytes })
         for message in dropped { message.receipt?.settle(.failed(error)) }

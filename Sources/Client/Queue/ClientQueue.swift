@@ -28,10 +28,10 @@ struct ClientQueue: OutgoingQueue {
     }
 
     /// Removes and returns the matching messages.
-    mutating func removeAll(where isGone: (OutgoingMessage) -> Bool) -> [OutgoingMessage] {
+    mutating func removeAll(where shouldRemove: (OutgoingMessage) -> Bool) -> [OutgoingMessage] {
         var removed: [OutgoingMessage] = []
         self.messages.removeAll { message in
-            guard isGone(message) else { return false }
+            guard shouldRemove(message) else { return false }
             removed.append(message)
             return true
         }

@@ -78,8 +78,8 @@ struct MessageBatches {
         }
     }
 
-    mutating func removeAll(where isGone: (Item) -> Bool) {
-        let kept = self.all.filter { !isGone($0) }
+    mutating func removeAll(where shouldRemove: (Item) -> Bool) {
+        let kept = self.all.filter { !shouldRemove($0) }
         self.removeAll()
         for item in kept { self.append(item) }
     }

@@ -27,8 +27,8 @@ struct MessageLine<Element> {
         _modify { yield &self.elements[offset] }
     }
 
-    mutating func removeAll(where isGone: (Element) -> Bool) {
-        self.elements.removeAll(where: isGone)
+    mutating func removeAll(where shouldRemove: (Element) -> Bool) {
+        self.elements.removeAll(where: shouldRemove)
         if self.elements.isEmpty { self.removeAll() }
     }
 

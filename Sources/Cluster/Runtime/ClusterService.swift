@@ -41,7 +41,7 @@ package final class ClusterService: Sendable {
         var takeover: TakeoverShell?
         /// Nil without replicas.
         var replication: ReplicationShell?
-        var succession: Succession?
+        var promotions: PromotionShell?
         /// Set in a promoted replica that has handed over its sessions.
         var outboxTransfer: OutboxTransfer?
 
@@ -248,7 +248,7 @@ package final class ClusterService: Sendable {
     /// then. The broker must still be running.
     package func stop() async {
         self.ring.set(nil)
-        if !self.replicaTags.isEmpty { await self.endStandIns() }
+        if !self.replicaTags.isEmpty { await self.endPromotedReplicas() }
         // Fails only if the loop is gone, and the links with it.
         try? await self.loop.flatSubmit {
             self.state.value.beginEndingReplication()
@@ -265,7 +265,7 @@ package final class ClusterService: Sendable {
     package func firstWords(
         within timeout: TimeAmount,
         orAloneFor patience: TimeAmount? = nil
-    ) async -> LinkHello.Successor? {
+    ) async -> LinkHello.FailoverRecord? {
         // Fails only if the loop is gone.
         (try? await self.loop.flatSubmit {
             self.state.value.failover.whenFirstWords(within: timeout, orAloneFor: patience)
@@ -332,7 +332,7 @@ package final class ClusterService: Sendable {
                 status.outbox = state.value.failover.outbox?.status ?? []
                 status.replicas = state.value.replicaStatus
                 let received: Int = state.value.takeover?.pagingLog.receivedBytes ?? 0
-                status.adoptions = state.value.failover.succession?.adoptions(receivedBytes: received) ?? []
+                status.adoptions = state.value.failover.promotions?.adoptions(receivedBytes: received) ?? []
                 return status
             }
         }
@@ -352,9 +352,9 @@ extension ClusterService.Links {
         case .failed(let member):
             self.hub.memberFailed(name: member.name, epoch: member.bootEpoch ?? .max)
         case .left(let member):
-            self.hub.memberGone(name: member.name, epoch: member.bootEpoch ?? .max, hasLeft: true)
+            self.hub.memberDeparted(name: member.name, epoch: member.bootEpoch ?? .max, hasLeft: true)
         case .replaced(let old, let new):
-            self.hub.memberGone(name: old.name, epoch: old.bootEpoch ?? .max)
+            self.hub.memberDeparted(name: old.name, epoch: old.bootEpoch ?? .max)
             self.onAlive(new)
         case .renumbered(let epoch):
             self.hub.renumber(epoch: epoch)
@@ -368,10 +368,10 @@ extension ClusterService.Links {
         guard let epoch = member.bootEpoch, let port = member.tags[ClusterService.linkTag].flatMap(UInt16.init),
             port > 0,
             let address = try? SocketAddress(ipAddress: member.address, port: Int(port))
-        else { return self.hub.memberGone(name: member.name, epoch: member.bootEpoch ?? .max) }
+        else { return self.hub.memberDeparted(name: member.name, epoch: member.bootEpoch ?? .max) }
         let directory: DataDirectoryID? = member.tags[ClusterService.directoryTag].flatMap(DataDirectoryID.init)
         guard self.failover.records.admit(NodeID(name: member.name, epoch: epoch), directory: directory) else {
-            return self.hub.memberGone(name: member.name, epoch: epoch)
+            return self.hub.memberDeparted(name: member.name, epoch: epoch)
         }
         if member.tags[ReplicaConfiguration.countTag] != nil { self.failover.broker?.enableReconciliation() }
         self.failover.members.addresses[member.name] = HostPortText.of(member.address, member.port)

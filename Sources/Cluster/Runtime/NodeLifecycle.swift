@@ -19,7 +19,7 @@ package protocol NodeLifecycleDelegate: Sendable {
     func announceDrain() async
     /// May be called repeatedly.
     func releaseBridges() async
-    func awaitBridgeSuccessors() async
+    func awaitBridgeAdoption() async
     func willCloseLinks() async
     func leaveCluster() async
 }
@@ -87,7 +87,7 @@ package struct NodeLifecycle: Sendable {
     }
 
     private func loadSessions(_ cluster: ClusterService, patience: TimeAmount?) async {
-        let promoted: LinkHello.Successor? = await cluster.firstWords(within: Self.syncTimeout, orAloneFor: patience)
+        let promoted: LinkHello.FailoverRecord? = await cluster.firstWords(within: Self.syncTimeout, orAloneFor: patience)
         guard !self.delegate.isEnding else { return }
         do {
             let count: Int = try await self.broker.loadSessions(taken: promoted?.batch, isOld: promoted?.isOld == true)
@@ -121,7 +121,7 @@ package struct NodeLifecycle: Sendable {
             return Handover(sessionsLeft: self.broker.sessionCount)
         }
         let deadline: NIODeadline = loop.now + Self.handoverTimeout - releaseTime
-        await self.delegate.awaitBridgeSuccessors()
+        await self.delegate.awaitBridgeAdoption()
         await cluster.finishFailovers(within: Self.adoptionTimeout)
         guard !self.delegate.isTerminated else { return Handover(sessionsLeft: self.broker.sessionCount) }
         let peers = await cluster.destinations(among: self.delegate.activePeers())

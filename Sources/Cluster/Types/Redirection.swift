@@ -1,19 +1,19 @@
 /// Selects the sessions that accept a redirected message. It travels in the message's origin field.
 package struct Redirection: Hashable, Sendable {
-    /// As `formerNode`, selects the sessions that may have been on any other node.
+    /// As `failedPrimary`, selects the sessions that may have been on any other node.
     package static let unknownNode: UInt64 = 0
-    /// As `formerNode`, selects all persistent sessions.
+    /// As `failedPrimary`, selects all persistent sessions.
     package static let everySession: UInt64 = .max
 
     /// The boot epoch of the node that the message was queued for. Only its former sessions accept the message.
-    package var formerNode: UInt64
+    package var failedPrimary: UInt64
     /// The boot epoch of that node's next process if it receives the backlog too, otherwise 0.
     package var restartedNode: UInt64
     /// The hash of the only client ID that accepts the message, or 0 for any.
     package var client: UInt64
 
-    package init(formerNode: UInt64, restartedNode: UInt64 = 0, client: UInt64 = 0) {
-        self.formerNode = formerNode
+    package init(failedPrimary: UInt64, restartedNode: UInt64 = 0, client: UInt64 = 0) {
+        self.failedPrimary = failedPrimary
         self.restartedNode = restartedNode
         self.client = client
     }

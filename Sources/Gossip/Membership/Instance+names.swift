@@ -86,7 +86,7 @@ extension Instance {
             self.isAllowed(address)
         else { return false }
         let rival = EarlierStart(entry)
-        guard let epoch = rival.bootEpoch, epoch != self.formerSelf?.bootEpoch else { return false }
+        guard let epoch = rival.bootEpoch, epoch != self.previousRun?.bootEpoch else { return false }
         if isFromPeer { self.disowningPeers.insert(sender.node) }
         let listed = Set(live.filter { !self.isNamesake($0) }.map(\.node))
         let isSameCluster = sender.node != self.name && self.activePeerNames.allSatisfy(listed.contains)
@@ -176,7 +176,7 @@ extension Instance {
     /// The other address did not respond, so the cluster's entry describes an earlier run of this node.
     mutating func keepName(after earlier: EarlierStart, _ pending: Pending?) {
         self.conflictCheck = nil
-        self.formerSelf = earlier
+        self.previousRun = earlier
         self.disowningPeers = []
         self.supersede(earlier)
         if let pending { self.announce(pending) }

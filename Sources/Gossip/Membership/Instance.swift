@@ -161,7 +161,7 @@ struct Instance: Sendable {
     /// The address of another holder of this node's name, while it is being checked.
     var conflictCheck: NodeAddress?
     /// Another process with this node's name that did not respond.
-    var formerSelf: EarlierStart?
+    var previousRun: EarlierStart?
     /// The members that know this node's name at another address.
     var disowningPeers: Set<String> = []
     /// Processes that claim the name of a live member from another address, by that name.

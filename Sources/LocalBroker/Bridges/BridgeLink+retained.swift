@@ -47,7 +47,7 @@ extension BridgeLink {
 
 extension Connection {
     /// Whether the remote broker may have accepted a later value of the topic while this one was refused.
-    func hasForwardedSuccessor(of message: MessageView) -> Bool {
+    func hasForwardedNewer(of message: MessageView) -> Bool {
         self.session.flatMap { BridgeQueue($0, shard: self.shard) }?.isSuperseded(message) ?? false
     }
 

@@ -65,7 +65,7 @@ package final class BridgeLink {
     /// - Parameter done: called, possibly at once, when that is stored and replicated.
     package func clearReceipts(then done: @escaping () -> Void = {}) {
         guard let session = self.session else { return done() }
-        session.state.former = nil
+        session.state.failedPrimary = nil
         session.state.unconfirmed = PacketIDSet()
         guard session.state.received.count > 0 else { return done() }
         for packetID in session.state.received.all {

@@ -28,23 +28,23 @@ extension BrokerStorage {
 
     /// Assigns every stored session to a shard. When this returns, their routes are in effect.
     ///
-    /// - Parameter areGone: other nodes have adopted all sessions, so they are deleted here.
-    /// - Parameter hasSuccessor: another node has promoted an older replica of the sessions, and may have their
+    /// - Parameter areAdopted: other nodes have adopted all sessions, so they are deleted here.
+    /// - Parameter hasPromotedReplica: another node has promoted an older replica of the sessions, and may have their
     ///   clients.
-    /// - Returns: how many sessions were deleted because of `areGone`.
+    /// - Returns: how many sessions were deleted because of `areAdopted`.
     /// - Throws: `BrokerError` if the storage cannot be read.
     @discardableResult
     func loadSessions(
         into shards: [NIOLoopBound<Shard>],
         _ shared: BrokerShared,
-        areGone: Bool = false,
-        hasSuccessor: Bool = false
+        areAdopted: Bool = false,
+        hasPromotedReplica: Bool = false
     ) async throws -> Int {
         let nowMilliseconds = self.clock.startMilliseconds
         var wallLead = Int64(clamping: shared.wallClock()) - Int64(clamping: nowMilliseconds)
         wallLead -= Int64(clamping: self.downtime.disbelievedMilliseconds)
-        if shared.configuration.standsIn != nil { wallLead -= StandInSettings.clockError }
-        let standsIn: StandInSettings? = shared.configuration.standsIn
+        if shared.configuration.promotion != nil { wallLead -= PromotionSettings.clockError }
+        let promotion: PromotionSettings? = shared.configuration.promotion
         var histories: StoredHistories = StoredHistories()
         var fingerprints: StoredFingerprints = StoredFingerprints()
         var releases: StoredReleases = StoredReleases()
@@ -65,19 +65,19 @@ extension BrokerStorage {
             nowMilliseconds: nowMilliseconds,
             wallLead: wallLead,
             marks: marks,
-            standsIn: standsIn,
+            promotion: promotion,
             willDelaySeconds: shared.configuration.failoverWillDelaySeconds,
-            hasSuccessor: hasSuccessor
+            hasPromotedReplica: hasPromotedReplica
         )
-        let goneCount = areGone ? sessions.values.count(where: { !$0.isOutbox }) : 0
-        if areGone {
+        let adoptedCount = areAdopted ? sessions.values.count(where: { !$0.isOutbox }) : 0
+        if areAdopted {
             for number in sessions.keys { self.submit(.delete(.session(number))) }
             sessions = [:]
         }
         try await self.forEach(.subscriptions) { value in
             guard case .subscription(let subscription) = value else { return }
             let isValid = subscription.filter.withUnsafeBytes { TopicFilter.isValid($0, shared: true) }
-            if isValid, !areGone, subscription.share != 0, sessions[subscription.session] == nil,
+            if isValid, !areAdopted, subscription.share != 0, sessions[subscription.session] == nil,
                 let ended: Stored.Session = expired[subscription.session]
             {
                 sessions[ended.number] = self.keepJobs(of: ended, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
@@ -88,7 +88,7 @@ extension BrokerStorage {
                 sessions[subscription.session]?.session.add(subscription)
             } else {
                 // Its session has been adopted, or the database is corrupt.
-                if isValid, areGone { outbox.add(adopted: subscription) }
+                if isValid, areAdopted { outbox.add(adopted: subscription) }
                 self.submit(.delete(value.key))
             }
         }
@@ -115,7 +115,7 @@ extension BrokerStorage {
             guard let loading: Loading = sessions[receipt.session] else { return self.submit(.delete(value.key)) }
             loading.session.add(receipt)
             // The next process would assume that all stored sessions have the message, even those that arrive later.
-            if hasHadPeers, standsIn == nil, loading.session.state.unconfirmed.contains(receipt.packetID) {
+            if hasHadPeers, promotion == nil, loading.session.state.unconfirmed.contains(receipt.packetID) {
                 self.submit(.delete(value.key))
             }
         }
@@ -123,9 +123,9 @@ extension BrokerStorage {
             into: sessions,
             shared,
             nowMilliseconds: nowMilliseconds,
-            isPromoted: standsIn != nil
+            isPromoted: promotion != nil
         )
-        if areGone {
+        if areAdopted {
             // The adopting nodes have taken over the wills too.
             for will in wills { self.submit(.delete(.will(session: will.session))) }
             wills = []
@@ -159,18 +159,18 @@ extension BrokerStorage {
             let known: OutboundLog = loading.isRemnant ? OutboundLog() : session.state.log
             if !loading.wasProvisional || loading.isRemnant {
                 // A replica that was promoted before has also queued messages that its primary never had.
-                let wasPromoted: Bool = standsIn != nil && self.lastBootEpoch != 0
+                let wasPromoted: Bool = promotion != nil && self.lastBootEpoch != 0
                 session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? OutboundLog() : known)
             }
             session.state.history = histories.take(session: number, client: session.clientID)
-            if hasHadPeers || standsIn != nil || session.state.history != nil {
+            if hasHadPeers || promotion != nil || session.state.history != nil {
                 // With stored identifiers, all messages that may have been sent are marked as in flight.
                 session.state.ledger = SessionLedger(restoring: session.identifiers == nil ? known : OutboundLog())
                 session.state.ledger?.addHome(
                     SessionHome(
-                        node: standsIn?.former.node ?? self.lastBootEpoch,
+                        node: promotion?.failedPrimaries.node ?? self.lastBootEpoch,
                         number: number,
-                        batch: standsIn?.batch ?? self.lastPosition?.number ?? 0
+                        batch: promotion?.batch ?? self.lastPosition?.number ?? 0
                     )
                 )
             }
@@ -237,7 +237,7 @@ extension BrokerStorage {
         }
         shared.downtime.begin(self.downtime, lastMessage: last)
         self.noteUse()
-        return goneCount
+        return adoptedCount
     }
 
     /// Turns a member's session that has expired since the last process into `LeftoverJobs`.
@@ -284,7 +284,7 @@ extension BrokerStorage {
             }
             let wasConnected = stored.dueAt == 0
             let loading: Loading? = sessions[stored.session].flatMap { $0.session.clientID.holdsJobs ? nil : $0 }
-            if let loading, !loading.wasProvisional, let limit: UInt32 = shared.configuration.standsIn?.willsHeldSeconds
+            if let loading, !loading.wasProvisional, let limit: UInt32 = shared.configuration.promotion?.willsHeldSeconds
             {
                 let seconds: UInt32 =
                     shared.configuration.failoverWillDelaySeconds.map { max(1, $0) }
@@ -387,9 +387,9 @@ extension BrokerStorage {
         nowMilliseconds: UInt64,
         wallLead: Int64,
         marks: [String: String],
-        standsIn: StandInSettings?,
+        promotion: PromotionSettings?,
         willDelaySeconds: UInt32?,
-        hasSuccessor: Bool
+        hasPromotedReplica: Bool
     ) async throws -> (sessions: [UInt64: Loading], expired: [UInt64: Stored.Session]) {
         var sessions: [UInt64: Loading] = [:]
         var expired: [UInt64: Stored.Session] = [:]
@@ -405,15 +405,15 @@ extension BrokerStorage {
                 }
             }
             let wasProvisional: Bool = session.state.provisional != nil
-            if !wasProvisional, let standsIn, standsIn.willsHeldSeconds > 0 {
-                let postponedSeconds: UInt32 = max(standsIn.willsHeldSeconds, willDelaySeconds ?? 0)
+            if !wasProvisional, let promotion, promotion.willsHeldSeconds > 0 {
+                let postponedSeconds: UInt32 = max(promotion.willsHeldSeconds, willDelaySeconds ?? 0)
                 session.state.provisional = ProvisionalSession(
-                    original: SessionHome(node: standsIn.former.node, number: stored.number, batch: standsIn.batch),
-                    willPostponedSeconds: standsIn.willsHeldSeconds,
+                    original: SessionHome(node: promotion.failedPrimaries.node, number: stored.number, batch: promotion.batch),
+                    willPostponedSeconds: promotion.willsHeldSeconds,
                     // A session that ended earlier would publish its will.
                     expiryPostponedSeconds: session.wasConnected ? postponedSeconds : 0
                 )
-            } else if hasSuccessor, session.wasConnected {
+            } else if hasPromotedReplica, session.wasConnected {
                 // Its will must wait for the merge, which shows whether the client has reconnected elsewhere.
                 session.state.provisional = ProvisionalSession(
                     original: SessionHome(
@@ -426,7 +426,7 @@ extension BrokerStorage {
                 )
             }
             if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
-            let unconfirmed: UInt64 = standsIn?.unconfirmedDowntime ?? self.downtime.unconfirmedMilliseconds
+            let unconfirmed: UInt64 = promotion?.unconfirmedDowntime ?? self.downtime.unconfirmedMilliseconds
             if unconfirmed > 0, !session.wasConnected, stored.expirySeconds != .max {
                 // `Shard.countDowntime` takes this time off again once the date is confirmed.
                 session.disconnectedAt = min(session.disconnectedAt + unconfirmed, nowMilliseconds)

@@ -169,7 +169,7 @@ struct BrokerStorage: Sendable {
             space = SpaceGuard(storage: database, logger: configuration.logger)
         }
         // A promoted replica shares its volume with the node that adopts its sessions.
-        if configuration.standsIn != nil, let database = storage as? SQLiteStorage { await database.startShrinking() }
+        if configuration.promotion != nil, let database = storage as? SQLiteStorage { await database.startShrinking() }
         self.writer = StorageWriter(
             storage: storage,
             sync: configuration.storageSync,

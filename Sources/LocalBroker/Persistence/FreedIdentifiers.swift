@@ -87,53 +87,53 @@ package struct FreedIdentifiers: Sendable {
     /// Returns, for each session, the data by which its client's retransmissions are recognized.
     ///
     /// - Parameter node: the boot epoch of the failed primary.
-    package func formerNodes(_ node: UInt64) -> FormerNodes {
-        var former = FormerNodes(node: node, batch: self.unknownThrough)
-        former.receipts = self.receipts
-        former.sessions = self.batches.mapValues { batches in
-            let messages: [FormerNode.Message] = batches.filter { $0.key != Shard.confirmationID }.map {
-                FormerNode.Message(packetID: $0.key, batch: $0.value)
+    package func failedPrimaries(_ node: UInt64) -> FailedPrimaries {
+        var primaries = FailedPrimaries(node: node, batch: self.unknownThrough)
+        primaries.receipts = self.receipts
+        primaries.sessions = self.batches.mapValues { batches in
+            let messages: [FailedPrimary.Message] = batches.filter { $0.key != Shard.confirmationID }.map {
+                FailedPrimary.Message(packetID: $0.key, batch: $0.value)
             }
             let written: UInt64 = batches[Shard.confirmationID] ?? 0
-            return FormerNode(node: node, batch: max(written, self.unknownThrough), messages: messages)
+            return FailedPrimary(node: node, batch: max(written, self.unknownThrough), messages: messages)
         }
-        return former
+        return primaries
     }
 }
 
-/// The source of a `FormerNode` for each session of a failed primary.
-package struct FormerNodes: Sendable {
-    fileprivate var sessions: [UInt64: FormerNode] = [:]
+/// The source of a `FailedPrimary` for each session of a failed primary.
+package struct FailedPrimaries: Sendable {
+    fileprivate var sessions: [UInt64: FailedPrimary] = [:]
     fileprivate var receipts: [UInt64: [UInt16: FreedIdentifiers.Receipt]] = [:]
-    fileprivate let other: FormerNode
+    fileprivate let other: FailedPrimary
 
     /// The boot epoch of the failed node.
     var node: UInt64 { self.other.node }
 
     fileprivate init(node: UInt64, batch: UInt64) {
-        self.other = FormerNode(node: node, batch: batch, messages: [])
+        self.other = FailedPrimary(node: node, batch: batch, messages: [])
     }
 
     /// - Parameter replicated: the packet identifiers of the messages that the replica has.
-    func former(of session: UInt64, replicated: [UInt16]) -> FormerNode {
-        var former = self.sessions[session] ?? self.other
-        let known = Dictionary(former.messages.map { ($0.packetID, $0.batch) }) { max($0, $1) }
-        let latest = former.messages.sorted { $0.batch > $1.batch }
+    func failedPrimary(of session: UInt64, replicated: [UInt16]) -> FailedPrimary {
+        var primary = self.sessions[session] ?? self.other
+        let known = Dictionary(primary.messages.map { ($0.packetID, $0.batch) }) { max($0, $1) }
+        let latest = primary.messages.sorted { $0.batch > $1.batch }
         // An identifier that became free long ago is no different from one that was never used.
         if latest.count > FreedIdentifiers.countOfSession {
-            former.batch = max(former.batch, latest[FreedIdentifiers.countOfSession].batch)
+            primary.batch = max(primary.batch, latest[FreedIdentifiers.countOfSession].batch)
         }
         let replicatedMessages = replicated.map { packetID in
             let batch = max(known[packetID] ?? 0, self.sessions[session]?.batch ?? self.other.batch)
             let since: UInt64 = self.receipts[session]?[packetID]?.since ?? batch
-            return FormerNode.Message(packetID: packetID, batch: since, isReplicated: true)
+            return FailedPrimary.Message(packetID: packetID, batch: since, isReplicated: true)
         }
         let taken = Set(replicated)
-        former.messages =
+        primary.messages =
             replicatedMessages
             + latest.prefix(FreedIdentifiers.countOfSession).filter {
-                $0.batch > former.batch && !taken.contains($0.packetID)
+                $0.batch > primary.batch && !taken.contains($0.packetID)
             }
-        return former
+        return primary
     }
 }

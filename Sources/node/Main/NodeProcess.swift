@@ -152,7 +152,7 @@ struct NodeProcess {
             await extending.value
         }
         conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
-        conduct.onClientsGone = {
+        conduct.onClientsDisconnected = {
             watchdog?.watch([])
             await control?.stop()
         }

@@ -82,9 +82,9 @@ struct LinkCheckTests {
     func unanswered() async throws {
         let nodes = try await self.cluster(["a", "b"])
         // Nothing listens at this address once the node has stopped.
-        let gone = try await RunningNode.start("gone")
-        let address = gone.address
-        try await gone.stop()
+        let absent = try await RunningNode.start("gone")
+        let address = absent.address
+        try await absent.stop()
         try await nodes[0].meet("c", at: address)
         #expect(
             try await nodes[0].wait { _, links in

@@ -11,8 +11,8 @@ struct EarlyAdoptionTests {
 
     private func at(_ time: TimeAmount) -> NIODeadline { NIODeadline.uptimeNanoseconds(0) + time }
 
-    private func notice(at host: String, batch: UInt64, isDead: Bool = false) -> StandInNotice {
-        StandInNotice(
+    private func notice(at host: String, batch: UInt64, isDead: Bool = false) -> PromotionNotice {
+        PromotionNotice(
             owner: self.primary,
             node: NodeID(name: "a~\(host)", epoch: 8),
             port: 1,
@@ -35,27 +35,27 @@ struct EarlyAdoptionTests {
             case .outdated: return "outdated"
             }
         }
-        core.note(LinkHello.Successor(epoch: 7, batch: 2), of: "a")
+        core.note(LinkHello.FailoverRecord(epoch: 7, batch: 2), of: "a")
         let first: [String] = [admit(2), admit(3)]
         #expect(first == ["outdated", "accept"])
-        #expect(core.outdatedStandIns["c"]?.count == 1)
-        #expect(core.successors.isEmpty)
-        core.standIns[self.primary] = KnownStandIn(notice: self.notice(at: "b", batch: 5), host: "b")
+        #expect(core.outdatedPromotedReplicas["c"]?.count == 1)
+        #expect(core.failoverRecords.isEmpty)
+        core.promotedReplicas[self.primary] = KnownPromotion(notice: self.notice(at: "b", batch: 5), host: "b")
         let rivals: [String] = [admit(4, isDead: true), admit(6), admit(4, isDead: true, several: true)]
         #expect(rivals == ["stand by", "replace b", "replace b"])
-        #expect(core.standIns[self.primary]?.rival?.host == "c")
+        #expect(core.promotedReplicas[self.primary]?.rival?.host == "c")
     }
 
     @Test("the latest failover is remembered in any order of arrival")
-    func successors() {
+    func failoverRecords() {
         for seed in UInt64(0)..<20 {
             var random = SplitMix64(seed: seed)
             var core = FailoverCore()
             for number in Array(UInt64(0)..<32).shuffled(using: &random) {
-                core.note(LinkHello.Successor(epoch: number / 4, batch: number % 4), of: "a")
+                core.note(LinkHello.FailoverRecord(epoch: number / 4, batch: number % 4), of: "a")
             }
-            #expect(core.successor(of: "a", before: 8) == LinkHello.Successor(epoch: 7, batch: 3), "seed \(seed)")
-            #expect(core.successor(of: "a", before: 7) == nil)
+            #expect(core.failoverRecord(of: "a", before: 8) == LinkHello.FailoverRecord(epoch: 7, batch: 3), "seed \(seed)")
+            #expect(core.failoverRecord(of: "a", before: 7) == nil)
             #expect(!core.isRecovered(self.primary, through: 4))
         }
     }
@@ -100,11 +100,11 @@ struct EarlyAdoptionTests {
         [false, true]
     )
     func adoption(isDoubtful: Bool, returns: Bool) {
-        var core = SuccessionCore()
+        var core = PromotionCore()
         let doubtful: Set<NodeID> = isDoubtful ? [self.primary] : []
         let wait: Int64 = isDoubtful ? 2_000 : 250
-        core.onGone(self.primary, isDead: isDoubtful, now: self.at(.zero))
-        let steps: [[SuccessionCore.Instruction]] = [
+        core.onPeerLost(self.primary, isDead: isDoubtful, now: self.at(.zero))
+        let steps: [[PromotionCore.Instruction]] = [
             [], [.open(self.primary, isOwnerDead: false)], [.adopt(self.primary)], [],
         ]
         var now: NIODeadline = self.at(.milliseconds(wait - 1))
@@ -116,16 +116,16 @@ struct EarlyAdoptionTests {
         if returns {
             core.onAlive(self.primary, goesOn: true)
         } else {
-            core.onGone(self.primary, isDead: true, now: now)
+            core.onPeerLost(self.primary, isDead: true, now: now)
         }
         let last = core.decide(replicas: [], now: now)
-        let expected: SuccessionCore.Instruction = returns ? .close(self.primary) : .settle(self.primary)
+        let expected: PromotionCore.Instruction = returns ? .close(self.primary) : .settle(self.primary)
         #expect(last == [expected])
     }
 
     @Test("a primary that gossip has not found since startup is not adopted early")
     func presumedAbsence() {
-        var core = SuccessionCore()
+        var core = PromotionCore()
         for seconds in [0, 299, 300] as [Int64] {
             let decided = core.decide(replicas: [self.primary], now: self.at(.seconds(seconds)))
             let isEarly: Bool = seconds < 300

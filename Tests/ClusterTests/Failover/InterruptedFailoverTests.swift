@@ -49,25 +49,25 @@ struct InterruptedFailoverTests {
     /// The states after one heartbeat with the obstacle and one without it.
     private static func states(of hub: LinkHub, around obstacle: Obstacle) -> [State] {
         let primary = NodeID(name: "primary", epoch: 1)
-        let name = StandIn.name(of: primary, at: "host")
+        let name = PromotedReplica.name(of: primary, at: "host")
         let outlet = hub.host.attach(peer: name)
         outlet.pending.writeImmutableBuffer(TestRecord.batch([(1, 1), (2, 2)]).records)
         outlet.pendingCount = 2
         hub.expect(name)
-        hub.gone[name]?.owner = primary
-        hub.gone[name]?.outlet = outlet
-        hub.collect(forGone: name)
+        hub.absentPeers[name]?.owner = primary
+        hub.absentPeers[name]?.outlet = outlet
+        hub.collect(forAbsent: name)
         var isRedirecting = false
         hub.failover.backlogs.onRedirect = { _, _, _ in isRedirecting = true }
         return [obstacle, nil].map { (obstacle: Obstacle?) -> State in
             hub.peers["primary"]?.hasAnnouncedState = obstacle != .absentPrimary
             hub.peers["host"]?.hasAnnouncedState = obstacle != .absentHost
             hub.failover.core.heldReplicas["host"] = obstacle == .heldReplica ? [primary] : []
-            if obstacle != .unprovenDeath { hub.gone[name]?.state.onProvenDead() }
+            if obstacle != .unprovenDeath { hub.absentPeers[name]?.state.onProvenDead() }
             hub.failover.backlogs.onHeartbeat()
             return State(
                 unsafeMessages: hub.failover.backlogs.unsafeMessages,
-                isCollecting: hub.gone[name]?.outlet != nil,
+                isCollecting: hub.absentPeers[name]?.outlet != nil,
                 isRedirecting: isRedirecting
             )
         }

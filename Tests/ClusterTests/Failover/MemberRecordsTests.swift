@@ -11,21 +11,21 @@ struct MemberRecordsTests {
     @Test("a failover covers no process of a later directory, whatever its epoch", arguments: [50, 200] as [UInt64])
     func order(epoch: UInt64) {
         var core = FailoverCore()
-        let former = LinkHello.Successor(epoch: 100, batch: 900)
-        core.note(former, of: "b")
+        let previous = LinkHello.FailoverRecord(epoch: 100, batch: 900)
+        core.note(previous, of: "b")
         core.processOrders["b", default: ProcessOrder()].onProcess(epoch, after: [100], hasOtherDirectory: true)
         #expect(core.isRecovered(self.process(100)) && !core.isRecovered(self.process(epoch)))
-        #expect(core.successor(of: "b", before: 300) == nil)
-        core.note(LinkHello.Successor(epoch: epoch, batch: 1), of: "b")
-        core.note(former, of: "b")
-        #expect(core.successor(of: "b", before: 300)?.epoch == epoch)
+        #expect(core.failoverRecord(of: "b", before: 300) == nil)
+        core.note(LinkHello.FailoverRecord(epoch: epoch, batch: 1), of: "b")
+        core.note(previous, of: "b")
+        #expect(core.failoverRecord(of: "b", before: 300)?.epoch == epoch)
         #expect(core.isRecovered(self.process(100), through: 900))
     }
 
     @Test("a replaced directory is retired once its sessions are safe", arguments: [nil, false, true], [false, true])
     func replacement(isOld: Bool?, isEstablished: Bool) {
         var core = FailoverCore()
-        if let isOld { core.note(LinkHello.Successor(epoch: 100, batch: 1, isOld: isOld), of: "b") }
+        if let isOld { core.note(LinkHello.FailoverRecord(epoch: 100, batch: 1, isOld: isOld), of: "b") }
         var records = MemberRecords()
         records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
         records.onLinked(self.process(200), directory: DataDirectoryID(value: 2), ownEpoch: 1)

@@ -272,17 +272,17 @@ struct LinkFrameTests {
     }
 
     @Test("a hello carries the failover record of the acceptor's sessions", arguments: ["d", nil])
-    func successor(via: String?) throws {
+    func failoverRecord(via: String?) throws {
         var hello = GoldenFrames.hello
         hello.via = via
-        hello.successor = LinkHello.Successor(epoch: 8, batch: 300, isOld: via == nil)
+        hello.failoverRecord = LinkHello.FailoverRecord(epoch: 8, batch: 300, isOld: via == nil)
         var buffer = ByteBuffer()
         LinkFrame.hello(hello).encode(into: &buffer)
         // Earlier releases read a name here and ignore the remaining bytes.
         let carrier = via == nil ? "01 61" : "01 64"
         let isOld = via == nil ? "01" : "00"
-        let successor = "00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(isOld)"
-        #expect(buffer.hexadecimal.hasSuffix("\(carrier) \(successor) 00 00"))
+        let failoverRecord = "00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(isOld)"
+        #expect(buffer.hexadecimal.hasSuffix("\(carrier) \(failoverRecord) 00 00"))
         var decoder = LinkFrameDecoder(frameBytesMax: LinkProtocol.helloBytesMax)
         decoder.buffer = buffer
         #expect(try decoder.next() == .hello(hello))

@@ -100,7 +100,7 @@ struct LinkFailuresTests {
         let before = try await a.run { _, hub in hub.totals }
         #expect(before.sums.connects == 1 && before.sums.sender.sent == 2 && before.missing == 0)
         #expect(before.sums.bytesSent > 0 && before.sums.bytesReceived > 0)
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         let away = try await a.run { _, hub in hub.totals }
         #expect(away.connected == 0 && away.missing == 0)
         #expect(zip(away.sums.counters, before.sums.counters).allSatisfy { $0.count >= $1.count })

@@ -147,7 +147,7 @@ struct LinkQueueTests {
         #expect(sender.messages == 10)
         #expect(sender.counters.lost == 5)
         #expect(sender.finished == 0)
-        #expect(sender.onPeerGone() == 10)
+        #expect(sender.onPeerLost() == 10)
         #expect(sender.finished == 15)
         #expect(sender.messages == 0 && sender.bytes == 0 && sender.counters.lost == 15)
     }
@@ -228,7 +228,7 @@ struct LinkQueueTests {
         #expect(try sender.takeShares(all: false).readableBytes == 0)
         var forGood = sender
         #expect(try forGood.takeShares(all: true) == records(1...9, taken: [2]).taken)
-        #expect(forGood.onPeerGone() == 6)
+        #expect(forGood.onPeerLost() == 6)
         #expect(sender.messages == messages)
         // The peer was only unreachable, and has the first batch.
         #expect(receiver.onHello(stream: 1) == 9)
@@ -305,8 +305,8 @@ struct LinkQueueTests {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()
         connector.onUp(isDirect: true, now: .distantPast)
-        let gone = connector.onDown(.goodbye, wasConnected: true, now: .distantPast, using: &generator)
-        #expect(!gone.isProofOfDeath)
+        let closed = connector.onDown(.goodbye, wasConnected: true, now: .distantPast, using: &generator)
+        #expect(!closed.isProofOfDeath)
         let refused = connector.onDown(.connectionRefused, wasConnected: false, now: .distantPast, using: &generator)
         #expect(!refused.isProofOfDeath)
     }

@@ -71,10 +71,10 @@ struct BarrierTests {
     }
 
     @Test("a promoted replica that is gone gets no response to its barrier")
-    mutating func gone() {
+    mutating func absentPeer() {
         let number = self.beginMove()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
-        _ = self.core.onPeerGone("x", now: self.now) + self.core.onLost("x", now: self.now)
+        _ = self.core.onPeerAbsent("x", now: self.now) + self.core.onLost("x", now: self.now)
         #expect(self.endMove(number, stragglers: []).isEmpty)
     }
 }

@@ -72,7 +72,7 @@ struct EarlyRestTests {
         for peer in ["a", "x"] {
             (core, key) = self.newOwner()
             _ = self.mark(&core, key)
-            #expect(core.onPeerGone(peer, now: self.now).contains(self.finish(key)))
+            #expect(core.onPeerAbsent(peer, now: self.now).contains(self.finish(key)))
         }
         (core, key) = self.newOwner()
         _ = self.mark(&core, key)
@@ -86,7 +86,7 @@ struct EarlyRestTests {
         var (core, key) = self.newOwner()
         _ = self.mark(&core, key)
         _ = core.onLost("x", now: self.now)
-        #expect(core.onPeerGone("x", now: self.now).contains(self.finish(key)))
+        #expect(core.onPeerAbsent("x", now: self.now).contains(self.finish(key)))
         _ = core.onMessage(self.rest(key), from: "a", now: self.now)
         #expect(core.stragglingCount == 0)
     }

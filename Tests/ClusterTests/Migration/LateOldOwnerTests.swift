@@ -42,7 +42,7 @@ struct LateOldOwnerTests {
         _ = core.onTime(try #require(core.nextDeadline))
         #expect(core.late.count == 1)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.now)
-        _ = core.onPeerGone("c", now: self.now)
+        _ = core.onPeerAbsent("c", now: self.now)
         #expect(core.late.count == 0)
     }
 
@@ -54,7 +54,7 @@ struct LateOldOwnerTests {
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 1, now: self.now)
         let key = ClaimKey(newOwner: "b", number: number)
         _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
-        #expect(core.onPeerGone("a", now: self.now).allSatisfy { $0 != .abandon(number, oldOwner: "a") })
+        #expect(core.onPeerAbsent("a", now: self.now).allSatisfy { $0 != .abandon(number, oldOwner: "a") })
         let last = core.onMessage(.marker(key, oldOwner: "a"), from: "c", now: self.now).last
         #expect(last == .finish(number, oldOwners: ["a"], nil))
     }
@@ -64,7 +64,7 @@ struct LateOldOwnerTests {
         var (core, number) = self.claiming()
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        let actions = core.onPeerGone("a", now: self.now)
+        let actions = core.onPeerAbsent("a", now: self.now)
         #expect(actions == [.abandon(number, oldOwner: "a"), .finish(number, oldOwners: [], nil)])
     }
 
@@ -76,7 +76,7 @@ struct LateOldOwnerTests {
         _ = oldOwner.onMessage(.claim(claim), from: "b", now: self.now)
         let key = ClaimKey(newOwner: "b", number: 1)
         _ = oldOwner.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
-        #expect(oldOwner.onPeerGone("b", now: self.now).contains(.takeBack(key)))
+        #expect(oldOwner.onPeerAbsent("b", now: self.now).contains(.takeBack(key)))
         let told = oldOwner.onLinkUp("b", now: self.now)
         #expect(told.first == .send(.answer(claim: 1, .none, epoch: 1), to: "b"))
 
@@ -97,13 +97,13 @@ struct LateOldOwnerTests {
     }
 
     @Test("a client waits for the promoted replica if the source dies early in the migration")
-    func standIn() {
+    func promotedReplica() {
         var (core, number) = self.claiming()
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        #expect(core.onPeerGone("a", hasReplicas: true, now: self.now) == [.abandon(number, oldOwner: "a")])
-        _ = core.onStandIn("a~7", of: NodeID(name: "a", epoch: 7), now: self.now)
+        #expect(core.onPeerAbsent("a", hasReplicas: true, now: self.now) == [.abandon(number, oldOwner: "a")])
+        _ = core.onPromotedReplica("a~7", of: NodeID(name: "a", epoch: 7), now: self.now)
         #expect(
             core.onLinkUp("a~7", now: self.now).contains {
                 if case .send(.claim, to: "a~7") = $0 { true } else { false }
@@ -125,10 +125,10 @@ struct LateOldOwnerTests {
         _ = core.onMessage(.owned([held]), from: wasThere ? "a" : "c", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
-        let isOver = core.onPeerGone("a", hasReplicas: true, now: self.now).contains(.finish(number, oldOwners: [], nil))
+        let isOver = core.onPeerAbsent("a", hasReplicas: true, now: self.now).contains(.finish(number, oldOwners: [], nil))
         #expect(isOver == !wasThere)
         // Neither the node nor a promoted replica of it appears.
-        let later = core.onTime(self.now + core.settings.standInTimeout)
+        let later = core.onTime(self.now + core.settings.promotedReplicaTimeout)
         #expect(later.contains(.finish(number, oldOwners: [], nil)) == wasThere)
     }
 
@@ -139,7 +139,7 @@ struct LateOldOwnerTests {
         _ = core.onLinkUp("a", now: self.now)
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
-        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
+        _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         #expect(actions.last == .install(number, oldOwner: "a", ByteBuffer(integer: UInt32(0))))
@@ -153,7 +153,7 @@ struct LateOldOwnerTests {
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
+        _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onMessage(.answer(claim: number, .none, epoch: 3), from: "a", now: self.now)
         #expect(actions.last == .finish(number, oldOwners: [], .interrupted))
@@ -187,7 +187,7 @@ struct LateOldOwnerTests {
         for isAsked in [false, true] {
             _ = core.onMessage(.claim(claim), from: "b", now: self.now)
             _ = core.onFenced(key, held, now: self.now)
-            _ = core.onPeerGone("b", now: self.now)
+            _ = core.onPeerAbsent("b", now: self.now)
             _ = core.onKnown("b", epoch: 7, now: self.now)
             if isAsked { _ = core.onMessage(.claim(claim), from: "b", now: self.now) }
             #expect(core.onLinkUp("b", now: self.now).contains(answer) != isAsked)
@@ -208,7 +208,7 @@ struct LateOldOwnerTests {
             )
             _ = core.onMessage(.claim(claim), from: peer, now: self.now)
         }
-        _ = core.onPeerGone("b", now: self.now)
+        _ = core.onPeerAbsent("b", now: self.now)
         #expect(core.onLinkUp("b", now: self.now).first == .send(.answer(claim: 2, .none, epoch: 1), to: "b"))
     }
 

@@ -153,7 +153,7 @@ struct OfferTests {
 
         var actions: [TakeoverCore.Action] = []
         for case .send(let message, "b") in replies { actions += claimant.onMessage(message, from: "a", now: self.now) }
-        actions += claimant.onPeerGone("a", now: self.now)
+        actions += claimant.onPeerAbsent("a", now: self.now)
         #expect(actions.contains(.finish(claim.number, oldOwners: [], .interrupted)))
     }
 
@@ -213,10 +213,10 @@ struct OfferTests {
     func again() {
         var core = self.core(linked: ["b", "c"])
         let first = self.offered(core.offer(self.sessions(4), to: ["b", "c"], now: self.now))
-        let again = self.offered(core.onPeerGone("b", now: self.now))
+        let again = self.offered(core.onPeerAbsent("b", now: self.now))
         #expect(again.keys.sorted() == ["c"])
         #expect(Set(again["c"] ?? []) == Set(first["b"] ?? []) && first["b"]?.count == 2)
-        #expect(core.onPeerGone("c", now: self.now).last == .offersOver)
+        #expect(core.onPeerAbsent("c", now: self.now).last == .offersOver)
     }
 
     @Test("the offer timeout does not cancel a migration in progress")

@@ -87,7 +87,7 @@ struct SilentOwnerTests {
         var core = self.node()
         let number = self.connect(to: &core, at: self.start)
         _ = core.onTime(self.after(1_000))
-        #expect(core.onPeerGone("a", now: self.after(2_600)) == [.finish(number, oldOwners: [], nil)])
+        #expect(core.onPeerAbsent("a", now: self.after(2_600)) == [.finish(number, oldOwners: [], nil)])
         #expect(core.late.count == 0)
     }
 

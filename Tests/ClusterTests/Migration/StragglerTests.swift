@@ -81,7 +81,7 @@ struct StragglerTests {
         let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
         _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
-        _ = core.onPeerGone("a", now: self.now)
+        _ = core.onPeerAbsent("a", now: self.now)
         if isInTime { _ = core.onKnown("a", epoch: 7, now: self.now) }
         let actions = core.onQuiesced(ClaimKey(newOwner: "b", number: number), oldOwner: "a", now: self.now)
         #expect(actions.last == .finish(number, oldOwners: ["a"], nil))
@@ -309,7 +309,7 @@ struct StragglerTests {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(newOwner: "b", number: 5)
         _ = self.send(&core, key)
-        _ = core.onPeerGone("b", hasReplicas: true, now: self.now)
+        _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
         _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let owned = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 9)]), from: "b", now: self.now)
@@ -329,7 +329,7 @@ struct StragglerTests {
         _ = self.send(&core, key)
         // In the second round the process is the same as in the first, but still not the one that claimed.
         for _ in 0..<2 {
-            _ = core.onPeerGone("b", hasReplicas: true, now: self.now)
+            _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
             _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
             _ = core.onLinkUp("b", now: self.now)
         }
@@ -349,7 +349,7 @@ struct StragglerTests {
         let marker = TakeoverMessage.marker(key, oldOwner: "a")
         _ = core.onMessage(marker, from: "b", now: self.now)
         // x is briefly declared dead.
-        #expect(core.onPeerGone("x", now: self.now).contains(.capture(key)))
+        #expect(core.onPeerAbsent("x", now: self.now).contains(.capture(key)))
         _ = core.onKnown("x", epoch: 7, now: self.now)
         _ = core.onLinkUp("x", now: self.now)
         _ = core.onMessage(marker, from: "x", now: self.now)
@@ -410,12 +410,12 @@ struct StragglerTests {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(newOwner: "b", number: 5)
         let claim = TakeoverMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
-        _ = core.onPeerGone("x", now: self.now)
+        _ = core.onPeerAbsent("x", now: self.now)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
         core.departures[key]?.beginCapture(stragglers: [self.x])
         _ = core.onCaptured(key, ByteBuffer(), now: self.now)
-        _ = core.onPeerGone("b", hasReplicas: true, now: self.now)
+        _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
         if isProven { _ = core.onLost("b", now: self.now) }
         let actions = core.onOwnedAgain([HeldSession(clientID: "s", epoch: 9)], by: "b", now: self.now)
         let end = TakeoverMessage.rest(claim: 5, straggler: self.x, isMarked: false, isLast: true, ByteBuffer())
@@ -481,7 +481,7 @@ struct StragglerTests {
         (core, number, _) = self.newOwner()
         _ = core.onLinkUp("x", now: self.now)
         _ = core.onMessage(.claim(claim), from: "x", now: self.now)
-        _ = core.onPeerGone("x", now: self.now)
+        _ = core.onPeerAbsent("x", now: self.now)
         #expect(
             core.onMessage(self.rest(number, isMarked: false), from: "a", now: self.now).last
                 == .endMove(number, oldOwner: "a")
@@ -491,7 +491,7 @@ struct StragglerTests {
     @Test("a lagging peer is not held if the source is gone, and only once if the source does not respond")
     func waitsOnce() throws {
         var (core, number, _) = self.newOwner()
-        _ = core.onPeerGone("a", now: self.now)
+        _ = core.onPeerAbsent("a", now: self.now)
         let marker = TakeoverMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
         #expect(core.onMessage(marker, from: "x", now: self.now) == [.takeFrom(number, node: "x")])
 
@@ -549,7 +549,7 @@ struct StragglerTests {
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
         _ = core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now)
-        _ = core.onPeerGone("x", now: self.now)
+        _ = core.onPeerAbsent("x", now: self.now)
         #expect(core.onKnown("x", epoch: 7, now: self.now) == [.markerForDeparting(key, origin: "x")])
     }
 

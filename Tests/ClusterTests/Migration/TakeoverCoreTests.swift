@@ -42,12 +42,12 @@ struct TakeoverCoreTests {
     )
     func stopDuringTransfer(isStopping: Bool) {
         var (core, number) = self.merging()
-        if !isStopping { _ = core.onStandIn("b", of: NodeID(name: "c", epoch: 1), now: self.now) }
+        if !isStopping { _ = core.onPromotedReplica("b", of: NodeID(name: "c", epoch: 1), now: self.now) }
         let offer = TakeoverMessage.subscriptions(claim: number, epoch: 5, isLast: true, stragglers: [], ByteBuffer())
         _ = core.onMessage(offer, from: "b", now: self.now)
         _ = core.onInstalled(number, oldOwner: "b", tableSequence: 1, now: self.now)
         #expect(core.claims[number]?.arrivals["b"]?.transfer != nil)
-        let actions = core.onPeerGone("b", isStopping: isStopping, now: self.now)
+        let actions = core.onPeerAbsent("b", isStopping: isStopping, now: self.now)
         #expect(actions == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
     }
 
@@ -122,16 +122,16 @@ struct TakeoverCoreTests {
             ByteBuffer()
         )
         _ = core.onMessage(subscriptions, from: "b", now: self.now)
-        let gone = core.onPeerGone("b", now: self.now)
-        #expect(gone == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
+        let afterLoss = core.onPeerAbsent("b", now: self.now)
+        #expect(afterLoss == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
         #expect(core.onLinkUp("b", now: self.now) == [.send(.cancelled(claim: number), to: "b"), .tell("b")])
     }
 
     @Test("when a destination is gone, its queued claims are dropped and the session stays")
-    func forgetsClaimsOfTheGone() {
+    func forgetsClaimsOfAbsentPeers() {
         var core = self.oldOwner()
         _ = core.onMessage(self.claim(2, epoch: 9), from: "b", now: self.now)
-        #expect(core.onPeerGone("b", now: self.now) == [.takeBack(self.key)])
+        #expect(core.onPeerAbsent("b", now: self.now) == [.takeBack(self.key)])
         #expect(core.movingCount == 0)
     }
 
@@ -145,9 +145,9 @@ struct TakeoverCoreTests {
         core.onLinkDown("b", now: self.now)
         let later = self.now + core.settings.ownerTimeout
         _ = core.onMessage(.owned([HeldSession(clientID: "t", epoch: 1)]), from: "b", now: later)
-        _ = core.onPeerGone("b", hasReplicas: true, now: later)
+        _ = core.onPeerAbsent("b", hasReplicas: true, now: later)
         _ = core.onLost("b", now: later)
-        _ = core.onPeerGone("c", now: later + core.settings.standInTimeout)
+        _ = core.onPeerAbsent("c", now: later + core.settings.promotedReplicaTimeout)
         #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
     }
 

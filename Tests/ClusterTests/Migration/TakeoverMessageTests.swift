@@ -53,8 +53,8 @@ struct TakeoverMessageTests {
         ),
         (.replica(claim: 3, owner: Self.straggler), "0d 03 00 00 00 00 00 00 00 05 01 78"),
         (
-            .standIn(
-                StandInNotice(
+            .promotedReplica(
+                PromotionNotice(
                     owner: Self.straggler,
                     node: NodeID(name: "y", epoch: 6),
                     port: 7_947,
@@ -64,16 +64,16 @@ struct TakeoverMessageTests {
             ),
             "0e 00 00 00 00 00 00 00 00 05 01 78 00 00 00 00 00 00 00 06 01 79 1f 0b ac 02 00 01"
         ),
-        (.standInOver(Self.straggler, isDone: true), "0f 00 00 00 00 00 00 00 00 05 01 78 01"),
+        (.promotionEnded(Self.straggler, isDone: true), "0f 00 00 00 00 00 00 00 00 05 01 78 01"),
         (.replicatedElsewhere(batch: 300), "11 ac 02"),
         (.barrier(300), "15 ac 02"),
         (.barrierPassed(3, wasStraggler: true), "16 03 01"),
         (.flush(3), "1b 03"),
         (.flushed(3), "1c 03"),
         (.givenAway(claim: 3, owner: Self.straggler), "17 03 00 00 00 00 00 00 00 05 01 78"),
-        (.successors([:]), "12 00"),
+        (.failoverRecords([:]), "12 00"),
         (
-            .successors(["x": LinkHello.Successor(epoch: 5, batch: 300, isOld: true)]),
+            .failoverRecords(["x": LinkHello.FailoverRecord(epoch: 5, batch: 300, isOld: true)]),
             "12 01 00 00 00 00 00 00 00 05 01 78 ac 02 01"
         ),
     ]

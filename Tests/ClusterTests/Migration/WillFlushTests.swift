@@ -14,7 +14,7 @@ struct WillFlushTests {
             core.onFlushed(first, at: "b"), core.onFlushed(second, at: "b"), core.onFlushed(first, at: "c"),
             core.onFlushed(first, at: "c"),
         ]
-        let released = core.onPeerGone("c")
+        let released = core.onPeerAbsent("c")
         #expect(results == [false, false, true, false])
         #expect(released == [second])
     }

@@ -63,7 +63,7 @@ struct ReplicaSetTests {
     }
 
     @Test("waiting batches are released when the replica node is gone")
-    func gone() throws {
+    func absentReplicaNode() throws {
         var test = self
         let now = Self.start
         _ = test.replicaNodes.onMembers([.init(name: "b")], now: now)

@@ -228,11 +228,11 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         self.seen.withLock { $0.lost.append(peer) }
     }
 
-    func standInKnown(_ name: String, of owner: NodeID) {}
+    func replicaPromoted(_ name: String, of owner: NodeID) {}
 
     func sessionsMoved(from owner: NodeID) {}
 
-    func standInDismissed(_ name: String) {
+    func promotedReplicaDismissed(_ name: String) {
         self.seen.withLock { $0.dismissed.append(name) }
     }
 

@@ -203,9 +203,9 @@ struct AgentConflictTests {
     )
     func rivals() {
         var node = Neighbour("s1", at: 1, agents: [2])
-        var former = Neighbour.alive("s1", at: 8)
-        former.meta = SerfTags.encode([:], bootEpoch: 49)
-        _ = node.hear(.alive(former))
+        var previous = Neighbour.alive("s1", at: 8)
+        previous.meta = SerfTags.encode([:], bootEpoch: 49)
+        _ = node.hear(.alive(previous))
         #expect(node.conflicts.isEmpty)
         for _ in 0..<3 { _ = node.hear(.alive(Neighbour.alive("s1", at: 9))) }
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])

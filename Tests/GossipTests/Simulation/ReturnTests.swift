@@ -129,8 +129,8 @@ struct ReturnTests {
     func strangers() {
         let simulation = Simulation(seed: 1)
         simulation.settledRing(2)
-        let gone = Acquaintance(name: "gone", address: Simulation.address(1))
-        let node = simulation.add("n9", at: 9, acquaintances: [gone])
+        let departed = Acquaintance(name: "gone", address: Simulation.address(1))
+        let node = simulation.add("n9", at: 9, acquaintances: [departed])
         simulation.run(atMost: .seconds(10))
         #expect(node.alive == ["n9"])
         #expect(simulation.nodes[0].alive == ["n1", "n2"])
@@ -165,8 +165,8 @@ struct ReturnTests {
         for (going, hours) in [(Going.leaves, 1), (.isKilled, 7 * 24)] as [(Going, Int64)] {
             let simulation = Simulation(seed: 1)
             simulation.settledRing(2)
-            let gone = simulation.nodes[1]
-            Self.end(gone, going, in: simulation)
+            let departed = simulation.nodes[1]
+            Self.end(departed, going, in: simulation)
             var instance = simulation.nodes[0].instance
             _ = instance.onTimer(now: simulation.now + .hours(hours) - .minutes(1))
             #expect(instance.peers.count == 1, "\(going)")

@@ -126,7 +126,7 @@ struct BridgeSessionTests {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage: storage)) { try await self.subscribed($0) }
         try await TestBroker.run(self.configuration(nil)) { test in
-            let replica = try await test.broker.makeStandIn(
+            let replica = try await test.broker.makePromotedReplica(
                 name: "n~1",
                 storage: storage,
                 nowMilliseconds: 1_000_000,

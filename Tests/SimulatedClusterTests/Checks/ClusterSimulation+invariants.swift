@@ -39,8 +39,8 @@ private final class InvariantChecker {
         for peer in links.hub.peers.values {
             if let violation = peer.outgoing.sender.violatedInvariant { return violation }
         }
-        if !links.hub.gone.isEmpty {
-            for peer in links.hub.gone.values {
+        if !links.hub.absentPeers.isEmpty {
+            for peer in links.hub.absentPeers.values {
                 if let violation = peer.sender?.violatedInvariant { return violation }
                 if let violation = peer.state.violatedInvariant(
                     isCollecting: peer.outlet != nil,
@@ -56,8 +56,8 @@ private final class InvariantChecker {
         }
         if let violation = links.replication?.violatedInvariant { return violation }
         // A stopping node no longer calls `decide`.
-        if let succession = links.failover.succession, !succession.isStopping {
-            if let violation = succession.core.violatedInvariant { return violation }
+        if let promotions = links.failover.promotions, !promotions.isStopping {
+            if let violation = promotions.core.violatedInvariant { return violation }
         }
         return links.failover.core.violatedInvariant ?? links.hub.subscriptionBarrier.violatedInvariant
     }

@@ -69,7 +69,7 @@ extension ClusterSimulation {
                 guard other !== node else { return false }
                 guard other.isServing, let running = other.process else { return other.disk != nil }
                 if running.session(of: client.clientID) != nil { return true }
-                return running.failover.standIns.values.contains { !$0.isOver }
+                return running.failover.promotedReplicas.values.contains { !$0.isOver }
             }
             exit.otherReplicas[client.index] = Set(others.map(\.index))
         }

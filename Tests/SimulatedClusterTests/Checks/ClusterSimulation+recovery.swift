@@ -52,8 +52,8 @@ extension ClusterSimulation {
             let sessions = process.sessions.filter { $0.state.history != nil || $0.state.ledger != nil }
             let kept: [String: [String]] = [
                 "histories": sessions.map(\.clientID.text),
-                "backlogs": process.hub.gone.keys + process.failover.orphaned.keys.map(\.name),
-                "promoted replicas": process.failover.standIns.keys.map(\.name),
+                "backlogs": process.hub.absentPeers.keys + process.failover.orphaned.keys.map(\.name),
+                "promoted replicas": process.failover.promotedReplicas.keys.map(\.name),
                 "absences": process.failover.records.absent.keys
                     + (process.failover.outbox?.members.missing.map(\.name) ?? []),
                 "an outbox": process.failover.outbox?.queue.segments.map(\.progress.member.name) ?? [],

@@ -37,9 +37,9 @@ final class MessageTracker {
     private func places(in links: ClusterService.Links) -> [String] {
         var held: [(String, [ByteBuffer]?)] = []
         for (name, peer) in links.hub.peers { held.append(("the link to \(name)", peer.outgoing.sender.heldRecords)) }
-        for (name, gone) in links.hub.gone { held.append(("the backlog of \(name)", gone.sender?.heldRecords)) }
-        for (node, gone) in links.failover.orphaned {
-            held.append(("the backlog of \(node)", gone.sender?.heldRecords))
+        for (name, absent) in links.hub.absentPeers { held.append(("the backlog of \(name)", absent.sender?.heldRecords)) }
+        for (node, absent) in links.failover.orphaned {
+            held.append(("the backlog of \(node)", absent.sender?.heldRecords))
         }
         for segment in links.failover.outbox?.queue.segments ?? [] {
             held.append(("the outbox (\(segment.progress.label))", segment.records.map { [$0] }))

@@ -49,7 +49,7 @@ final class ClusterSimulation: @unchecked Sendable {
     let pair: PairSettings?
     var shardLayout: ShardLayout
     /// The backup had taken over all sessions by then.
-    var wasSuccessionOver = false
+    var wasFailoverOver = false
     let time = VirtualTime()
     let network: VirtualNetwork
     var generator: SplitMix64
@@ -297,7 +297,7 @@ final class ClusterSimulation: @unchecked Sendable {
             || self.ledger.deaths.values.contains { self.time.now - $0 < Self.exposureTime }
             || self.living.contains { node in
                 guard let failover = node.process?.failover else { return true }
-                return failover.lacksReplicaNode() || failover.standIns.values.contains { !$0.isOver }
+                return failover.lacksReplicaNode() || failover.promotedReplicas.values.contains { !$0.isOver }
             }
     }
 

@@ -117,7 +117,7 @@ final class VirtualMembership {
         self.simulation.noteUnreachable([target], nanoseconds: 0)
         guard let process = observer.process else { return }
         self.time.plan(at: self.time.now, on: process.loop) { [unowned self] in
-            self.takeForGone(observer, target)
+            self.declareAbsent(observer, target)
             self.look(observer, target, fast: false)
         }
     }
@@ -164,17 +164,17 @@ final class VirtualMembership {
             process.links.replication?.updateMembers()
             observer.noteMember(target, hasLeft: false)
         } else {
-            self.takeForGone(observer, target)
+            self.declareAbsent(observer, target)
         }
     }
 
     /// On the observer's loop.
-    private func takeForGone(_ observer: VirtualNode, _ target: VirtualNode) {
+    private func declareAbsent(_ observer: VirtualNode, _ target: VirtualNode) {
         guard let known = self.views[observer.index]?.removeValue(forKey: target.index) else { return }
         self.simulation.tell("\(observer.name) takes \(target.name) for gone")
         self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
         let hasLeft = self.leaveWitnesses[known]?.contains(observer.index) == true
-        observer.process?.hub.memberGone(name: target.name, epoch: known, hasLeft: hasLeft)
+        observer.process?.hub.memberDeparted(name: target.name, epoch: known, hasLeft: hasLeft)
         observer.process?.links.replication?.updateMembers()
         observer.noteMember(target, hasLeft: hasLeft)
         self.simulation.sampleSeparations()

@@ -74,7 +74,7 @@ private struct VirtualLifecycleDelegate: NodeLifecycleDelegate {
 
     func releaseBridges() {}
 
-    func awaitBridgeSuccessors() {}
+    func awaitBridgeAdoption() {}
 
     func willCloseLinks() { self.node.isClosingLinks = true }
 

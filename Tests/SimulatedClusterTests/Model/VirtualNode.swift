@@ -50,7 +50,7 @@ final class VirtualNode: @unchecked Sendable {
     /// Ended processes. Their loops may still hold tasks, which must not be freed earlier.
     private var earlierProcesses: [Process] = []
     private(set) var epoch: UInt64 = 0
-    private var standInCount = 0
+    private var promotedReplicaCount = 0
 
     final class Process {
         let epoch: UInt64
@@ -172,7 +172,7 @@ final class VirtualNode: @unchecked Sendable {
         let clock = self.clock
         let now = clock.reading
         var configuration = configuration ?? self.configuration
-        let loops = configuration.standsIn == nil ? self.simulation.shardLayout.makeLoops(first: loop) : [loop]
+        let loops = configuration.promotion == nil ? self.simulation.shardLayout.makeLoops(first: loop) : [loop]
         configuration.shards = loops.count
         if loops.count > 1 { self.simulation.tell("\(self.name) has \(loops.count) shards") }
         // Without a disk there is something to copy all the same.
@@ -203,7 +203,7 @@ final class VirtualNode: @unchecked Sendable {
         try await storage?.loadRetained(into: shared)
         let shards = loop.time.onAllLoops { loops.indices.map { Broker.makeShard($0, on: loops[$0], shared) } }
         // Otherwise the other nodes are asked first.
-        if configuration.standsIn != nil || storage?.hadReplicas != true {
+        if configuration.promotion != nil || storage?.hadReplicas != true {
             try await storage?.loadSessions(into: shards, shared)
         } else {
             storage?.writer.hold()
@@ -253,7 +253,7 @@ final class VirtualNode: @unchecked Sendable {
                 configuration,
                 found: found,
                 spaceMonitor: ReplicaSpaceMonitor(always: nil),
-                maker: VirtualStandInMaker(node: self, host: broker, loop: loop, processExecutor: executor)
+                maker: VirtualPromotedReplicaMaker(node: self, host: broker, loop: loop, processExecutor: executor)
             )
         }
         let service = ClusterService(
@@ -305,9 +305,9 @@ final class VirtualNode: @unchecked Sendable {
     }
 
     /// Each has a port of its own.
-    func standInTransport(_ loop: VirtualLoop) throws -> VirtualTransport {
-        self.standInCount += 1
-        let address = try VirtualNetwork.address(ofNode: self.host, port: 20_000 + self.standInCount)
+    func promotedReplicaTransport(_ loop: VirtualLoop) throws -> VirtualTransport {
+        self.promotedReplicaCount += 1
+        let address = try VirtualNetwork.address(ofNode: self.host, port: 20_000 + self.promotedReplicaCount)
         return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
     }
 
@@ -325,7 +325,7 @@ final class VirtualNode: @unchecked Sendable {
         process.loop.isDead = true
         if self.disk != nil {
             let replicas: [any Storage] = process.failover.hostedReplicas?.stores.compactMap(\.completeStorage) ?? []
-            let promoted: [any Storage] = process.failover.succession?.promotedStorages ?? []
+            let promoted: [any Storage] = process.failover.promotions?.promotedStorages ?? []
             self.storedReplicas = replicas + promoted
         }
         self.isServing = false
@@ -429,7 +429,7 @@ private struct StoryLog: LogHandler, @unchecked Sendable {
 }
 
 /// Makes stand-ins on loops of their own, in the process that has the copy.
-private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
+private struct VirtualPromotedReplicaMaker: PromotedReplicaFactory, @unchecked Sendable {
     unowned let node: VirtualNode
     let host: Broker
     let loop: VirtualLoop
@@ -442,18 +442,18 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
         return { VirtualDisk(on: self.node.drive) }
     }
 
-    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> StandIn {
+    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> PromotedReplica {
         self.node.simulation.ledger.opened.insert(replica.head.epoch)
         let now = self.host.nowMilliseconds.shifted(by: -replica.head.shift)
         let clock = StoredClock(self.node.clock.reading, steadyMilliseconds: now)
         try await replica.storage.write([.put(.setting(clock.setting))], isDurable: false)
-        let name = StandIn.name(of: replica.head.process, at: self.node.name)
-        let former = replica.freed.formerNodes(replica.head.epoch)
-        let configuration = self.host.standInConfiguration(
+        let name = PromotedReplica.name(of: replica.head.process, at: self.node.name)
+        let failedPrimaries = replica.freed.failedPrimaries(replica.head.epoch)
+        let configuration = self.host.promotedReplicaConfiguration(
             name,
             replica.storage,
             willsHeldSeconds,
-            former,
+            failedPrimaries,
             batch: replica.head.position.batch,
             turn: replica.turn
         )
@@ -462,12 +462,12 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
         broker.reportDiscards(to: self.host)
         let cluster = try await ClusterService.start(
             broker: broker,
-            configuration: StandIn.configuration(of: broker.identity, from: self.node.clusterConfiguration),
+            configuration: PromotedReplica.configuration(of: broker.identity, from: self.node.clusterConfiguration),
             sharedRetained: self.host.retained,
-            transport: self.node.standInTransport(loop),
+            transport: self.node.promotedReplicaTransport(loop),
             generator: SplitMix64(seed: replica.head.epoch)
         )
         self.node.simulation.checkInvariants(of: cluster.state.value, on: loop)
-        return StandIn(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
+        return PromotedReplica(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
     }
 }

@@ -129,8 +129,8 @@ extension ClusterSimulation {
         var left = packets
         self.network.onPacketBetweenNodes = { [unowned self] in
             left -= 1
-            self.wasSuccessionOver = !self.isBusy || replicaNode.process?.failover.hasSuccessor(owner) == true
-            guard left <= 0 || self.wasSuccessionOver else { return }
+            self.wasFailoverOver = !self.isBusy || replicaNode.process?.failover.hasFailedOver(owner) == true
+            guard left <= 0 || self.wasFailoverOver else { return }
             self.network.onPacketBetweenNodes = nil
             self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(replicaNode, isTold: true) } }
         }

@@ -110,8 +110,8 @@ extension ClusterSimulation {
                                 $0.epoch != owner.epoch || $0.isAdopted
                             } != false
                         }
-                        && failover.succession?.opened.values.allSatisfy {
-                            $0.isServing && $0.standIn?.sessionCount == 0
+                        && failover.promotions?.opened.values.allSatisfy {
+                            $0.isServing && $0.promotedReplica?.sessionCount == 0
                         } != false
                 }
         }
@@ -157,7 +157,7 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 1_500)
         for node in self.living {
             let absences = node.process?.failover.members.absences.filter { $0.sessions == .missing } ?? []
-            let named = Set(absences.map { $0.formerOwner ?? $0.name })
+            let named = Set(absences.map { $0.directoryMember ?? $0.name })
             if named != members {
                 self.breaks("\(node.name) misses the sessions of \(named.sorted()) instead of \(members.sorted())")
             }

@@ -165,7 +165,7 @@ extension ClusterSimulation {
             if self.reachable.contains(where: { $0.name == failed.name }) {
                 // Until its sessions are adopted, the promoted replica is their only copy.
                 self.wait("the sessions of \(failed.name) are adopted", stepMilliseconds: 20) {
-                    node.process?.failover.standIns[failed]?.isOver != false
+                    node.process?.failover.promotedReplicas[failed]?.isOver != false
                 }
                 self.waitForReplicas()
             }

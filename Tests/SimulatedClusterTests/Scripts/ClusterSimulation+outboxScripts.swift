@@ -135,7 +135,7 @@ extension ClusterSimulation {
         self.end(roles.owner, isTold: true)
         self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false)
         self.wait("the promotion is known", stepMilliseconds: 0.02) {
-            roles.third.process?.failover.core.standIns.isEmpty == false
+            roles.third.process?.failover.core.promotedReplicas.isEmpty == false
         }
         // The promoted replica has its own loop.
         roles.replicaNode.process?.loop.pausedUntil = self.time.now + FaultHistory.second
@@ -158,12 +158,12 @@ extension ClusterSimulation {
         for client in self.clients { self.keepOffline(client) }
         self.waitForReplicas()
         self.end(roles.owner, isTold: true)
-        var succession: Succession? { host.process?.failover.succession }
-        self.wait("the promotion begins", stepMilliseconds: 0.005) { succession?.opened.isEmpty == false }
-        guard let primary = succession?.opened.keys.first else { return }
+        var promotions: PromotionShell? { host.process?.failover.promotions }
+        self.wait("the promotion begins", stepMilliseconds: 0.005) { promotions?.opened.isEmpty == false }
+        guard let primary = promotions?.opened.keys.first else { return }
         // A task that does nothing takes the place of a slow adoption.
-        succession?.opened[primary]?.giving = Task {}
-        self.wait("the replica is promoted") { host.process?.failover.standIns.isEmpty == false }
+        promotions?.opened[primary]?.giving = Task {}
+        self.wait("the replica is promoted") { host.process?.failover.promotedReplicas.isEmpty == false }
         self.startAndWait(roles.owner)
         self.wait("the host has a replica") { self.replicaNode(of: host) === roles.owner }
         self.runWhileSound(milliseconds: 1_000)
@@ -181,8 +181,8 @@ extension ClusterSimulation {
         self.healPartition()
         if !isKilled {
             self.runFor(0...2_000)
-            succession?.opened[primary]?.giving = nil
-            self.time.onAllLoops { succession?.adopt(primary) }
+            promotions?.opened[primary]?.giving = nil
+            self.time.onAllLoops { promotions?.adopt(primary) }
         }
         for node in isKilled ? [host, roles.third] : [roles.third] { self.switchOn(node) }
         self.waitForRecovery()

@@ -211,13 +211,13 @@ extension ClusterSimulation {
     private func endSession(duringOutageOf node: VirtualNode, _ site: Site) {
         let partner = self.nodes[1 - node.index]
         let device = self.addClient(isKept: true)
-        let successor = self.addClient(name: device.name)
-        for client in [device, successor] { client.neverReturns = true }
+        let replacement = self.addClient(name: device.name)
+        for client in [device, replacement] { client.neverReturns = true }
         self.move(device, to: node)
         self.work(site, for: 1_500...1_500)
         self.stopSomehow(node)
-        self.plan(in: 6_000...7_000) { [unowned self] in self.connect(successor, to: partner, closingFirst: true) }
-        self.plan(in: 8_000...9_000) { successor.drop() }
+        self.plan(in: 6_000...7_000) { [unowned self] in self.connect(replacement, to: partner, closingFirst: true) }
+        self.plan(in: 8_000...9_000) { replacement.drop() }
         self.endure(site, restarting: partner)
         self.switchOn(node)
         self.wait("the ended session of \(device.name) is gone") {

@@ -206,7 +206,7 @@ extension ClusterSimulation {
             // Neither node can finish its adoption before the partition heals.
             for node in self.living
             where node.drive.fault == nil
-                && node.process?.failover.standIns.keys.contains(where: { $0.name == roles.owner.name }) == true
+                && node.process?.failover.promotedReplicas.keys.contains(where: { $0.name == roles.owner.name }) == true
             {
                 node.drive.inject(.hung)
             }

@@ -70,7 +70,7 @@ extension ClusterSimulation {
         self.network.cut(roles.replicaNode.site, roles.third.site)
         self.end(roles.owner, isTold: true)
         self.send(3, by: publisher)
-        self.wait("the replica is promoted") { roles.replicaNode.process?.failover.standIns.isEmpty == false }
+        self.wait("the replica is promoted") { roles.replicaNode.process?.failover.promotedReplicas.isEmpty == false }
         if script == .restartBeforeLink {
             self.start(roles.owner)
         } else {

@@ -81,7 +81,7 @@ extension ClusterSimulation {
         self.move(namesake, to: roles.replicaNode)
         namesake.drop()
         self.wait("the promoted replica is deleted", stepMilliseconds: 0.1) {
-            roles.replicaNode.process?.failover.succession?.hasSessionsToAdopt == false
+            roles.replicaNode.process?.failover.promotions?.hasSessionsToAdopt == false
         }
         self.end(roles.replicaNode, isTold: true)
         self.startAndWait(roles.replicaNode)

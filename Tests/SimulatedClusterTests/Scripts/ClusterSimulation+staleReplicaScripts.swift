@@ -36,7 +36,7 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 2_000)
         self.start(roles.owner)
         self.wait("the primary hears of the adoption", stepMilliseconds: 0.005) {
-            roles.owner.process?.failover.firstWords?.successor != nil
+            roles.owner.process?.failover.firstWords?.failoverRecord != nil
         }
         self.end(roles.replicaNode, isTold: true)
         self.wait("the primary accepts clients") { roles.owner.isServing }

@@ -6,9 +6,9 @@ extension ClusterSimulation {
         /// The devices that fail over.
         var returning: [VirtualClient]
         /// The devices that stay offline.
-        var gone: [VirtualClient]
+        var offline: [VirtualClient]
 
-        var devices: [VirtualClient] { self.returning + self.gone }
+        var devices: [VirtualClient] { self.returning + self.offline }
     }
 
     func resumeWithWills(_ roles: Roles) {
@@ -66,7 +66,7 @@ extension ClusterSimulation {
             for device in devices { self.connect(device, to: node, closingFirst: self.chance(50)) }
             self.wait("all devices are online") { devices.allSatisfy { $0.isOnline && !$0.hasUnacknowledged } }
         }
-        self.expectPresence(of: Fleet(watchers: [watcher], returning: devices, gone: []))
+        self.expectPresence(of: Fleet(watchers: [watcher], returning: devices, offline: []))
     }
 
     private func addDevice(at node: VirtualNode, isKept: Bool) -> VirtualClient {
@@ -82,7 +82,7 @@ extension ClusterSimulation {
         return Fleet(
             watchers: nodes.map { self.join($0, subscribing: ["\(Self.willTopic)#"]) },
             returning: persistence.map { self.addDevice(at: node, isKept: $0) },
-            gone: persistence.map { self.addDevice(at: node, isKept: $0) }
+            offline: persistence.map { self.addDevice(at: node, isKept: $0) }
         )
     }
 
@@ -95,7 +95,7 @@ extension ClusterSimulation {
 
     private func expectPresence(of fleet: Fleet) {
         self.waitForRecovery()
-        for device in fleet.gone {
+        for device in fleet.offline {
             let will = self.latestWill(of: device)
             self.wait("all nodes retain the will of \(device.name)", stepMilliseconds: 50) {
                 self.nodes.allSatisfy { self.presence(of: device, at: $0) == will }

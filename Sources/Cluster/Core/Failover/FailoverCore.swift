@@ -9,7 +9,7 @@ package struct FailoverCore: Sendable {
     package enum Admission: Sendable {
         case accept
         /// It supersedes this other promoted replica of the same primary.
-        case replace(KnownStandIn)
+        case replace(KnownPromotion)
         /// Another promoted replica is preferred, and this one is used only if that one fails.
         case standBy
         /// The primary's sessions were already recovered from a replica that was at least as recent.
@@ -17,24 +17,24 @@ package struct FailoverCore: Sendable {
     }
 
     /// How many completed failovers are remembered.
-    private static let successorsMax: Int = 1_000
+    private static let failoverRecordsMax: Int = 1_000
     /// How long an absence counts here. `MemberRecords` has no such limit for members with a data directory.
     private static let absenceMax: TimeAmount = .hours(24)
     /// How long the cluster must be undisturbed to count as healthy. Sessions are merged within this time.
     package static let recoveryTime: TimeAmount = .minutes(1)
 
     /// Promoted replicas, by primary.
-    package var standIns: [NodeID: KnownStandIn] = [:]
+    package var promotedReplicas: [NodeID: KnownPromotion] = [:]
     /// Outdated promoted replicas whose hosts have not been told yet, by host.
-    package var outdatedStandIns: [String: Set<NodeID>] = [:]
+    package var outdatedPromotedReplicas: [String: Set<NodeID>] = [:]
     /// The last completed failover of each node, by name.
-    package var successors: [String: LinkHello.Successor] = [:]
+    package var failoverRecords: [String: LinkHello.FailoverRecord] = [:]
     /// Only for the members whose boot epochs do not show the order of their processes.
     package var processOrders: [String: ProcessOrder] = [:]
     /// The node that completed each of those failovers, if this node witnessed it.
     package private(set) var adopters: [String: String] = [:]
     /// Replicas that this node is about to promote. In a promoted replica, all that its host knows to be promoted.
-    package var opening: [NodeID: LinkHello.Successor] = [:]
+    package var opening: [NodeID: LinkHello.FailoverRecord] = [:]
     /// The primaries whose replicas each reachable member would promote, by member.
     package var heldReplicas: [String: [NodeID]] = [:]
     /// Members that have failed or left, and until when they are expected to return.
@@ -49,23 +49,23 @@ package struct FailoverCore: Sendable {
 
     // MARK: Promoted replicas
 
-    package mutating func admit(_ notice: StandInNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {
+    package mutating func admit(_ notice: PromotionNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {
         guard !self.isRecovered(notice.owner, through: notice.batch) else {
-            self.outdatedStandIns[host, default: []].insert(notice.node)
+            self.outdatedPromotedReplicas[host, default: []].insert(notice.node)
             RecoveryBranch.outdatedPromotionDismissed.mark()
             return .outdated
         }
         // An isolated node may have completed a failover from an older replica.
-        self.successors[notice.owner.name] = nil
-        guard let other = self.standIns[notice.owner], other.notice.node != notice.node else { return .accept }
+        self.failoverRecords[notice.owner.name] = nil
+        guard let other = self.promotedReplicas[notice.owner], other.notice.node != notice.node else { return .accept }
         // Several replicas in sync all have every acknowledged message, so proof of death decides between them.
-        func rank(_ notice: StandInNotice, _ host: String) -> (Int, UInt64, String) {
+        func rank(_ notice: PromotionNotice, _ host: String) -> (Int, UInt64, String) {
             (notice.isOwnerDead && hasSeveralReplicas ? 1 : 0, notice.batch, host)
         }
         guard !other.isOver, other.host != host, rank(other.notice, other.host) > rank(notice, host) else {
             return .replace(other)
         }
-        self.standIns[notice.owner]?.rival = (notice, host)
+        self.promotedReplicas[notice.owner]?.rival = (notice, host)
         RecoveryBranch.secondPromotionStandsBy.mark()
         return .standBy
     }
@@ -74,27 +74,27 @@ package struct FailoverCore: Sendable {
     ///
     /// - Returns: whether none was known for this process.
     @discardableResult
-    package mutating func note(_ successor: LinkHello.Successor, of name: String, at host: String? = nil) -> Bool {
-        let known: LinkHello.Successor? = self.successors[name]
+    package mutating func note(_ failoverRecord: LinkHello.FailoverRecord, of name: String, at host: String? = nil) -> Bool {
+        let known: LinkHello.FailoverRecord? = self.failoverRecords[name]
         guard
-            known.map({ self.rank(name, $0.epoch, $0.batch) <= self.rank(name, successor.epoch, successor.batch) })
+            known.map({ self.rank(name, $0.epoch, $0.batch) <= self.rank(name, failoverRecord.epoch, failoverRecord.batch) })
                 ?? true
         else { return false }
-        if known != successor || host != nil { self.adopters[name] = host }
-        self.successors[name] = successor
-        if self.successors.count > Self.successorsMax,
-            let oldest = self.successors.min(by: { $0.value.epoch < $1.value.epoch })
+        if known != failoverRecord || host != nil { self.adopters[name] = host }
+        self.failoverRecords[name] = failoverRecord
+        if self.failoverRecords.count > Self.failoverRecordsMax,
+            let oldest = self.failoverRecords.min(by: { $0.value.epoch < $1.value.epoch })
         {
-            self.successors[oldest.key] = nil
+            self.failoverRecords[oldest.key] = nil
             self.adopters[oldest.key] = nil
         }
-        return known?.epoch != successor.epoch
+        return known?.epoch != failoverRecord.epoch
     }
 
     /// Whether a completed failover has recovered everything that a primary had stored up to this batch.
     package func isRecovered(_ owner: NodeID, through batch: UInt64 = 0) -> Bool {
-        guard let successor: LinkHello.Successor = self.successors[owner.name] else { return false }
-        return self.rank(owner.name, successor.epoch, successor.batch) >= self.rank(owner.name, owner.epoch, batch)
+        guard let failoverRecord: LinkHello.FailoverRecord = self.failoverRecords[owner.name] else { return false }
+        return self.rank(owner.name, failoverRecord.epoch, failoverRecord.batch) >= self.rank(owner.name, owner.epoch, batch)
     }
 
     /// Whether the member has had another data directory since this process.
@@ -105,10 +105,10 @@ package struct FailoverCore: Sendable {
     /// Whether the last failover of a member was that of a data directory which it no longer uses, and whose last known
     /// process is this one.
     package func hasAdoptedDirectory(of process: NodeID) -> Bool {
-        if self.successors.contains(where: { NodeID(name: $0, epoch: $1.epoch).namesReplica(of: process) }) {
+        if self.failoverRecords.contains(where: { NodeID(name: $0, epoch: $1.epoch).namesReplica(of: process) }) {
             return true
         }
-        guard let epoch = self.successors[process.name]?.epoch else { return false }
+        guard let epoch = self.failoverRecords[process.name]?.epoch else { return false }
         return self.isRecovered(process) && self.isSuperseded(NodeID(name: process.name, epoch: epoch))
     }
 
@@ -118,8 +118,8 @@ package struct FailoverCore: Sendable {
     }
 
     /// The replicas that are promoted at any node, or about to be at this one.
-    package var promotedReplicaRecords: [NodeID: LinkHello.Successor] {
-        self.standIns.filter { !$0.value.isOver }.mapValues(\.notice.successor).merging(self.opening) {
+    package var promotedReplicaRecords: [NodeID: LinkHello.FailoverRecord] {
+        self.promotedReplicas.filter { !$0.value.isOver }.mapValues(\.notice.failoverRecord).merging(self.opening) {
             $0.batch < $1.batch ? $1 : $0
         }
     }
@@ -133,8 +133,8 @@ package struct FailoverCore: Sendable {
     }
 
     /// The failover record to send to a node that has restarted.
-    package func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
-        (self.promotedReplicaRecords.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
+    package func failoverRecord(of name: String, before epoch: UInt64) -> LinkHello.FailoverRecord? {
+        (self.promotedReplicaRecords.filter { $0.key.name == name }.map(\.value) + (self.failoverRecords[name].map { [$0] } ?? []))
             .filter { $0.epoch < epoch && !self.isSuperseded(NodeID(name: name, epoch: $0.epoch)) }
             .max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
     }
@@ -149,7 +149,7 @@ package struct FailoverCore: Sendable {
     /// - Parameter hasTable: whether it has the subscription table of a node or promoted replica.
     package func knowsReplicatedSessions(hasTable: (String) -> Bool) -> Bool {
         self.heldReplicas.values.joined().allSatisfy { owner in
-            if let known = self.standIns[owner], !known.isOver, hasTable(known.notice.node.name) { return true }
+            if let known = self.promotedReplicas[owner], !known.isOver, hasTable(known.notice.node.name) { return true }
             return hasTable(owner.name) || self.isRecovered(owner)
         }
     }
@@ -239,15 +239,15 @@ package struct FailoverCore: Sendable {
     package func isHealthy(at now: NIODeadline) -> Bool { now >= self.disturbedUntil }
 
     package var violatedInvariant: String? {
-        for (owner, known) in self.standIns {
+        for (owner, known) in self.promotedReplicas {
             if known.notice.owner != owner { return "a promoted replica is listed under another primary" }
             if let rival = known.rival, rival.notice.owner != owner || rival.notice.node == known.notice.node {
                 return "the standby for \(owner.name) is not another replica of it"
             }
         }
-        for (owner, successor) in self.opening where successor.epoch != owner.epoch {
+        for (owner, failoverRecord) in self.opening where failoverRecord.epoch != owner.epoch {
             return "the replica being promoted for \(owner.name) belongs to another process"
         }
-        return self.successors.count <= Self.successorsMax ? nil : "too many failovers are remembered"
+        return self.failoverRecords.count <= Self.failoverRecordsMax ? nil : "too many failovers are remembered"
     }
 }

@@ -12,14 +12,14 @@ package struct MemberRecords: Codable, Hashable, Sendable {
         package var directory: UInt64?
         package var hasLeft: Bool = false
         /// Its last completed failover.
-        package var successor: LinkHello.Successor?
+        package var failoverRecord: LinkHello.FailoverRecord?
         package var order: ProcessOrder?
         /// Its previous directory, until that is retired.
         package var replaced: RetiredDirectory?
 
         private enum CodingKeys: String, CodingKey {
             case epoch, ownEpoch, directory, hasLeft
-            case successor = "successor"
+            case failoverRecord = "successor"
             case order, replaced
         }
     }
@@ -92,11 +92,11 @@ package struct MemberRecords: Codable, Hashable, Sendable {
     ///   one may merely have failed to mount, and may return with messages that an old replica lacked.
     package mutating func update(from core: FailoverCore, isEstablished: (String) -> Bool) {
         for (name, record) in self.members {
-            self.members[name]?.successor = core.successors[name]
+            self.members[name]?.failoverRecord = core.failoverRecords[name]
             self.members[name]?.order = core.processOrders[name]
             guard let replaced: RetiredDirectory = record.replaced,
-                let successor: LinkHello.Successor = core.successors[name],
-                successor.epoch == replaced.epoch && !successor.isOld || isEstablished(name)
+                let failoverRecord: LinkHello.FailoverRecord = core.failoverRecords[name],
+                failoverRecord.epoch == replaced.epoch && !failoverRecord.isOld || isEstablished(name)
             else { continue }
             self.members[name]?.replaced = nil
             self.retire(replaced)

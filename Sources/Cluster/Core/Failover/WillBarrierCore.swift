@@ -7,7 +7,7 @@ package import NIOCore
 /// has responded to the claim for its session, and its new messages travel on other links than its will. The promoted
 /// replica therefore defers its responses until it has completed these steps:
 ///
-/// 1. It waits for the subscription tables of all members, and publishes the wills (`StandIn.serve`).
+/// 1. It waits for the subscription tables of all members, and publishes the wills (`PromotedReplica.serve`).
 /// 2. It waits until its peers have acknowledged the wills, and then sends them `barrier`.
 /// 3. Each peer responds with `barrierPassed` when its migrating sessions have the wills too
 ///    (`TakeoverCore+barriers.swift`).

@@ -193,16 +193,16 @@ extension LinkFrame {
         body.writeInteger(hello.stream)
         self.encode(name: hello.origin, into: &body)
         self.encode(name: hello.target, into: &body)
-        guard hello.successor != nil || hello.linkedCount > 0 else {
+        guard hello.failoverRecord != nil || hello.linkedCount > 0 else {
             if let via = hello.via { self.encode(name: via, into: &body) }
             return
         }
         // For a direct link, the relay field has the initiator's own name.
         self.encode(name: hello.via ?? hello.origin, into: &body)
-        let successor = hello.successor ?? LinkHello.Successor(epoch: 0, batch: 0)
-        body.writeInteger(successor.epoch)
-        body.writeInteger(successor.batch)
-        body.writeInteger(successor.isOld ? 1 : 0 as UInt8)
+        let failoverRecord = hello.failoverRecord ?? LinkHello.FailoverRecord(epoch: 0, batch: 0)
+        body.writeInteger(failoverRecord.epoch)
+        body.writeInteger(failoverRecord.batch)
+        body.writeInteger(failoverRecord.isOld ? 1 : 0 as UInt8)
         body.writeInteger(hello.linkedCount)
     }
 

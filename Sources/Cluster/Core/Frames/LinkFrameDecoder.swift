@@ -199,15 +199,15 @@ package struct LinkFrameDecoder: Sendable {
         let origin = try reader.name()
         let target = try reader.name()
         let via = reader.remaining > 0 ? try reader.name() : nil
-        var successor: LinkHello.Successor?
+        var failoverRecord: LinkHello.FailoverRecord?
         if reader.remaining >= 17 {
-            successor = LinkHello.Successor(
+            failoverRecord = LinkHello.FailoverRecord(
                 epoch: try reader.integer(),
                 batch: try reader.integer(),
                 isOld: try reader.integer(as: UInt8.self) == 1
             )
         }
-        let linkedCount = successor != nil && reader.remaining >= 2 ? try reader.integer(as: UInt16.self) : 0
+        let linkedCount = failoverRecord != nil && reader.remaining >= 2 ? try reader.integer(as: UInt16.self) : 0
         // Ignore what a later version may add.
         _ = reader.rest()
         return LinkHello(
@@ -221,7 +221,7 @@ package struct LinkFrameDecoder: Sendable {
             targetEpoch: targetEpoch,
             stream: stream,
             via: via == origin ? nil : via,
-            successor: successor?.epoch == 0 ? nil : successor,
+            failoverRecord: failoverRecord?.epoch == 0 ? nil : failoverRecord,
             linkedCount: linkedCount
         )
     }

@@ -43,12 +43,12 @@ package struct LinkHello: Hashable, Sendable {
     /// The member that relays the link, if the initiator cannot reach the target; nil for a direct link.
     package var via: String?
     /// The failover of an earlier process of the target; nil if no node has adopted its sessions.
-    package var successor: Successor?
+    package var failoverRecord: FailoverRecord?
     /// How many members the initiator has links to, besides the target; 0 if it does not report that.
     package var linkedCount: UInt16
 
     /// The record of a failover: another node has promoted its replica of the target.
-    package struct Successor: Codable, Hashable, Sendable {
+    package struct FailoverRecord: Codable, Hashable, Sendable {
         /// The boot epoch of the process that failed.
         package var epoch: UInt64
         /// The last batch in the replica.
@@ -79,7 +79,7 @@ package struct LinkHello: Hashable, Sendable {
         targetEpoch: UInt64,
         stream: UInt64,
         via: String? = nil,
-        successor: Successor? = nil,
+        failoverRecord: FailoverRecord? = nil,
         linkedCount: UInt16 = 0
     ) {
         self.versionMin = versionMin
@@ -92,7 +92,7 @@ package struct LinkHello: Hashable, Sendable {
         self.targetEpoch = targetEpoch
         self.stream = stream
         self.via = via
-        self.successor = successor
+        self.failoverRecord = failoverRecord
         self.linkedCount = linkedCount
     }
 

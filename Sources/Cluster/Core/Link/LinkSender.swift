@@ -36,7 +36,7 @@ package import NIOCore
 ///   messages.
 /// - The two ends disagree about the count. The initiator renumbers its queue in a new stream (`restart`), and the
 ///   acceptor refuses the old one. Nothing is lost, but unacknowledged messages may be duplicated.
-/// - The peer is given up. The queue is dropped and counted (`onPeerGone`).
+/// - The peer is given up. The queue is dropped and counted (`onPeerLost`).
 ///
 /// A value without I/O or clock. `OutgoingLink` drives it.
 package struct LinkSender: Sendable {
@@ -458,7 +458,7 @@ package struct LinkSender: Sendable {
     /// The peer is given up, and its whole queue is dropped.
     ///
     /// - Returns: how many messages of QoS 1 and 2 are lost.
-    package mutating func onPeerGone() -> Int {
+    package mutating func onPeerLost() -> Int {
         self.onDisconnected()
         var lost = 0
         while let batch = self.unsent.popFirst(trackingPeak: &self.unsentPeak) {

@@ -17,7 +17,7 @@ package struct MemberAbsence: Hashable, Sendable {
     /// Set only if its sessions are recovered.
     package var replacedBy: String?
     /// For a former data directory, the name of its member.
-    package var formerOwner: String?
+    package var directoryMember: String?
 
     package init(name: String, sessions: Sessions) {
         self.name = name
@@ -51,7 +51,7 @@ extension MemberRegister {
                 continue
             }
             var absence = MemberAbsence(name: label, sessions: .missing)
-            absence.formerOwner = directory.member
+            absence.directoryMember = directory.member
             absences.append(absence)
         }
         return absences.sorted { $0.name < $1.name }

@@ -91,7 +91,7 @@ struct Arrival: Sendable {
 
     var isInstalling: Bool { self.awaitsState && self.transfer == nil }
     var isReceived: Bool { self.receipt != nil }
-    var isOldOwnerGone: Bool { self.isPartial || self.receipt?.outcome == .completeBeforeFailure }
+    var isSourceDead: Bool { self.isPartial || self.receipt?.outcome == .completeBeforeFailure }
     var isReplaceableByReplica: Bool { self.receipt?.outcome == .partial(hasReplica: true) }
 
     var isPartial: Bool {
@@ -154,7 +154,7 @@ struct Arrival: Sendable {
     }
 
     /// The source was declared dead. If the routes are not installed yet, the caller must cancel the migration.
-    mutating func onOldOwnerGone(hasReplica: Bool) {
+    mutating func onSourceDead(hasReplica: Bool) {
         if case .transferring(let transfer) = self.phase {
             self.phase = .received(transfer, Receipt(outcome: .partial(hasReplica: hasReplica)))
         } else if !self.isPartial {

@@ -58,7 +58,7 @@ package struct Departure: Sendable {
         /// Lagging peers whose backlogs are sent before the confirmation.
         var earlyBacklogs: Set<NodeID> = []
         /// The destination was declared dead, and its promoted replica may have the session.
-        var awaitsStandIn: Bool = false
+        var awaitsPromotedReplica: Bool = false
     }
 
     let key: ClaimKey
@@ -67,7 +67,7 @@ package struct Departure: Sendable {
     /// Other nodes' claims with a higher epoch, which are processed when this migration ends.
     var held: [(from: String, claim: TakeoverMessage.Claim)] = []
     /// This node has been linked to a promoted replica of the destination.
-    var hasMetStandIn: Bool = false
+    var sawPromotedReplica: Bool = false
     /// The process that claimed the session is certainly dead.
     var isNewOwnerLost: Bool = false
     /// The part of `PagingSettings.inlineBytesMax` that this migration uses.
@@ -122,9 +122,9 @@ package struct Departure: Sendable {
         return true
     }
 
-    var awaitsStandIn: Bool {
+    var awaitsPromotedReplica: Bool {
         guard case .sent(_, _, let wait) = self.phase else { return false }
-        return wait.awaitsStandIn
+        return wait.awaitsPromotedReplica
     }
 
     /// Whether the node's marker has arrived or is not needed.
@@ -214,9 +214,9 @@ package struct Departure: Sendable {
         }
     }
 
-    mutating func setAwaitsStandIn(_ awaitsStandIn: Bool) {
+    mutating func setAwaitsPromotedReplica(_ awaitsPromotedReplica: Bool) {
         guard case .sent(let session, let snapshot, var wait) = self.phase else { return }
-        wait.awaitsStandIn = awaitsStandIn
+        wait.awaitsPromotedReplica = awaitsPromotedReplica
         self.phase = .sent(session, snapshot, wait)
     }
 

@@ -32,7 +32,7 @@ package struct LateClaims: Sendable {
         return claim.clientID
     }
 
-    mutating func onPeerGone(_ peer: String) {
+    mutating func onPeerAbsent(_ peer: String) {
         for number in self.claims.keys { self.onResponse(to: number, from: peer) }
     }
 

@@ -81,7 +81,7 @@ struct MigrationPeers: Sendable {
     /// The peer has left or is declared dead. Its process stays known until `onLost`.
     ///
     /// - Parameter replicaNodeDeadline: nil if it has no replicas.
-    mutating func onGone(_ name: String, replicaNodeDeadline: NIODeadline?, now: NIODeadline) {
+    mutating func onAbsent(_ name: String, replicaNodeDeadline: NIODeadline?, now: NIODeadline) {
         for (other, record) in self.records where record.replicaNodeDeadline ?? .distantFuture <= now {
             self.update(other) { $0.replicaNodeDeadline = nil }
         }

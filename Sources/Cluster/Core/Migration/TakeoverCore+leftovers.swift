@@ -43,7 +43,7 @@ extension TakeoverCore {
         actions.append(.leave(key, keepsRoutes: isKept))
         guard isKept else { return actions + self.restsOfNothing(key, nodes.sorted()) + self.end(key, now: now) }
         self.leftovers.insert(key, clientID: clientID, session: session, stragglers: nodes)
-        if departure.awaitsStandIn {
+        if departure.awaitsPromotedReplica {
             self.orphanRoutes(of: key, now: now)
             // A destination that is still alive would refuse these nodes' messages and wait for their backlogs.
             if !departure.isNewOwnerLost { actions += self.restsOfNothing(key, nodes.sorted()) }

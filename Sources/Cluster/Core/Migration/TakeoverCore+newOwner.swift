@@ -33,7 +33,7 @@ extension TakeoverCore {
             isNew: isNew,
             awaited: asked,
             deadline: now + self.settings.answerTimeout,
-            owners: isNew ? owners.merging(self.standInsToAsk(asked, now)) { $1 } : owners,
+            owners: isNew ? owners.merging(self.promotionsToQuery(asked, now)) { $1 } : owners,
             asked: asked
         )
         self.claims.insert(claim)

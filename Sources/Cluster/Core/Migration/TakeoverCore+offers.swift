@@ -90,7 +90,7 @@ extension TakeoverCore {
         }
 
         /// Offers that peer's sessions to the other peers.
-        mutating func onPeerGone(_ peer: String) {
+        mutating func onPeerAbsent(_ peer: String) {
             for (client, offer) in self.open.sorted(by: { $0.key < $1.key }) where offer.peer == peer {
                 self.open[client] = nil
                 self.waiting.append(offer.session)

@@ -55,19 +55,19 @@ extension TakeoverCore {
     ///
     /// - Parameter hasReplicas: the peer has replicas, one of which may be promoted soon.
     /// - Parameter isStopping: this node is shutting down, so it must not store part of a session that the peer keeps.
-    package mutating func onPeerGone(
+    package mutating func onPeerAbsent(
         _ peer: String,
         hasReplicas: Bool = false,
         isStopping: Bool = false,
         now: NIODeadline
     ) -> [Action] {
-        self.peers.onGone(peer, replicaNodeDeadline: hasReplicas ? now + self.settings.standInTimeout : nil, now: now)
+        self.peers.onAbsent(peer, replicaNodeDeadline: hasReplicas ? now + self.settings.promotedReplicaTimeout : nil, now: now)
         self.onStragglerLinkDown(peer)
         self.bypass.onHeard(peer)
-        self.bypass.onPeerGone(peer)
-        self.offers?.onPeerGone(peer)
-        let keepsSessions: Bool = hasReplicas || isStopping || self.standIns.values.contains(peer)
-        self.expectStandIn(of: peer, now: now)
+        self.bypass.onPeerAbsent(peer)
+        self.offers?.onPeerAbsent(peer)
+        let keepsSessions: Bool = hasReplicas || isStopping || self.promotedReplicas.values.contains(peer)
+        self.expectPromotedReplica(of: peer, now: now)
         var actions: [Action] = []
         // Drop the peer's held claims first: the end of a departure starts the next one.
         var dropped: [UInt64] = []
@@ -79,8 +79,8 @@ extension TakeoverCore {
             if key.newOwner == peer, hasReplicas, self.departures[key]?.isSent == true,
                 self.departures[key]?.claim.isMerge == false, self.departures[key]?.claim.hasRemnant == false
             {
-                self.departures[key]?.setAwaitsStandIn(true)
-                self.departures[key]?.deadline = now + self.settings.standInTimeout
+                self.departures[key]?.setAwaitsPromotedReplica(true)
+                self.departures[key]?.deadline = now + self.settings.promotedReplicaTimeout
                 if let clientID = self.departures[key]?.claim.clientID {
                     actions += self.reportProgress(of: clientID, now: now)
                 }
@@ -93,9 +93,9 @@ extension TakeoverCore {
                 actions += self.captureIfMarked(key)
             }
         }
-        self.late.onPeerGone(peer)
+        self.late.onPeerAbsent(peer)
         for number in self.claims.sortedNumbers {
-            actions += self.onPageSourceGone(number, peer, hasReplicas: hasReplicas, now: now)
+            actions += self.onPageSourceAbsent(number, peer, hasReplicas: hasReplicas, now: now)
             if self.claims[number]?.awaited.remove(peer) != nil, hasReplicas {
                 self.awaitReplica(of: peer, for: number, now: now)
             }
@@ -103,7 +103,7 @@ extension TakeoverCore {
             if let arrival = self.claims[number]?.arrivals[peer], !arrival.isReceived {
                 // If the peer is alive after all, it must keep the session and announce it.
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
-                if hasReplicas { self.awaitStandIn(of: peer, for: number, now: now) }
+                if hasReplicas { self.awaitPromotedReplica(of: peer, for: number, now: now) }
                 // If no client is waiting for the session, it arrives complete later, from the replica.
                 if arrival.transfer == nil || keepsSessions && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
@@ -111,14 +111,14 @@ extension TakeoverCore {
             }
             // An incomplete session continues with the messages that have arrived here: unless a replica is promoted,
             // no other node has them.
-            self.claims[number]?.arrivals[peer]?.onOldOwnerGone(hasReplica: hasReplicas)
+            self.claims[number]?.arrivals[peer]?.onSourceDead(hasReplica: hasReplicas)
             for oldOwner in self.claims[number].map({ $0.arrivals.keys.sorted() }) ?? [] {
                 self.claims[number]?.arrivals[oldOwner]?.stopAwaitingMarker(of: peer)
                 self.awaitEarlyRests(number, oldOwner, now: now)
             }
             actions += self.finishIfDone(number, now: now)
         }
-        return actions + self.onOldOwnerGone(peer, now: now) + self.offerMore(now: now)
+        return actions + self.onSourceDead(peer, now: now) + self.offerMore(now: now)
     }
 
     /// A peer that is declared dead gets no response. If it is alive after all, it is told to repeat its claim.

@@ -105,7 +105,7 @@ extension TakeoverCore {
         else { return [] }
         // A source that was declared dead may have returned, or may still return. It still receives the session's
         // messages.
-        let isThere = !arrival.isOldOwnerGone || self.peers.isMember(oldOwner)
+        let isThere = !arrival.isSourceDead || self.peers.isMember(oldOwner)
         guard isThere || self.id(of: oldOwner) != nil else { return [] }
         let missing = self.peers.known.subtracting(arrival.marked).union(transfer.stragglers)
             .subtracting(receipt.receivedBacklogs.intersection(arrival.marked)).filter { $0.name != oldOwner }
@@ -263,7 +263,7 @@ extension TakeoverCore {
     }
 
     /// A source is declared dead, so the messages that wait for its backlogs are released.
-    mutating func onOldOwnerGone(_ peer: String, now: NIODeadline) -> [Action] {
+    mutating func onSourceDead(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.stragglings.sortedKeys where key.oldOwner == peer {
             for (name, node) in self.stragglings[key]?.nodes.sorted(by: { $0.key < $1.key }) ?? [] {

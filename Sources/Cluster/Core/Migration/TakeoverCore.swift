@@ -83,7 +83,7 @@ package struct TakeoverCore: Sendable {
         /// How long a lagging peer's messages wait behind its marker for the earlier ones that the source forwards.
         package var holdTimeout = TimeAmount.seconds(2)
         /// How long a migration waits for the promoted replica of a failed node that may have the session.
-        package var standInTimeout = TimeAmount.seconds(5)
+        package var promotedReplicaTimeout = TimeAmount.seconds(5)
         /// How long a stopping node waits for a peer to claim the next of the sessions offered to it.
         package var offerTimeout = TimeAmount.seconds(3)
         package var paging: PagingSettings = PagingSettings()
@@ -223,7 +223,7 @@ package struct TakeoverCore: Sendable {
     var stragglings = StragglerTracker()
     var leftovers = LeftoverTable()
     /// The names of the promoted replicas, by primary.
-    var standIns: [NodeID: String] = [:]
+    var promotedReplicas: [NodeID: String] = [:]
     var moves = RecentMoves()
     /// Sources store the backlogs of lagging peers in residual queues, and their replicas can be merged without
     /// duplicates.
@@ -311,7 +311,7 @@ package struct TakeoverCore: Sendable {
         case .replica(let number, let owner):
             // A promoted replica holds no replicas. It has handed the session to that node, which may already have
             // responded.
-            if self.standIns.values.contains(peer) { self.claims[number]?.isOvertaken = true }
+            if self.promotedReplicas.values.contains(peer) { self.claims[number]?.isOvertaken = true }
             return self.onReplica(number, of: owner, now: now)
         case .givenAway(let number, let owner):
             // That node may have responded before it took the session.
@@ -332,7 +332,7 @@ package struct TakeoverCore: Sendable {
         case .barrier(let number):
             self.onBarrier(number, from: peer)
             return []
-        case .standIn, .standInOver, .replicatedElsewhere, .successors, .replicaNodes, .noReplica, .barrierPassed, .heldReplicas,
+        case .promotedReplica, .promotionEnded, .replicatedElsewhere, .failoverRecords, .replicaNodes, .noReplica, .barrierPassed, .heldReplicas,
             .absences, .claims, .ended:
             // `TakeoverShell` has already handled these.
             return []
@@ -413,7 +413,7 @@ package struct TakeoverCore: Sendable {
             } else if departure.deadline <= now {
                 self.departures[key]?.deadline = now + self.settings.giveTimeout
                 // A destination that has restarted is linked, but will never respond for its previous process.
-                let mayTakeBack = self.settings.takesBack || !departure.isSent || departure.awaitsStandIn
+                let mayTakeBack = self.settings.takesBack || !departure.isSent || departure.awaitsPromotedReplica
                 if mayTakeBack || !self.peers.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
             }
         }

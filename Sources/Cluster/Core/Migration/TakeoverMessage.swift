@@ -93,17 +93,17 @@ package enum TakeoverMessage: Hashable, Sendable {
     /// Precedes the response to a claim: the sender has a replica of `owner` that contains the claimed session.
     case replica(claim: UInt64, owner: NodeID)
     /// The sender has promoted a replica.
-    case standIn(StandInNotice)
+    case promotedReplica(PromotionNotice)
     /// A promoted replica has ended.
     ///
     /// - Parameter isDone: all its sessions have migrated to other nodes. Otherwise the primary has them.
-    case standInOver(NodeID, isDone: Bool)
+    case promotionEnded(NodeID, isDone: Bool)
     /// To a promoted replica: these sessions had already migrated from its primary to the sender.
     case moved([OfferedSession])
     /// A node other than the receiver has a replica of everything that the sender has stored up to this batch.
     case replicatedElsewhere(batch: UInt64)
     /// The completed failovers, by member name. It is the last message about failovers on a new link.
-    case successors([String: LinkHello.Successor])
+    case failoverRecords([String: LinkHello.FailoverRecord])
     /// The sender's in-sync replica nodes. If it dies, the first of them that is alive promotes its replica.
     case replicaNodes([NodeID])
     /// The sender has no replica of this node that it could promote, so the next replica node need not wait for it.
@@ -170,11 +170,11 @@ extension TakeoverMessage {
         case ready = 11
         case rest = 12
         case replica = 13
-        case standIn = 14
-        case standInOver = 15
+        case promotedReplica = 14
+        case promotionEnded = 15
         case moved = 16
         case replicatedElsewhere = 17
-        case successors = 18
+        case failoverRecords = 18
         case replicaNodes = 19
         case noReplica = 20
         case barrier = 21
@@ -265,16 +265,16 @@ extension TakeoverMessage {
         case .givenAway(let claim, let owner):
             body.write(Kind.givenAway.rawValue, claim)
             body.writeNode(owner)
-        case .standIn(let notice):
-            body.write(Kind.standIn.rawValue, 0)
+        case .promotedReplica(let notice):
+            body.write(Kind.promotedReplica.rawValue, 0)
             body.writeNode(notice.owner)
             body.writeNode(notice.node)
             body.writeInteger(notice.port)
             body.writeLinkInteger(notice.batch)
             body.writeInteger(notice.isOld ? 1 : 0 as UInt8)
             body.writeInteger(notice.isOwnerDead ? 1 : 0 as UInt8)
-        case .standInOver(let node, let isDone):
-            body.write(Kind.standInOver.rawValue, 0)
+        case .promotionEnded(let node, let isDone):
+            body.write(Kind.promotionEnded.rawValue, 0)
             body.writeNode(node)
             body.writeInteger(isDone ? 1 : 0 as UInt8)
         case .moved(let sessions):
@@ -319,12 +319,12 @@ extension TakeoverMessage {
         case .barrierPassed(let number, let wasStraggler):
             body.write(Kind.barrierPassed.rawValue, number)
             body.writeInteger(wasStraggler ? 1 : 0 as UInt8)
-        case .successors(let successors):
-            body.write(Kind.successors.rawValue, UInt64(successors.count))
-            for (name, successor) in successors.sorted(by: { $0.key < $1.key }) {
-                body.writeNode(NodeID(name: name, epoch: successor.epoch))
-                body.writeLinkInteger(successor.batch)
-                body.writeInteger(successor.isOld ? 1 : 0 as UInt8)
+        case .failoverRecords(let failoverRecords):
+            body.write(Kind.failoverRecords.rawValue, UInt64(failoverRecords.count))
+            for (name, failoverRecord) in failoverRecords.sorted(by: { $0.key < $1.key }) {
+                body.writeNode(NodeID(name: name, epoch: failoverRecord.epoch))
+                body.writeLinkInteger(failoverRecord.batch)
+                body.writeInteger(failoverRecord.isOld ? 1 : 0 as UInt8)
             }
         }
         return body
@@ -451,9 +451,9 @@ extension TakeoverMessage {
             return .replica(claim: claim, owner: try reader.node())
         case .givenAway:
             return .givenAway(claim: claim, owner: try reader.node())
-        case .standIn:
-            return .standIn(
-                StandInNotice(
+        case .promotedReplica:
+            return .promotedReplica(
+                PromotionNotice(
                     owner: try reader.node(),
                     node: try reader.node(),
                     port: try reader.integer(),
@@ -462,8 +462,8 @@ extension TakeoverMessage {
                     isOwnerDead: try reader.flag()
                 )
             )
-        case .standInOver:
-            return .standInOver(try reader.node(), isDone: try reader.flag())
+        case .promotionEnded:
+            return .promotionEnded(try reader.node(), isDone: try reader.flag())
         case .replicatedElsewhere:
             return .replicatedElsewhere(batch: claim)
         case .replicaNodes:
@@ -498,20 +498,20 @@ extension TakeoverMessage {
             return .barrier(claim)
         case .barrierPassed:
             return .barrierPassed(claim, wasStraggler: try reader.flag())
-        case .successors:
+        case .failoverRecords:
             guard claim <= UInt64(reader.remaining / 11) else {
                 throw LinkError(.malformed, "successor count exceeds the message length")
             }
-            var successors: [String: LinkHello.Successor] = [:]
+            var failoverRecords: [String: LinkHello.FailoverRecord] = [:]
             for _ in 0..<claim {
                 let owner = try reader.node()
-                successors[owner.name] = LinkHello.Successor(
+                failoverRecords[owner.name] = LinkHello.FailoverRecord(
                     epoch: owner.epoch,
                     batch: try reader.linkInteger(),
                     isOld: try reader.flag()
                 )
             }
-            return .successors(successors)
+            return .failoverRecords(failoverRecords)
         }
     }
 }

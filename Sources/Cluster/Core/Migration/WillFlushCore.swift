@@ -32,7 +32,7 @@ package struct WillFlushCore: Sendable {
     }
 
     /// - Returns: the requests that were waiting only for this peer.
-    package mutating func onPeerGone(_ peer: String) -> [UInt64] {
+    package mutating func onPeerAbsent(_ peer: String) -> [UInt64] {
         self.overdue.remove(peer)
         let numbers: [UInt64] = self.awaited.keys.sorted()
         return numbers.filter { self.onFlushed($0, at: peer) }

@@ -23,7 +23,7 @@ package struct SegmentProgress: Hashable, Sendable {
         case promotion(NodeID)
     }
 
-    /// The process that the messages are for. Its epoch selects the sessions, as `Redirection.formerNode` does.
+    /// The process that the messages are for. Its epoch selects the sessions, as `Redirection.failedPrimary` does.
     package private(set) var member: NodeID
     package private(set) var direct: Direct
     /// The messages for share groups must be given to other members.

@@ -10,7 +10,7 @@ package import NIOCore
 /// the messages cannot block each other.
 ///
 /// The invariant: a batch is *released*, which lets its acknowledgements go out, only when every in-sync replica has
-/// confirmed it. Any in-sync replica can thus be promoted without loss (see `Succession`).
+/// confirmed it. Any in-sync replica can thus be promoted without loss (see `PromotionShell`).
 ///
 /// ```text
 /// storage writer            primary's link loop              replica node

@@ -15,11 +15,11 @@ package struct AdoptionStatus: Sendable, Equatable {
     }
 }
 
-extension Succession {
+extension PromotionShell {
     func adoptions(receivedBytes: Int) -> [AdoptionStatus] {
-        self.opened.filter { !$1.isClosing && ($1.isAdopting || $1.standIn == nil) && $1.standIn?.sessionCount != 0 }
+        self.opened.filter { !$1.isClosing && ($1.isAdopting || $1.promotedReplica == nil) && $1.promotedReplica?.sessionCount != 0 }
             .map {
-                AdoptionStatus(owner: $0.name, sessionsLeft: $1.standIn?.sessionCount, receivedBytes: receivedBytes)
+                AdoptionStatus(owner: $0.name, sessionsLeft: $1.promotedReplica?.sessionCount, receivedBytes: receivedBytes)
             }
     }
 }

@@ -6,7 +6,7 @@ extension ClusterService {
     package func endedMembers() async -> Set<String> {
         let names: Set<String>? = await self.run { () -> Set<String> in
             let hub: LinkHub = self.state.value.hub
-            return Set(hub.gone.filter(\.value.state.isDead).keys).union(hub.peers.filter(\.value.isDead).keys)
+            return Set(hub.absentPeers.filter(\.value.state.isDead).keys).union(hub.peers.filter(\.value.isDead).keys)
         }
         return names ?? []
     }

@@ -4,7 +4,7 @@ import NIOCore
 
 /// Decides what happens to the messages that this node holds for absent members, once their sessions are elsewhere.
 ///
-/// When a member is declared dead, `LinkHub.gone` keeps a `GonePeer` for it. Its `sender` is the *backlog*: the
+/// When a member is declared dead, `LinkHub.absentPeers` keeps a `AbsentPeer` for it. Its `sender` is the *backlog*: the
 /// unacknowledged messages, and new ones for the member's persistent sessions, which the broker collects in its
 /// `outlet`. `AbsentPeerState` records who else has these messages. An entry with an `owner` belongs to a promoted
 /// replica instead of a member.
@@ -35,7 +35,7 @@ import NIOCore
 ///   are reassigned.
 /// - A promoted replica died during its failover. Its own backlog is redirected once its primary and its host are back,
 ///   no member is unreachable and no failover is pending. Otherwise that backlog expires after
-///   `LinkConfiguration.goneGrace`.
+///   `LinkConfiguration.absenceGrace`.
 ///
 /// Owned by the link loop.
 final class FailoverBacklogs {
@@ -58,18 +58,18 @@ final class FailoverBacklogs {
 
     /// Whether no backlog is about to be handed to another node.
     var isIdle: Bool {
-        self.hub.gone.values.allSatisfy { $0.outlet?.awaitedUntil == nil }
+        self.hub.absentPeers.values.allSatisfy { $0.outlet?.awaitedUntil == nil }
     }
 
     func onHeartbeat() {
         self.countUnsafe()
         self.limitRedundantBacklogs()
         guard self.hub.isInSync else { return }
-        for (name, gone) in self.hub.gone where gone.owner == nil && !gone.state.isHandedOver && gone.outlet != nil {
-            let owner: NodeID = NodeID(name: name, epoch: gone.epoch)
-            guard self.failover.hasSuccessor(owner), !self.failover.core.expectsPromotion(of: owner) else { continue }
-            self.hub.collect(forGone: name)
-            self.redirect(self.hub.gone[name]?.sender, of: owner)
+        for (name, absent) in self.hub.absentPeers where absent.owner == nil && !absent.state.isHandedOver && absent.outlet != nil {
+            let owner: NodeID = NodeID(name: name, epoch: absent.epoch)
+            guard self.failover.hasFailedOver(owner), !self.failover.core.expectsPromotion(of: owner) else { continue }
+            self.hub.collect(forAbsent: name)
+            self.redirect(self.hub.absentPeers[name]?.sender, of: owner)
             RecoveryBranch.missedFailoverRedirected.mark()
             let shares: ByteBuffer = self.makeRedundant(name)
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
@@ -77,40 +77,40 @@ final class FailoverBacklogs {
         self.redirectForPossibleFailovers()
         self.reassignSharesOfDeparted()
         self.reassignSharesOfOrphans()
-        self.retireDeadStandIns()
+        self.retireDeadPromotedReplicas()
     }
 
     // MARK: Interrupted failovers
 
     /// Redirects the backlogs of promoted replicas that ended without completing their failover and will not return.
-    private func retireDeadStandIns() {
+    private func retireDeadPromotedReplicas() {
         // Otherwise their sessions may be at a node to which this one has no routes.
         guard !self.failover.hasSilentMembers, self.failover.core.promotedReplicaRecords.isEmpty, self.failover.routesToAllSessions
         else { return }
-        for (name, gone) in self.hub.gone where gone.state.isDead {
-            guard let outlet = gone.outlet, outlet.awaitedUntil == nil,
-                let owner = gone.owner ?? self.failover.standIns.first(where: { $1.notice.node.name == name })?.key,
+        for (name, absent) in self.hub.absentPeers where absent.state.isDead {
+            guard let outlet = absent.outlet, outlet.awaitedUntil == nil,
+                let owner = absent.owner ?? self.failover.promotedReplicas.first(where: { $1.notice.node.name == name })?.key,
                 !self.mayBePromotedAgain(name, of: owner)
             else { continue }
-            self.hub.collect(forGone: name)
-            self.hub.gone[name]?.outlet = nil
-            self.hub.gone[name]?.routes = []
-            self.hub.gone[name]?.state.onRedirected()
+            self.hub.collect(forAbsent: name)
+            self.hub.absentPeers[name]?.outlet = nil
+            self.hub.absentPeers[name]?.routes = []
+            self.hub.absentPeers[name]?.state.onRedirected()
             RecoveryBranch.interruptedFailoverRedirected.mark()
             self.hub.detach(outlet)
-            guard var sender = self.hub.gone[name]?.sender else { continue }
+            guard var sender = self.hub.absentPeers[name]?.sender else { continue }
             self.redirect(sender, of: owner, isOrphaned: true)
             let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
-            self.hub.gone[name]?.sender = sender
+            self.hub.absentPeers[name]?.sender = sender
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
     }
 
     /// False once the primary and the replica's host are both back, and no member reports a replica of that process.
-    private func mayBePromotedAgain(_ standIn: String, of owner: NodeID) -> Bool {
+    private func mayBePromotedAgain(_ promotedReplica: String, of owner: NodeID) -> Bool {
         let peers: [String] = self.hub.peers.values.filter(\.hasAnnouncedState).map(\.name)
         let present: [String] = peers + [self.hub.configuration.name]
-        guard present.contains(owner.name), present.contains(where: { StandIn.isHosted(standIn, by: $0) }) else {
+        guard present.contains(owner.name), present.contains(where: { PromotedReplica.isHosted(promotedReplica, by: $0) }) else {
             return true
         }
         return self.failover.core.expectsPromotion(of: owner)
@@ -123,25 +123,25 @@ final class FailoverBacklogs {
     /// - Returns: the backlog's messages for the share groups of those sessions. Only one member may receive each.
     @discardableResult
     func makeRedundant(_ name: String) -> ByteBuffer {
-        guard var gone = self.hub.gone[name] else { return ByteBuffer() }
-        let unreplicated: [TableChange] = gone.unreplicatedShares
-        let groups: Set<[UInt8]> = Set(gone.routes.lazy.filter(\.isShared).map(\.filter)).subtracting(
+        guard var absent = self.hub.absentPeers[name] else { return ByteBuffer() }
+        let unreplicated: [TableChange] = absent.unreplicatedShares
+        let groups: Set<[UInt8]> = Set(absent.routes.lazy.filter(\.isShared).map(\.filter)).subtracting(
             unreplicated.map(\.filter)
         )
         // The sender validated these records when it queued them.
-        let shares: ByteBuffer? = try? gone.sender?.takeShares(all: true) { MessageRecord.names(anyOf: groups, $0) }
+        let shares: ByteBuffer? = try? absent.sender?.takeShares(all: true) { MessageRecord.names(anyOf: groups, $0) }
         // An old replica may have lacked a group's only member, whose messages must then wait here or in the outbox.
-        if self.failover.core.successors[name]?.isOld != true || self.failover.outbox?.isDurable == true {
-            gone.routes = gone.routes.filter { !$0.isShared } + unreplicated
+        if self.failover.core.failoverRecords[name]?.isOld != true || self.failover.outbox?.isDurable == true {
+            absent.routes = absent.routes.filter { !$0.isShared } + unreplicated
         }
-        gone.state.onAdopted()
-        self.hub.gone[name] = gone
-        if let outlet = gone.outlet {
+        absent.state.onAdopted()
+        self.hub.absentPeers[name] = absent
+        if let outlet = absent.outlet {
             outlet.awaitedUntil = nil
             outlet.isRedundant = true
-            outlet.onPending = { [weak hub] in hub?.collect(forGone: name) }
+            outlet.onPending = { [weak hub] in hub?.collect(forAbsent: name) }
             self.hub.host.setAway(outlet, true)
-            self.hub.host.replaceRoutes(gone.routes, of: outlet)
+            self.hub.host.replaceRoutes(absent.routes, of: outlet)
         }
         return shares ?? ByteBuffer()
     }
@@ -149,11 +149,11 @@ final class FailoverBacklogs {
     /// All redundant backlogs together get the memory of one link, however many hosts have been replaced.
     private func limitRedundantBacklogs() {
         var bytes: Int = 0
-        for (name, gone) in self.hub.gone.filter(\.value.state.isDelivered).sorted(by: {
+        for (name, absent) in self.hub.absentPeers.filter(\.value.state.isDelivered).sorted(by: {
             $0.value.until > $1.value.until
         }) {
-            bytes += gone.sender?.bytes ?? 0
-            if bytes > self.hub.configuration.sender.bytesMax { self.hub.forgetForGood(name, gone) }
+            bytes += absent.sender?.bytes ?? 0
+            if bytes > self.hub.configuration.sender.bytesMax { self.hub.forgetForGood(name, absent) }
         }
     }
 
@@ -171,8 +171,8 @@ final class FailoverBacklogs {
     /// sessions of unreachable members without being able to report that.
     func onUnknownProcess() {
         guard self.failover.broker?.isReconciling == true else { return }
-        for (name, gone) in self.hub.gone where gone.isSilent && !gone.state.isHandedOver {
-            self.possibleFailovers[NodeID(name: name, epoch: gone.epoch)] = self.hub.loop.now + Self.returnPatience
+        for (name, absent) in self.hub.absentPeers where absent.isSilent && !absent.state.isHandedOver {
+            self.possibleFailovers[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnPatience
         }
     }
 
@@ -182,36 +182,36 @@ final class FailoverBacklogs {
         let due: [NodeID] = self.possibleFailovers.filter { $0.value <= now }.keys.sorted()
         for owner in due where !self.failover.core.expectsPromotion(of: owner) {
             self.possibleFailovers[owner] = nil
-            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.state.isHandedOver else {
+            guard let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, !absent.state.isHandedOver else {
                 continue
             }
-            self.hub.collect(forGone: owner.name)
-            self.redirect(self.hub.gone[owner.name]?.sender, of: owner)
+            self.hub.collect(forAbsent: owner.name)
+            self.redirect(self.hub.absentPeers[owner.name]?.sender, of: owner)
             RecoveryBranch.possibleFailoverRedirected.mark()
         }
     }
 
     /// A peer saw the member leave, and has restarted since.
     func onMissedDeparture(of name: String) {
-        guard let gone = self.hub.gone[name], gone.isSilent, !gone.state.isHandedOver else { return }
-        self.missedDepartures[NodeID(name: name, epoch: gone.epoch)] = self.hub.loop.now + Self.returnPatience
+        guard let absent = self.hub.absentPeers[name], absent.isSilent, !absent.state.isHandedOver else { return }
+        self.missedDepartures[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnPatience
     }
 
     /// Includes transmitted QoS 2 records, which stay in the backlog of a member that is merely unreachable.
     private func reassignSharesOfDeparted() {
         let now: NIODeadline = self.hub.loop.now
         for (owner, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
-            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.state.isHandedOver else {
+            guard let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, !absent.state.isHandedOver else {
                 self.missedDepartures[owner] = nil
                 continue
             }
             guard due <= now, !self.failover.core.expectsPromotion(of: owner) else { continue }
             self.missedDepartures[owner] = nil
-            self.hub.collect(forGone: owner.name)
-            guard var sender = self.hub.gone[owner.name]?.sender else { continue }
+            self.hub.collect(forAbsent: owner.name)
+            guard var sender = self.hub.absentPeers[owner.name]?.sender else { continue }
             RecoveryBranch.jobsOfDepartedMemberReassigned.mark()
             let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
-            self.hub.gone[owner.name]?.sender = sender
+            self.hub.absentPeers[owner.name]?.sender = sender
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
     }
@@ -244,7 +244,7 @@ final class FailoverBacklogs {
     var unsafeMessages: Int {
         guard self.failover.outbox?.isDurable != true else { return 0 }
         let overdue: UInt64 = self.hub.peers.values.reduce(0) { $0 + $1.outlet.overdueCount }
-        return Int(clamping: self.hub.gone.values.reduce(overdue) { $0 + $1.unsafeMessages })
+        return Int(clamping: self.hub.absentPeers.values.reduce(overdue) { $0 + $1.unsafeMessages })
     }
 
     /// The total of such messages for dead members since this node started. The broker counts those due to timeouts.
@@ -256,9 +256,9 @@ final class FailoverBacklogs {
     /// Adds new unsafe messages to the total. Call it before a backlog is handed over.
     func countUnsafe() {
         guard self.failover.outbox?.isDurable != true else { return }
-        for (name, gone) in self.hub.gone where gone.unsafeMessages > gone.unsafeCounted {
-            self.unsafeCounted += gone.unsafeMessages - gone.unsafeCounted
-            self.hub.gone[name]?.unsafeCounted = gone.unsafeMessages
+        for (name, absent) in self.hub.absentPeers where absent.unsafeMessages > absent.unsafeCounted {
+            self.unsafeCounted += absent.unsafeMessages - absent.unsafeCounted
+            self.hub.absentPeers[name]?.unsafeCounted = absent.unsafeMessages
         }
     }
 }
@@ -266,7 +266,7 @@ final class FailoverBacklogs {
 @available(*, unavailable)
 extension FailoverBacklogs: Sendable {}
 
-extension GonePeer {
+extension AbsentPeer {
     /// Routes for the groups whose members arrived too late to be replicated. They name no members, so that those on
     /// any other node are preferred.
     var unreplicatedShares: [TableChange] {

@@ -9,7 +9,7 @@ extension FailoverCoordinator: LinkAdmission {
     var defersLinks: Bool { self.firstWords != nil }
 
     /// A replica may contain sessions that had left its primary. They must not be handed out again.
-    var delaysFirstSync: Bool { self.standsInFor != nil && !self.untoldPeers.isEmpty }
+    var delaysFirstSync: Bool { self.replacedPrimary != nil && !self.untoldPeers.isEmpty }
 
     func helloDeferred(_ hello: LinkHello) {
         self.firstWords?.onHello(hello)
@@ -22,32 +22,32 @@ extension FailoverCoordinator: LinkAdmission {
 
     func onRetired(_ directories: [RetiredDirectory]) { self.records.onRetired(directories) }
 
-    func isMember(_ name: String) -> Bool { !self.isStandIn(name) }
+    func isMember(_ name: String) -> Bool { !self.isPromotedReplica(name) }
 
-    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
-        self.core.successor(of: name, before: epoch)
+    func failoverRecord(of name: String, before epoch: UInt64) -> LinkHello.FailoverRecord? {
+        self.core.failoverRecord(of: name, before: epoch)
     }
 }
 
 extension FailoverCoordinator: PeerLifecycle {
     func peerRestarted(_ former: LinkPeer) {
-        self.endStandIns(at: former.name, hasLeft: true)
+        self.endPromotedReplicas(at: former.name, hasLeft: true)
         // A node that restarts with its sessions needs no failover.
         guard self.beginsAnew(former.name) else { return }
         let process: NodeID = NodeID(name: former.name, epoch: former.epoch)
-        self.succession?.onGone(process, isDead: true, address: former.outgoing.address)
+        self.promotions?.onPeerLost(process, isDead: true, address: former.outgoing.address)
     }
 
     func willAddPeer(_ node: NodeID) {
-        if !self.isStandIn(node.name) { self.records.onProcess(node) }
-        self.dismissStandIn(of: node)
+        if !self.isPromotedReplica(node.name) { self.records.onProcess(node) }
+        self.dismissPromotedReplica(of: node)
         self.backlogs.countUnsafe()
     }
 
-    func shouldResume(_ node: NodeID, from retained: GonePeer?, wasUnreachable: Bool) -> Bool {
+    func shouldResume(_ node: NodeID, from retained: AbsentPeer?, wasUnreachable: Bool) -> Bool {
         // The state of a process that is proven dead may have passed to its promoted replica.
-        if retained?.epoch != node.epoch, retained?.owner == nil { self.loseStandIns(at: node.name) }
-        if retained?.epoch != node.epoch, wasUnreachable || retained == nil, !self.isStandIn(node.name) {
+        if retained?.epoch != node.epoch, retained?.owner == nil { self.losePromotedReplicas(at: node.name) }
+        if retained?.epoch != node.epoch, wasUnreachable || retained == nil, !self.isPromotedReplica(node.name) {
             self.backlogs.onUnknownProcess()
         }
         // Epoch 0 means that this node has not met the member before, so the backlog is for the new process.
@@ -75,8 +75,8 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func didAddPeer(_ node: NodeID) {
         if let peer: LinkPeer = self.hub.peers[node.name] { self.outbox?.onAdded(peer) }
-        for owner in self.core.standIns.keys.sorted() where owner.name == node.name { self.meetStandIn(of: owner) }
-        self.succession?.onAlive(node)
+        for owner in self.core.promotedReplicas.keys.sorted() where owner.name == node.name { self.connectPromotedReplica(of: owner) }
+        self.promotions?.onAlive(node)
     }
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
@@ -98,32 +98,32 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func linkAnnounced(_ name: String) {
-        self.dismissStandIns(at: name)
+        self.dismissPromotedReplicas(at: name)
     }
 
     /// A primary's backlog is retained for as long as its replica node assumes that it may be alive.
     func retentionTime(for name: String) -> TimeAmount? {
-        self.hasReplicas(name) ? SuccessionCore.Settings().goneMax : nil
+        self.hasReplicas(name) ? PromotionCore.Settings().absenceMax : nil
     }
 
-    func peerGone(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool) {
+    func peerRemoved(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool) {
         let process: NodeID = NodeID(name: peer.name, epoch: peer.epoch)
-        self.outbox?.onGone(process)
-        self.endStandIns(at: peer.name, hasLeft: isDead)
-        self.meetStandIn(of: process)
-        self.records.onGone(peer.name, hasLeft: hasLeft)
+        self.outbox?.onPeerLost(process)
+        self.endPromotedReplicas(at: peer.name, hasLeft: isDead)
+        self.connectPromotedReplica(of: process)
+        self.records.onPeerLost(peer.name, hasLeft: hasLeft)
         if hasLeft { self.outbox?.members.roster.onLeft(process) }
         if isDead { self.onProvenDead(process, hasLeft: hasLeft) }
-        self.succession?.onGone(process, isDead: isDead, address: peer.outgoing.address)
+        self.promotions?.onPeerLost(process, isDead: isDead, address: peer.outgoing.address)
     }
 
-    func peerExpired(_ name: String, _ peer: GonePeer) {
-        self.core.outdatedStandIns[name] = nil
+    func peerExpired(_ name: String, _ peer: AbsentPeer) {
+        self.core.outdatedPromotedReplicas[name] = nil
         if name.isPromotedReplicaName { self.broker?.deletePosition(of: name) }
-        if let owner = peer.owner { self.core.standIns[owner] = nil }
+        if let owner = peer.owner { self.core.promotedReplicas[owner] = nil }
     }
 
-    func isReplaced(_ node: NodeID) -> Bool { self.isStoodInFor(node) || self.hasSuccessor(node) }
+    func isReplaced(_ node: NodeID) -> Bool { self.isStoodInFor(node) || self.hasFailedOver(node) }
 
     var hasOutbox: Bool { self.outbox?.isDurable == true }
 }

@@ -3,7 +3,7 @@ import LocalBroker
 import NIOCore
 
 /// Follows the cluster's failovers on behalf of one node's links: connects them to promoted replicas, and tells the
-/// broker when sessions may have second copies. `FailoverCore` decides, and `Succession` promotes this node's own
+/// broker when sessions may have second copies. `FailoverCore` decides, and `PromotionShell` promotes this node's own
 /// replicas.
 ///
 /// Owned by the link loop.
@@ -12,7 +12,7 @@ final class FailoverCoordinator {
     private static let promotionPatience: TimeAmount = .seconds(5)
     private static let mergePatience: TimeAmount = .seconds(5)
     /// How long publishers wait for the promoted replica of a member with several replicas.
-    static let standInPatience = TimeAmount.seconds(2)
+    static let promotedReplicaTimeout = TimeAmount.seconds(2)
 
     unowned let hub: LinkHub
     weak var observer: (any FailoverObserver)?
@@ -20,7 +20,7 @@ final class FailoverCoordinator {
     weak var broker: Broker?
     /// Holds the replicas of other nodes; nil if this node takes none.
     var hostedReplicas: HostedReplicas?
-    var succession: Succession?
+    var promotions: PromotionShell?
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
     private(set) lazy var records = MemberRecordKeeper(self)
     private(set) lazy var members: RegisterKeeper = RegisterKeeper(self)
@@ -28,9 +28,9 @@ final class FailoverCoordinator {
     /// Nil without a broker.
     private(set) var outbox: OutboxCoordinator?
     /// Set if this node is a promoted replica itself.
-    var standsInFor: NodeID?
+    var replacedPrimary: NodeID?
     /// The backlogs of dead processes whose nodes have restarted without their sessions.
-    var orphaned: [NodeID: GonePeer] = [:]
+    var orphaned: [NodeID: AbsentPeer] = [:]
     /// Set while a restarted node waits to learn whether its sessions were adopted.
     var firstWords: FirstWords?
     /// Set if they were.
@@ -64,13 +64,13 @@ final class FailoverCoordinator {
         self.nextSweep = hub.loop.now + FailoverCore.recoveryTime
     }
 
-    var standIns: [NodeID: KnownStandIn] { self.core.standIns }
+    var promotedReplicas: [NodeID: KnownPromotion] { self.core.promotedReplicas }
 
     func hasReplicas(_ name: String) -> Bool { self.replicaCount(name) > 0 }
 
     func hasSeveralReplicas(_ name: String) -> Bool { self.replicaCount(name) > 1 }
 
-    func hasSuccessor(_ owner: NodeID) -> Bool { self.core.isRecovered(owner) }
+    func hasFailedOver(_ owner: NodeID) -> Bool { self.core.isRecovered(owner) }
 
     /// Whether this node should have a replica and none is in sync.
     func lacksReplicaNode() -> Bool { self.replication()?.replicaNodes.contains(where: \.isInSync) == false }
@@ -92,7 +92,7 @@ final class FailoverCoordinator {
         let kept: [AbsentMember] = broker.keptMembers.map {
             AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft)
         }
-        if kept.contains(where: { $0.name != self.hub.configuration.name }) { broker.noteFormerPeers() }
+        if kept.contains(where: { $0.name != self.hub.configuration.name }) { broker.notePreviousPeers() }
         self.onAbsences(kept, isPresumed: true)
     }
 
@@ -111,7 +111,7 @@ final class FailoverCoordinator {
     }
 
     func onLinkUp(_ name: String) {
-        guard !self.isStandIn(name) else { return }
+        guard !self.isPromotedReplica(name) else { return }
         self.core.onLinked(name)
         self.reunionSettlesAt = self.hub.loop.now + Self.mergePatience
         self.records.onLinkUp(name)
@@ -125,39 +125,39 @@ final class FailoverCoordinator {
     func onUnlinked(_ peer: LinkPeer) -> NIODeadline? {
         let now: NIODeadline = self.hub.loop.now
         self.outbox?.onUnlinked(peer)
-        if peer.outgoing.owner == nil, !self.isStandIn(peer.name) {
+        if peer.outgoing.owner == nil, !self.isPromotedReplica(peer.name) {
             self.broker?.onMemberLost(peer.name, isOnly: !self.core.retainsHistory)
             self.core.onAbsent(peer.name, now: now)
         }
         self.onDisturbance()
-        for (name, gone) in self.hub.gone where gone.owner == nil && !self.hasSeveralReplicas(name) {
+        for (name, absent) in self.hub.absentPeers where absent.owner == nil && !self.hasSeveralReplicas(name) {
             // The peer may have held this member's replica.
-            guard gone.outlet?.awaitedUntil != nil,
-                !self.core.expectsPromotion(of: NodeID(name: name, epoch: gone.epoch))
+            guard absent.outlet?.awaitedUntil != nil,
+                !self.core.expectsPromotion(of: NodeID(name: name, epoch: absent.epoch))
             else { continue }
-            gone.outlet?.awaitedUntil = now
+            absent.outlet?.awaitedUntil = now
         }
         if self.core.expectsPromotion(of: NodeID(name: peer.name, epoch: peer.epoch)) {
             return now + Self.promotionPatience
         }
-        return self.hasSeveralReplicas(peer.outgoing.owner?.name ?? peer.name) ? now + Self.standInPatience : nil
+        return self.hasSeveralReplicas(peer.outgoing.owner?.name ?? peer.name) ? now + Self.promotedReplicaTimeout : nil
     }
 
     /// The process may have ended long ago behind a partition, and its clients may be connected again. Their
     /// provisional sessions must therefore be merged before any postponed will is released.
     func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
-        guard !self.isStandIn(node.name) else { return }
+        guard !self.isPromotedReplica(node.name) else { return }
         if hasLeft { self.core.onLeft(node.name, now: self.hub.loop.now) }
         self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergePatience
     }
 
     /// A member was declared dead before this node had proof of it.
     func confirmDeath(of node: NodeID) {
-        guard let gone = self.hub.gone[node.name], gone.epoch == node.epoch, !gone.state.isDead else { return }
-        self.hub.gone[node.name]?.state.onProvenDead()
+        guard let absent = self.hub.absentPeers[node.name], absent.epoch == node.epoch, !absent.state.isDead else { return }
+        self.hub.absentPeers[node.name]?.state.onProvenDead()
         self.onProvenDead(node)
         self.hub.observer?.memberLost(node.name)
-        self.loseStandIns(at: node.name)
+        self.losePromotedReplicas(at: node.name)
     }
 
     /// Makes sessions keep ledgers. Call it before anything is acknowledged that a second copy might lack.
@@ -200,7 +200,7 @@ final class FailoverCoordinator {
             self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
-        if self.reunionSettlesAt <= now, self.standsInFor == nil, !self.core.retainsHistory,
+        if self.reunionSettlesAt <= now, self.replacedPrimary == nil, !self.core.retainsHistory,
             self.records.absent.isEmpty, !self.isMerging()
         {
             self.reunionSettlesAt = .distantFuture
@@ -218,24 +218,24 @@ final class FailoverCoordinator {
         self.nextSweep = now + FailoverCore.recoveryTime
         self.broker?.sweepLedgers(isHealthy: isHealthy)
         guard isHealthy else { return }
-        self.core.standIns = self.core.standIns.filter { !$1.isOver || self.hub.gone[$1.notice.node.name] != nil }
+        self.core.promotedReplicas = self.core.promotedReplicas.filter { !$1.isOver || self.hub.absentPeers[$1.notice.node.name] != nil }
     }
 
     // MARK: Operator actions
 
     /// The operator states that a host will not return.
     func forget(_ name: String) {
-        guard self.hub.peers[name] == nil, !self.isStandIn(name) else { return }
+        guard self.hub.peers[name] == nil, !self.isPromotedReplica(name) else { return }
         self.core.onForgotten(name)
         self.records.onForgotten(name)
-        self.succession?.onForgotten(name)
+        self.promotions?.onForgotten(name)
         self.outbox?.forget(name)
-        if let successor = self.core.successors[name] { self.broker?.onProvenDead(bootEpoch: successor.epoch) }
-        guard let gone = self.hub.gone[name] else { return }
-        self.confirmDeath(of: NodeID(name: name, epoch: gone.epoch))
+        if let failoverRecord = self.core.failoverRecords[name] { self.broker?.onProvenDead(bootEpoch: failoverRecord.epoch) }
+        guard let absent = self.hub.absentPeers[name] else { return }
+        self.confirmDeath(of: NodeID(name: name, epoch: absent.epoch))
         // A replica that is being promoted right now still needs the backlog.
-        let isNeeded: Bool = !gone.state.isHandedOver && self.hasReplicas(name)
-        self.hub.gone[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionPatience : .zero)
+        let isNeeded: Bool = !absent.state.isHandedOver && self.hasReplicas(name)
+        self.hub.absentPeers[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionPatience : .zero)
     }
 
     /// Whether messages published here reach the sessions of nodes that have just failed.
@@ -244,7 +244,7 @@ final class FailoverCoordinator {
         let hasHeardAll: Bool = self.untoldPeers.allSatisfy { peer in
             hub.peers[peer.name]?.outgoing.phase != .up || !self.hasReplicas(peer.name)
         }
-        let reachesOwnSessions: Bool = self.standIns.allSatisfy {
+        let reachesOwnSessions: Bool = self.promotedReplicas.allSatisfy {
             $0.name != hub.configuration.name || $1.isOver || hub.peers[$1.notice.node.name]?.table.isComplete == true
         }
         return hasHeardAll && reachesOwnSessions
@@ -264,7 +264,7 @@ final class FailoverCoordinator {
             !self.hasReplicas(peer.name) || peer.outgoing.phase == .up && peer.outgoing.lastHeard > time
         }
         return haveResponded && self.backlogs.isIdle && self.outbox?.isIdle != false
-            && self.succession?.hasSessionsToAdopt != true
+            && self.promotions?.hasSessionsToAdopt != true
     }
 }
 

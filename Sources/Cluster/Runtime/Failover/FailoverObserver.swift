@@ -5,10 +5,10 @@ import DunlinClusterCore
 /// Called on the link loop.
 protocol FailoverObserver: AnyObject {
     /// A replica of `owner` has been promoted. It is a peer, or will be soon.
-    func standInKnown(_ name: String, of owner: NodeID)
+    func replicaPromoted(_ name: String, of owner: NodeID)
 
     /// A promoted replica is about to be detached because its primary is alive.
-    func standInDismissed(_ name: String)
+    func promotedReplicaDismissed(_ name: String)
 
     /// The promoted replica of `owner` has handed all its sessions to other nodes.
     func sessionsMoved(from owner: NodeID)

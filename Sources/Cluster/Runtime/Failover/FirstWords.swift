@@ -17,15 +17,15 @@ struct FirstWords {
     /// The peers whose hellos have arrived.
     var heard: Set<String> = []
     /// The newest replica that was promoted; nil if there is none.
-    var successor: LinkHello.Successor?
-    var promise: EventLoopPromise<LinkHello.Successor?>?
+    var failoverRecord: LinkHello.FailoverRecord?
+    var promise: EventLoopPromise<LinkHello.FailoverRecord?>?
 
     mutating func onHello(_ hello: LinkHello) {
         self.heard.insert(hello.origin)
         // Gossip may have raised the boot epoch above the stored one.
-        guard let successor = hello.successor, successor.epoch >= self.bootEpoch else { return }
-        if let known = self.successor, (known.epoch, known.batch) >= (successor.epoch, successor.batch) { return }
-        self.successor = successor
+        guard let failoverRecord = hello.failoverRecord, failoverRecord.epoch >= self.bootEpoch else { return }
+        if let known = self.failoverRecord, (known.epoch, known.batch) >= (failoverRecord.epoch, failoverRecord.batch) { return }
+        self.failoverRecord = failoverRecord
     }
 }
 
@@ -36,14 +36,14 @@ struct TakenOver {
     static let patience = TimeAmount.milliseconds(500)
     /// A promoted replica that is still running may be waiting for a member that its host cannot reach. This node can
     /// now relay between the two, but gossip needs a few seconds to discover that.
-    static let patienceWithStandIn = TimeAmount.seconds(5)
+    static let timeoutDuringPromotion = TimeAmount.seconds(5)
 
-    let successor: LinkHello.Successor
+    let failoverRecord: LinkHello.FailoverRecord
     let since: NIODeadline
 
-    func mustWait(_ hello: LinkHello, isStandInOpen: Bool, now: NIODeadline) -> Bool {
-        now - self.since < (isStandInOpen ? Self.patienceWithStandIn : Self.patience)
-            && (hello.successor?.epoch ?? 0) < self.successor.epoch
+    func mustWait(_ hello: LinkHello, isPromoted: Bool, now: NIODeadline) -> Bool {
+        now - self.since < (isPromoted ? Self.timeoutDuringPromotion : Self.patience)
+            && (hello.failoverRecord?.epoch ?? 0) < self.failoverRecord.epoch
     }
 }
 
@@ -51,8 +51,8 @@ extension FailoverCoordinator {
     /// Whether a member's link is refused for now, because it would deliver the backlog of this node's former sessions.
     func mustWait(_ hello: LinkHello) -> Bool {
         guard let takenOver = self.takenOver else { return false }
-        let former = NodeID(name: self.hub.configuration.name, epoch: takenOver.successor.epoch)
-        return takenOver.mustWait(hello, isStandInOpen: self.isStoodInFor(former), now: self.hub.loop.now)
+        let former = NodeID(name: self.hub.configuration.name, epoch: takenOver.failoverRecord.epoch)
+        return takenOver.mustWait(hello, isPromoted: self.isStoodInFor(former), now: self.hub.loop.now)
     }
 
     /// Waits until all known members have sent their hellos.
@@ -62,9 +62,9 @@ extension FailoverCoordinator {
     func whenFirstWords(
         within timeout: TimeAmount,
         orAloneFor patience: TimeAmount?
-    ) -> EventLoopFuture<LinkHello.Successor?> {
+    ) -> EventLoopFuture<LinkHello.FailoverRecord?> {
         guard self.firstWords != nil else { return self.hub.loop.makeSucceededFuture(nil) }
-        let promise = self.hub.loop.makePromise(of: LinkHello.Successor?.self)
+        let promise = self.hub.loop.makePromise(of: LinkHello.FailoverRecord?.self)
         self.firstWords?.promise = promise
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finishFirstWords() }
         if let patience {
@@ -84,15 +84,15 @@ extension FailoverCoordinator {
     }
 
     func finishFirstWords() {
-        self.firstWords?.promise.take()?.succeed(self.firstWords?.successor)
+        self.firstWords?.promise.take()?.succeed(self.firstWords?.failoverRecord)
     }
 
     /// Opens and accepts links from now on.
     func beginLinks() {
         self.finishFirstWords()
-        if let words = self.firstWords, let successor = words.successor {
+        if let words = self.firstWords, let failoverRecord = words.failoverRecord {
             self.onProvenDead(NodeID(name: self.hub.configuration.name, epoch: words.bootEpoch))
-            self.takenOver = TakenOver(successor: successor, since: self.hub.loop.now)
+            self.takenOver = TakenOver(failoverRecord: failoverRecord, since: self.hub.loop.now)
         }
         self.firstWords = nil
         self.outbox?.restore()

@@ -59,7 +59,7 @@ final class MemberRecordKeeper {
         self.stored = records
         self.records = records
         self.records.remove(self.hub.configuration.name)
-        self.failover.core.successors = self.records.members.compactMapValues(\.successor)
+        self.failover.core.failoverRecords = self.records.members.compactMapValues(\.failoverRecord)
         self.failover.core.processOrders = self.records.members.compactMapValues(\.order)
     }
 
@@ -107,7 +107,7 @@ final class MemberRecordKeeper {
     func onProcess(_ node: NodeID) {
         let core: FailoverCore = self.failover.core
         let replicas: [NodeID] = (self.failover.hostedReplicas?.replicatedPrimaries ?? []) + core.promotedReplicaRecords.keys
-        let recorded: [UInt64] = [self.records.members[node.name]?.epoch, core.successors[node.name]?.epoch].compactMap
+        let recorded: [UInt64] = [self.records.members[node.name]?.epoch, core.failoverRecords[node.name]?.epoch].compactMap
         { $0 }
         var order: ProcessOrder = core.processOrders[node.name] ?? ProcessOrder()
         order.onProcess(
@@ -116,7 +116,7 @@ final class MemberRecordKeeper {
             hasOtherDirectory: self.records.isOtherDirectory(self.announced[node.name], of: node.name)
         )
         if order != ProcessOrder() { self.failover.core.processOrders[node.name] = order }
-        for epoch in recorded where epoch != node.epoch && self.hub.gone[node.name]?.sender == nil {
+        for epoch in recorded where epoch != node.epoch && self.hub.absentPeers[node.name]?.sender == nil {
             self.failover.onProvenDead(NodeID(name: node.name, epoch: epoch))
         }
     }
@@ -154,7 +154,7 @@ final class MemberRecordKeeper {
         )
     }
 
-    func onGone(_ name: String, hasLeft: Bool) {
+    func onPeerLost(_ name: String, hasLeft: Bool) {
         self.announced[name] = nil
         self.failover.members.addresses[name] = nil
         if hasLeft {

@@ -35,7 +35,7 @@ package struct LinkConfiguration: Sendable {
     /// How many links this node relays for members that cannot reach each other.
     package var tunnelsMax = 128
     /// How long to keep an absent member's table and unacknowledged messages, in case it was only unreachable.
-    package var goneGrace = TimeAmount.minutes(10)
+    package var absenceGrace = TimeAmount.minutes(10)
     /// How long a stopping node waits for its peers to acknowledge what it has sent.
     package var stopTimeout = TimeAmount.seconds(1)
     /// The credentials at startup. With `.none`, links to and from public addresses are refused.

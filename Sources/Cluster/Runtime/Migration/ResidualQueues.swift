@@ -185,7 +185,7 @@ final class ResidualQueues {
     }
 
     private func state(of destination: NodeID?) -> RestDelivery.Destination {
-        guard let destination, self.shell.core.isKnown(destination), !self.shell.failover.hasSuccessor(destination)
+        guard let destination, self.shell.core.isKnown(destination), !self.shell.failover.hasFailedOver(destination)
         else { return .lost }
         return self.shell.hub.peers[destination.name]?.outgoing.phase == .up ? .linked : .unlinked
     }

@@ -90,7 +90,7 @@ extension TakeoverShell {
                     discards: claim.discards,
                     epoch: claim.epoch,
                     isNew: claim.isNew,
-                    replicas: self.failover.succession?.onClient(claim.clientID) ?? [],
+                    replicas: self.failover.promotions?.onClient(claim.clientID) ?? [],
                     now: self.loop.now
                 )
             }

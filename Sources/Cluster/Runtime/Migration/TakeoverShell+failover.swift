@@ -24,16 +24,16 @@ extension TakeoverShell {
             self.expedite(claim.clientID)
             if !claim.isTransfer { self.reportReplicas(claim, peer) }
         // The failover has finished, so that replica is obsolete.
-        case .replica(_, let owner) where self.failover.hasSuccessor(owner): return
-        case .givenAway(_, let owner) where self.failover.hasSuccessor(owner): return
-        case .standIn(let notice): self.failover.onStandIn(notice, at: peer)
-        case .standInOver(let node, let isDone): self.failover.onStandInOver(node, isDone: isDone)
+        case .replica(_, let owner) where self.failover.hasFailedOver(owner): return
+        case .givenAway(_, let owner) where self.failover.hasFailedOver(owner): return
+        case .promotedReplica(let notice): self.failover.onPromotion(notice, at: peer)
+        case .promotionEnded(let node, let isDone): self.failover.onPromotionEnded(node, isDone: isDone)
         case .replicatedElsewhere(let batch):
             let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
             self.failover.hostedReplicas?.noteOtherReplicaNode(of: owner, goesOn: !self.failover.beginsAnew(peer), batch)
-        case .replicaNodes(let nodes): self.failover.succession?.onReplicaNodes(nodes, of: peer)
-        case .noReplica(let owner): self.failover.succession?.onNoReplica(of: owner, at: peer)
-        case .successors(let successors): self.failover.onSuccessors(successors, from: peer)
+        case .replicaNodes(let nodes): self.failover.promotions?.onReplicaNodes(nodes, of: peer)
+        case .noReplica(let owner): self.failover.promotions?.onNoReplica(of: owner, at: peer)
+        case .failoverRecords(let failoverRecords): self.failover.onFailoverRecords(failoverRecords, from: peer)
         // The unresponsive peer may hold the replica of a node whose sessions are not in the directory.
         case .bypass(let content) where content.step == .grant && !self.failover.core.pendingPromotions.isEmpty: return
         case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
@@ -62,12 +62,12 @@ extension TakeoverShell {
         self.carryOut(self.core.onTime(now))
     }
 
-    func standInKnown(_ name: String, of owner: NodeID) {
-        self.carryOut(self.core.onStandIn(name, of: owner, now: self.loop.now))
+    func replicaPromoted(_ name: String, of owner: NodeID) {
+        self.carryOut(self.core.onPromotedReplica(name, of: owner, now: self.loop.now))
     }
 
-    func standInDismissed(_ name: String) {
-        self.carryOut(self.core.onStandInDismissed(name, now: self.loop.now))
+    func promotedReplicaDismissed(_ name: String) {
+        self.carryOut(self.core.onPromotedReplicaDismissed(name, now: self.loop.now))
     }
 
     func sessionsMoved(from owner: NodeID) {
@@ -88,7 +88,7 @@ extension TakeoverShell {
 
     /// Defers other nodes' claims for these clients until `releaseClaims`, and then until their wills have been
     /// delivered.
-    func standIn(for clients: ClientIndex) {
+    func actAsPromotedReplica(for clients: ClientIndex) {
         self.heldClaims = []
         self.replicatedClients = clients
         self.willBarrier = WillBarrier(hub: self.hub, failover: self.failover) { [broker] in broker.willCount }
@@ -102,12 +102,12 @@ extension TakeoverShell {
 
     /// Tells a claimant which replicas on this node contain the session.
     func reportReplicas(_ claim: TakeoverMessage.Claim, _ peer: String) {
-        guard let succession = self.failover.succession else { return }
-        let owners: [NodeID] = succession.onClient(claim.clientID)
+        guard let promotions = self.failover.promotions else { return }
+        let owners: [NodeID] = promotions.onClient(claim.clientID)
         guard !owners.isEmpty else { return }
         let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
         for owner in owners where owner != process {
-            succession.send(.replica(claim: claim.number, owner: owner), to: peer)
+            promotions.send(.replica(claim: claim.number, owner: owner), to: peer)
         }
     }
 

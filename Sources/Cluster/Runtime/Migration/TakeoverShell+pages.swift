@@ -61,7 +61,7 @@ extension TakeoverShell {
         }
         self.pagingLog.onStart(.outgoing(key), clientID: clientID, peer: key.newOwner, now: self.loop.now)
         // Only a promoted replica and its host share a disk, and cannot fail separately.
-        let isForHost: Bool = StandIn.isHosted(self.hub.configuration.name, by: key.newOwner)
+        let isForHost: Bool = PromotedReplica.isHosted(self.hub.configuration.name, by: key.newOwner)
         let releases: Bool =
             isForHost && self.core.releasesPages(queuedBytes: session.queuedBytes, freeBytes: self.freeDiskBytes())
         session.head(releases: releases) { [weak self] head in

@@ -18,7 +18,7 @@ extension TakeoverShell {
     /// The link to a peer other than a promoted replica is up.
     func onMemberLinked(_ peer: String) {
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
-        guard self.failover.standsInFor == nil else { return }
+        guard self.failover.replacedPrimary == nil else { return }
         self.carryOut(self.core.bypass.onLinkUp(peer))
     }
 
@@ -45,7 +45,7 @@ extension TakeoverShell {
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // After an interrupted transfer, a host may have the start of a queue and its promoted replica the remainder.
-        let winsTie: Bool = StandIn.isHosted(peer, by: name) || (name > peer && !StandIn.isHosted(name, by: peer))
+        let winsTie: Bool = PromotedReplica.isHosted(peer, by: name) || (name > peer && !PromotedReplica.isHosted(name, by: peer))
         self.broker.unite(session) { epoch in
             epoch == session.epoch ? winsTie : epoch > session.epoch
         } done: { union in

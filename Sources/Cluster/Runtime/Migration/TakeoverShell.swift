@@ -115,12 +115,12 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     func detached(peer: String) {
         self.slots[peer] = nil
         self.markers.onDetached(peer)
-        self.core.awaitNextStandIn(after: peer, if: self.failover.hasSeveralReplicas, now: self.loop.now)
+        self.core.awaitNextPromotedReplica(after: peer, if: self.failover.hasSeveralReplicas, now: self.loop.now)
         let hasReplicas: Bool = self.failover.hasReplicas(peer)
         // Promoted replicas stop before the links do.
-        let isStopping: Bool = self.hub.isStopping || self.failover.succession?.isStopping == true
-        self.carryOut(self.core.onPeerGone(peer, hasReplicas: hasReplicas, isStopping: isStopping, now: self.loop.now))
-        self.willFlush.onPeerGone(peer)
+        let isStopping: Bool = self.hub.isStopping || self.failover.promotions?.isStopping == true
+        self.carryOut(self.core.onPeerAbsent(peer, hasReplicas: hasReplicas, isStopping: isStopping, now: self.loop.now))
+        self.willFlush.onPeerAbsent(peer)
     }
 
     func memberKnown(_ peer: String, epoch: UInt64) {
@@ -133,17 +133,17 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
 
     func linkChanged(peer: String, isUp: Bool) {
         guard isUp else { return self.core.onLinkDown(peer, now: self.loop.now) }
-        guard self.failover.isStandIn(peer) else {
-            self.failover.succession?.onLinkUp(peer)
+        guard self.failover.isPromotedReplica(peer) else {
+            self.failover.promotions?.onLinkUp(peer)
             return self.onMemberLinked(peer)
         }
-        // A promoted replica waits for `successors`, so that must follow the list of its sessions that have migrated
+        // A promoted replica waits for `failoverRecords`, so that must follow the list of its sessions that have migrated
         // here.
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
-        if let succession = self.failover.succession {
-            succession.onLinkUp(peer)
+        if let promotions = self.failover.promotions {
+            promotions.onLinkUp(peer)
         } else {
-            self.hub.send(control: TakeoverMessage.successors([:]).encode(), to: peer)
+            self.hub.send(control: TakeoverMessage.failoverRecords([:]).encode(), to: peer)
         }
     }
 
@@ -266,7 +266,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         case .adopt(let session, let peer):
             self.adopt(session, peer)
         case .discard(let session):
-            guard self.failover.standsInFor != nil else { return }
+            guard self.failover.replacedPrimary != nil else { return }
             self.broker.discardMoved(clientID: session.clientID, userName: session.userName)
         case .offersOver:
             self.onOffersOver.take()?.succeed()

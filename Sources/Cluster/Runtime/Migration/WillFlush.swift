@@ -40,8 +40,8 @@ final class WillFlush {
         if self.core.onFlushed(number, at: peer) { self.finish(number) }
     }
 
-    func onPeerGone(_ peer: String) {
-        for number in self.core.onPeerGone(peer) { self.finish(number) }
+    func onPeerAbsent(_ peer: String) {
+        for number in self.core.onPeerAbsent(peer) { self.finish(number) }
     }
 
     private func finish(_ number: UInt64) {

@@ -17,8 +17,8 @@ struct InterruptedAdoptions {
     /// - Parameter routes: the stored filters, which replace a subscription table that has not arrived.
     mutating func onLost(_ host: String, failover: FailoverCoordinator, routes: StoredRoutes) {
         let hub: LinkHub = failover.hub
-        for (owner, known) in failover.standIns where known.host == host && !known.isOver {
-            let epoch: UInt64? = hub.peers[owner.name]?.epoch ?? hub.gone[owner.name]?.epoch
+        for (owner, known) in failover.promotedReplicas where known.host == host && !known.isOver {
+            let epoch: UInt64? = hub.peers[owner.name]?.epoch ?? hub.absentPeers[owner.name]?.epoch
             let hasRestarted: Bool = owner.name == hub.configuration.name || epoch ?? owner.epoch != owner.epoch
             guard hasRestarted, let peer: LinkPeer = hub.peers[known.notice.node.name] else { continue }
             if !peer.table.isComplete { peer.oldRoutes = routes.all }
@@ -33,7 +33,7 @@ struct InterruptedAdoptions {
         self.hosts.formIntersection(missing.lazy.map(\.name))
         for (name, host) in self.retained {
             let isNeeded: Bool = self.hosts.contains(host) && !isParked(host)
-            hub.gone[name]?.until = isNeeded ? .distantFuture : hub.loop.now + hub.configuration.goneGrace
+            hub.absentPeers[name]?.until = isNeeded ? .distantFuture : hub.loop.now + hub.configuration.absenceGrace
             if !isNeeded { self.retained[name] = nil }
         }
     }

@@ -127,8 +127,8 @@ final class OutboxCoordinator {
                 if self.isStarted { self.useStoredRoutes(for: peer) }
             } else if let lane = self.lane(to: member.name), lane.outlet.isAway {
                 if !lane.isParked {
-                    self.hub.gone[member.name]?.routes = self.routes.all
-                    self.hub.gone[member.name]?.hasOldRoutes = true
+                    self.hub.absentPeers[member.name]?.routes = self.routes.all
+                    self.hub.absentPeers[member.name]?.hasOldRoutes = true
                 }
                 self.hub.host.replaceRoutes(self.routes.all, of: lane.outlet)
             }
@@ -187,8 +187,8 @@ final class OutboxCoordinator {
     }
 
     /// Call it after `onUnlinked` for a member that has failed or left, while its promoted replicas are still peers.
-    func onGone(_ member: NodeID) {
-        guard self.isDurable, self.failover.standsInFor == nil else { return }
+    func onPeerLost(_ member: NodeID) {
+        guard self.isDurable, self.failover.replacedPrimary == nil else { return }
         self.members.interrupted.onLost(member.name, failover: self.failover, routes: self.routes)
         if self.members.interrupted.hosts.contains(member.name) {
             self.members.roster.learn(MemberRoster.Entry(member, .active))
@@ -229,7 +229,7 @@ final class OutboxCoordinator {
     func onRestarted(_ process: NodeID, routes: [TableChange]) {
         let routes: [TableChange] = routes.filter { !$0.isShared }
         guard self.isStarted, !routes.isEmpty, let broker: Broker = self.failover.broker else { return }
-        let outlet: PeerOutlet = broker.attachPeer(name: StandIn.name(of: process, at: process.name))
+        let outlet: PeerOutlet = broker.attachPeer(name: PromotedReplica.name(of: process, at: process.name))
         let sessions = FormerSessions(
             of: process,
             filters: routes.map(\.filter),
@@ -304,7 +304,7 @@ final class OutboxCoordinator {
     func forget(_ name: String) {
         guard let member: NodeID = self.members.roster[name]?.node else { return }
         self.members.roster.learn(MemberRoster.Entry(member, .released))
-        if !self.failover.hasSuccessor(member) {
+        if !self.failover.hasFailedOver(member) {
             let queued: [OutboxSegment] = self.queue.segments.filter {
                 $0.progress.isQueued && $0.progress.member.name == name
             }

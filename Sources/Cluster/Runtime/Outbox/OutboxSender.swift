@@ -104,7 +104,7 @@ final class OutboxSender {
         }
         if OutboxRecords.redirectable(records).readableBytes == 0 { missed = [] }
         guard self.queue.update(segment, { $0.beginRedirection(gaps: missed) }) else { return }
-        let redirection = Redirection(formerNode: progress.member.epoch, restartedNode: restarted)
+        let redirection = Redirection(failedPrimary: progress.member.epoch, restartedNode: restarted)
         self.router.redirect(records, redirection, through: Set(peers.map(\.outlet.slot)))
         if progress.reassignsShares { self.router.reassign(records) }
         self.redirectedBytes += segment.bytes

@@ -105,16 +105,16 @@ final class RosterKeeper {
         }
         let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])
         for entry in self.roster.all where entry.state != .released && self.hub.peers[entry.node.name] == nil {
-            guard let successor: LinkHello.Successor = self.failover.core.successors[entry.node.name],
+            guard let failoverRecord: LinkHello.FailoverRecord = self.failover.core.failoverRecords[entry.node.name],
                 self.failover.core.isRecovered(entry.node)
             else { continue }
             let since: NIODeadline = earlier[entry.node] ?? now
-            let mayLackSessions: Bool = successor.isOld || self.interrupted.hosts.contains(entry.node.name)
+            let mayLackSessions: Bool = failoverRecord.isOld || self.interrupted.hosts.contains(entry.node.name)
             if mayLackSessions, self.hasRoom(afterWaiting: now - since) {
                 self.recoveredAt[entry.node] = since
             } else {
                 if mayLackSessions { self.failover.broker?.noteBudgetExceeded(by: "outbox") }
-                let process = NodeID(name: entry.node.name, epoch: max(successor.epoch, entry.node.epoch))
+                let process = NodeID(name: entry.node.name, epoch: max(failoverRecord.epoch, entry.node.epoch))
                 self.roster.learn(MemberRoster.Entry(process, .released))
             }
         }

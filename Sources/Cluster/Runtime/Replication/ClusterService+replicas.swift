@@ -19,7 +19,7 @@ extension ClusterService {
             found = await ReplicaGenerations.find(in: directory, configuration.logger, onCorruption: broker.onCorruptReplica)
         }
         let spaceMonitor = ReplicaSpaceMonitor(in: replicas.directory, of: broker)
-        let maker = LocalStandInMaker(host: broker, configuration: configuration)
+        let maker = LocalPromotedReplicaFactory(host: broker, configuration: configuration)
         try await broker.linkLoop.submit { [found] in
             links.value.beginReplication(of: broker, configuration, found: found, spaceMonitor: spaceMonitor, maker: maker)
         }.get()
@@ -30,7 +30,7 @@ extension ClusterService {
     package func promoteStoredReplicas(within timeout: TimeAmount) async {
         // Fails only if the loop is gone.
         try? await self.loop.flatSubmit {
-            self.state.value.failover.succession?.openLeft(within: timeout)
+            self.state.value.failover.promotions?.openLeft(within: timeout)
                 ?? self.loop.makeSucceededVoidFuture()
         }.get()
     }
@@ -46,10 +46,10 @@ extension ClusterService {
     }
 
     /// Stops the promoted replicas. Their data stays on disk for the next start.
-    func endStandIns() async {
+    func endPromotedReplicas() async {
         // Fails only if the loop is gone, and the links with it.
-        let open = try? await self.loop.submit { self.state.value.failover.succession?.stop() }.get()
-        for standIn in open?.standIns ?? [] { await standIn.stop() }
+        let open = try? await self.loop.submit { self.state.value.failover.promotions?.stop() }.get()
+        for promotedReplica in open?.promotedReplicas ?? [] { await promotedReplica.stop() }
         for ending in open?.endings ?? [] { await ending.value }
     }
 
@@ -73,7 +73,7 @@ extension ClusterService.Links {
         _ configuration: ClusterConfiguration,
         found: [ReplicaGenerations],
         spaceMonitor: ReplicaSpaceMonitor,
-        maker: any StandInMaker
+        maker: any PromotedReplicaFactory
     ) {
         let hub = self.hub
         let replicas = configuration.replicas
@@ -98,17 +98,17 @@ extension ClusterService.Links {
             wakeStorage: { [weak broker] in broker?.wakeStorage() }
         )
         self.replication = shell
-        let succession = Succession(hub: hub, failover: self.failover, hostedReplicas: hostedReplicas, maker: maker)
-        succession.goesOn = { [weak shell] in shell?.goesOn($0) ?? true }
-        succession.lacks = { [weak shell] in shell?.lacks(batch: $0, of: $1) ?? false }
-        succession.replicatedElsewhere = { [weak shell] in shell?.replicated(elsewhereThan: $0) }
-        if replicas.count > 1 { succession.replicaNodes = { [weak shell] in shell?.inSync ?? [] } }
+        let promotions = PromotionShell(hub: hub, failover: self.failover, hostedReplicas: hostedReplicas, maker: maker)
+        promotions.goesOn = { [weak shell] in shell?.goesOn($0) ?? true }
+        promotions.lacks = { [weak shell] in shell?.lacks(batch: $0, of: $1) ?? false }
+        promotions.replicatedElsewhere = { [weak shell] in shell?.replicated(elsewhereThan: $0) }
+        if replicas.count > 1 { promotions.replicaNodes = { [weak shell] in shell?.inSync ?? [] } }
         self.failover.replicaCount = { [weak shell] in shell?.replicaCount(of: $0) ?? 0 }
         self.failover.wantsSeveralReplicas = replicas.count > 1
         self.failover.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
         hub.onDeferredVerdict = { [weak shell] in shell?.updateMembers() }
         hub.onConnected = { [weak shell] in shell?.beginIfDue() }
-        self.failover.succession = succession
+        self.failover.promotions = promotions
         self.failover.replication = { [weak shell] in shell?.status }
         hub.tellsHeld = replicas.isHeldEnough
         shell.beginReplication = { [unowned self, unowned shell, unowned broker] in
@@ -134,12 +134,12 @@ extension ClusterService.Links {
     /// Nil without replicas.
     var replicaStatus: ReplicaStatus? {
         guard var status = self.replication?.status else { return nil }
-        status.replicas = (self.failover.hostedReplicas?.status ?? []) + (self.failover.succession?.loadingReplicas ?? [])
-        status.standIns = self.failover.succession?.status ?? []
+        status.replicas = (self.failover.hostedReplicas?.status ?? []) + (self.failover.promotions?.loadingReplicas ?? [])
+        status.promotedReplicas = self.failover.promotions?.status ?? []
         status.unsafeBacklog = self.failover.unsafeBacklogMessages
         status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0
         status.unsafeAnswers +=
-            self.failover.backlogs.unsafeTotal + (self.failover.succession?.unsafeMessages ?? 0)
+            self.failover.backlogs.unsafeTotal + (self.failover.promotions?.unsafeMessages ?? 0)
         return status
     }
 }

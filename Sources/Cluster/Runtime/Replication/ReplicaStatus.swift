@@ -33,7 +33,7 @@ package struct ReplicaStatus: Sendable, Equatable {
     }
 
     /// A promoted replica on this node, which serves a failed node's sessions until they are claimed or adopted.
-    package struct StandIn: Sendable, Equatable {
+    package struct PromotedReplica: Sendable, Equatable {
         package var owner: String
         /// How many sessions are left.
         package var sessions: Int
@@ -58,7 +58,7 @@ package struct ReplicaStatus: Sendable, Equatable {
     /// The in-sync replicas span fewer zones than they could.
     package var lacksZones: Bool = false
     package var replicas: [HostedReplica] = []
-    package var standIns: [StandIn] = []
+    package var promotedReplicas: [PromotedReplica] = []
     /// The messages that were acknowledged while no replica was in sync, and for how many seconds none was.
     package var unsafeAnswers: UInt64 = 0
     package var aloneSeconds: UInt64 = 0

@@ -19,7 +19,7 @@ extension PeerRequests {
         let gathering = CheckGathering(own: own, promise: promise)
         self.gatherings[request] = gathering
         // If a link fails meanwhile, its peer counts as unresponsive.
-        for peer in self.hub.peers.values where !self.failover.isStandIn(peer.name) {
+        for peer in self.hub.peers.values where !self.failover.isPromotedReplica(peer.name) {
             if peer.outgoing.phase == .up {
                 gathering.onAsked(peer.name, epoch: peer.epoch)
                 peer.outgoing.send(.checkRequest(request))
@@ -51,7 +51,7 @@ extension PeerRequests {
     /// Promoted replicas are link peers but not members. Reports list them, so the checking node removes them.
     private func withoutPromotedReplicas(_ report: CheckReport) -> CheckReport {
         var filtered: CheckReport = report
-        filtered.peers.removeAll(where: { self.failover.isStandIn($0.name) })
+        filtered.peers.removeAll(where: { self.failover.isPromotedReplica($0.name) })
         return filtered
     }
 

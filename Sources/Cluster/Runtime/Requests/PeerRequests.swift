@@ -52,7 +52,7 @@ final class PeerRequests: LinkRequestHandler {
         self.questions[number] = asked
         if isPatient { self.patientQuestions.insert(number) }
         // If a link fails meanwhile, its peer counts as unresponsive.
-        for peer in self.hub.peers.values where names?.contains(peer.name) ?? !self.failover.isStandIn(peer.name) {
+        for peer in self.hub.peers.values where names?.contains(peer.name) ?? !self.failover.isPromotedReplica(peer.name) {
             guard peer.outgoing.phase == .up else {
                 asked.onNotAsked(peer.name, .unlinked)
                 continue

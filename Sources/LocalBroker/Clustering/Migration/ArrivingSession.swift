@@ -63,7 +63,7 @@ package final class ArrivingSession {
         if early.log.waitingCount > 0 { self.shard.queueRetained(for: self.session) }
         self.movedCount = self.session.state.log.waitingCount
         self.session.lacksEarlier(self.shard.shared)
-        var later: OutboundLog = early.log.withoutRepeated(state.former)
+        var later: OutboundLog = early.log.withoutRepeated(state.failedPrimary)
         if isPaged || !state.log.isEmpty {
             let horizon: UInt64 = self.shard.wills.horizon(of: self.session, self.crossing)
             later = self.shard.wills.withoutSuperseded(later, asOf: horizon)

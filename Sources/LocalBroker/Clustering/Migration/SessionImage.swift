@@ -14,7 +14,7 @@ import Protocol
 ///                 away u8, if 1: milliseconds until the end u64 (all ones: none), will u8,
 ///                          if 1: milliseconds until it is due u64, delay u32, expires u8, expiry u32,
 ///                                length u32, record
-///                 former u8, if 1: boot epoch u64, batch u64,                after a failover: `FormerNode`
+///                 former u8, if 1: boot epoch u64, batch u64,                after a failover: `FailedPrimary`
 ///                          count u32, { packet identifier u16, batch u64, copied u8 }
 ///                 count u32, { packet identifier u16 }                     PUBREL is owed; twice if it is carried
 ///                 merge epoch u64
@@ -71,7 +71,7 @@ enum SessionImage {
         }
         self.encode(state.log, into: &buffer)
         self.encode(state.absence, nowMilliseconds, into: &buffer)
-        self.encode(state.former, into: &buffer)
+        self.encode(state.failedPrimary, into: &buffer)
         // A carried identifier is written twice. Release 0.3.0 ignores the repetition, and sends PUBREL for it too.
         let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
         buffer.writePacketIDs(state.owedReleases.all + carried + carried)
@@ -86,12 +86,12 @@ enum SessionImage {
         return buffer
     }
 
-    private static func encode(_ former: FormerNode?, into buffer: inout ByteBuffer) {
-        buffer.writeInteger(former == nil ? 0 : 1 as UInt8)
-        guard let former else { return }
-        buffer.writeInteger(former.node)
-        buffer.writeInteger(former.batch)
-        let messages = former.messages.filter { !$0.isAnswered }
+    private static func encode(_ failedPrimary: FailedPrimary?, into buffer: inout ByteBuffer) {
+        buffer.writeInteger(failedPrimary == nil ? 0 : 1 as UInt8)
+        guard let failedPrimary else { return }
+        buffer.writeInteger(failedPrimary.node)
+        buffer.writeInteger(failedPrimary.batch)
+        let messages = failedPrimary.messages.filter { !$0.isAnswered }
         buffer.writeInteger(UInt32(messages.count))
         for message in messages {
             buffer.writeInteger(message.packetID)
@@ -193,7 +193,7 @@ enum SessionImage {
         guard self.decodeRetained(&bytes, into: &state), let shares = self.decodeShares(&bytes, into: &state),
             self.decodeLog(&bytes, shares, shift, into: &state),
             self.decodeAbsence(&bytes, nowMilliseconds, into: &state),
-            self.decodeFormer(&bytes, into: &state), self.decodeReleases(&bytes, into: &state),
+            self.decodeFailedPrimary(&bytes, into: &state), self.decodeReleases(&bytes, into: &state),
             version < 3 || self.decodeReconciliation(&bytes, into: &state)
         else { return nil }
         state.log.lastPacketID = lastPacketID
@@ -232,20 +232,20 @@ enum SessionImage {
         }
     }
 
-    private static func decodeFormer(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
-        guard let hasFormer = bytes.readFlag() else { return false }
-        guard hasFormer else { return true }
+    private static func decodeFailedPrimary(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
+        guard let hasFailedPrimary = bytes.readFlag() else { return false }
+        guard hasFailedPrimary else { return true }
         guard let node = bytes.readInteger(as: UInt64.self), let batch = bytes.readInteger(as: UInt64.self),
             let count = bytes.readInteger(as: UInt32.self), Int(count) <= bytes.readableBytes / 11
         else { return false }
-        var former = FormerNode(node: node, batch: batch, messages: [])
+        var failedPrimary = FailedPrimary(node: node, batch: batch, messages: [])
         for _ in 0..<count {
             guard let packetID = bytes.readInteger(as: UInt16.self), let batch = bytes.readInteger(as: UInt64.self),
                 let isReplicated = bytes.readFlag()
             else { return false }
-            former.messages.append(FormerNode.Message(packetID: packetID, batch: batch, isReplicated: isReplicated))
+            failedPrimary.messages.append(FailedPrimary.Message(packetID: packetID, batch: batch, isReplicated: isReplicated))
         }
-        state.former = former
+        state.failedPrimary = failedPrimary
         return true
     }
 

@@ -308,7 +308,7 @@ extension SessionMigration {
     /// - Parameter tail: the session's deliveries that are only in storage.
     private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
         self.shard.reconciler.histories.willMerge(state, into: session)
-        if let source: UInt64 = state.ledger?.homes.last?.node, source != state.former?.node {
+        if let source: UInt64 = state.ledger?.homes.last?.node, source != state.failedPrimary?.node {
             session.state.noteRunning(process: source)
         }
         let missing: OutboundLog = session.state.unite(state, tail: tail, isBridge: session.isBridge)

@@ -28,7 +28,7 @@ package enum OutboxRecords {
 
     /// Restricts the records to persistent sessions, which drop those that they already have.
     package static func forPersistentSessions(_ records: ByteBuffer) -> ByteBuffer {
-        let mark: ByteBuffer = Redirection(formerNode: Redirection.everySession).encoded
+        let mark: ByteBuffer = Redirection(failedPrimary: Redirection.everySession).encoded
         var marked = ByteBuffer()
         var origin = ByteBuffer()
         Self.forEach(in: records) { message in

@@ -15,7 +15,7 @@ package struct OutboxStorage {
         self.shard = linkShard
     }
 
-    package var isPromotedReplica: Bool { self.shard.shared.configuration.standsIn != nil }
+    package var isPromotedReplica: Bool { self.shard.shared.configuration.promotion != nil }
 
     /// Whether this is a node with storage that outlives its process.
     package var isDurable: Bool {

@@ -204,7 +204,7 @@ final class HistoryRecorder {
     func sweep(isHealthy: Bool) {
         if isHealthy { self.shard.recentAcknowledgements.age() }
         // A promoted replica exists only during a failover, whatever the state of its own links.
-        let mayExpire: Bool = isHealthy && self.shard.shared.configuration.standsIn == nil
+        let mayExpire: Bool = isHealthy && self.shard.shared.configuration.promotion == nil
         let mayAge: Bool = mayExpire && !self.retainsHistory
         self.aging.beginSweep(mayExpire: mayAge)
         var total: Int = 0

@@ -41,7 +41,7 @@ final class SessionReconciler {
     /// The session was loaded from storage or a replica. Neither records which packet identifiers its client may still
     /// hold.
     func onLoaded(_ session: Session, identifiers: StoredIdentifiers?) {
-        let turn: Int? = self.shard.shared.configuration.standsIn?.turn
+        let turn: Int? = self.shard.shared.configuration.promotion?.turn
         let isEmpty: Bool = session.state.log.isEmpty && session.state.log.tail.count == 0
         let last = IdentifierRange(containing: session.state.log.lastPacketID)
         let needsRange: Bool = identifiers != nil || !session.isBridge && session.state.subscribesExactlyOnce
@@ -89,7 +89,7 @@ final class SessionReconciler {
         guard self.isEnabled else { return }
         let home: SessionHome = self.home(session.state.storedNumber)
         session.state.updateLedger { $0.addHome(home) }
-        if self.shard.shared.configuration.standsIn == nil { session.state.noteRunning(process: home.node) }
+        if self.shard.shared.configuration.promotion == nil { session.state.noteRunning(process: home.node) }
     }
 
     /// Sets `mayHaveDuplicates`, which does not migrate with a session, if the queue exceeds its limits because of it.
@@ -171,7 +171,7 @@ final class SessionReconciler {
         for packetID in session.state.received.all { self.shard.forgetReceipt(packetID, of: session) }
         session.state.received = original.received
         session.state.unconfirmed = original.unconfirmed
-        session.state.former = original.former
+        session.state.failedPrimary = original.failedPrimary
         PublisherReceipts(shard: self.shard, session: session).replace(with: original.fingerprints)
         // A full disk would delete the stored queue at once, and postpone writing its replacement.
         let bytes: Int = 4 * (session.state.log.byteCount + original.log.byteCount)
@@ -223,7 +223,7 @@ final class SessionReconciler {
     /// A client has discarded its stored session. A promoted replica is gone before its primary returns, so its host
     /// records the end as it would after the adoption.
     func onCleanStart(of client: ClientID) {
-        self.shard.shared.configuration.standsIn?.host.post(
+        self.shard.shared.configuration.promotion?.host.post(
             .command { host in
                 host.beginTick()
                 host.reconciler.logEnd(of: client, storedAs: nil)
@@ -242,7 +242,7 @@ final class SessionReconciler {
     func extendIfAwaited(_ session: Session) {
         let shared: BrokerShared = self.shard.shared
         guard session.state.awaitsOriginal else { return }
-        guard shared.absence.awaitsMembers.load(ordering: .relaxed) || shared.configuration.standsIn != nil else {
+        guard shared.absence.awaitsMembers.load(ordering: .relaxed) || shared.configuration.promotion != nil else {
             return
         }
         guard shared.volume?.isLow != true else { return shared.noteBudgetExceeded(by: "expired sessions") }
@@ -323,6 +323,6 @@ extension SessionState {
     /// Records that a process is running, although the session may have been recovered from its replica. If the process
     /// fails later, the messages in its next replica are not in this session.
     mutating func noteRunning(process bootEpoch: UInt64) {
-        if self.former?.node == bootEpoch { self.former = nil }
+        if self.failedPrimary?.node == bootEpoch { self.failedPrimary = nil }
     }
 }

@@ -13,7 +13,7 @@ final class MemoryWatch {
 
     /// Nil if the system does not report resident memory, or for a promoted replica.
     init?(shared: BrokerShared, eventLoop: any EventLoop, residentBytes: @escaping () -> Int?) {
-        guard residentBytes() != nil, shared.configuration.standsIn == nil else { return nil }
+        guard residentBytes() != nil, shared.configuration.promotion == nil else { return nil }
         shared.applyMemoryMark(shared.configuration.memoryMark)
         self.governor = MemoryGovernor(markBytes: Self.markBytes(shared))
         self.shared = shared

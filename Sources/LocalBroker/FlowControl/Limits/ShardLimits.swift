@@ -40,7 +40,7 @@ struct ShardLimits {
         if case .directory = configuration.storage {
             self.usesDisk = true
         } else {
-            self.usesDisk = configuration.standsIn?.hasDisk == true
+            self.usesDisk = configuration.promotion?.hasDisk == true
         }
         self.setMemory(level: self.memoryLevel, refusesClients: self.refusesClients)
         self.queuesAtMostOnce = configuration.queuesAtMostOnce

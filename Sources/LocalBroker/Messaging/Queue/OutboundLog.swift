@@ -344,14 +344,14 @@ struct OutboundLog: Sendable {
     /// Returns the waiting messages, except for retransmissions that a session already has from its failed primary's
     /// replica.
     ///
-    /// - Parameter former: that session's `SessionState.former`.
-    func withoutRepeated(_ former: FormerNode?) -> OutboundLog {
+    /// - Parameter failedPrimary: that session's `SessionState.failedPrimary`.
+    func withoutRepeated(_ failedPrimary: FailedPrimary?) -> OutboundLog {
         var hasOrigins = false
         self.forEachWaiting { hasOrigins = hasOrigins || MessageRecord.read($1)?.isSentAgain == true }
         guard hasOrigins else { return self }
         var rest = OutboundLog()
         self.forEachWaiting { entry, record in
-            guard let message = MessageRecord.read(record), former?.hasReplicated(message) != true else { return }
+            guard let message = MessageRecord.read(record), failedPrimary?.hasReplicated(message) != true else { return }
             rest.append(
                 message,
                 qos: entry.qos,

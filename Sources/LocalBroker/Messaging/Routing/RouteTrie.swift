@@ -339,7 +339,7 @@ final class RouteTrie {
 
     private func compact(extraUnits: Int) {
         let old = self.pool
-        var new = old.makeSuccessor(extraUnits: extraUnits)
+        var new = old.makeReplacement(extraUnits: extraUnits)
         func move(_ offset: UInt32, class sizeClass: Int) -> UInt32 {
             let moved = new.allocate(class: sizeClass)
             memcpy(new.pointer(moved), old.pointer(offset), UnitPool.size(ofClass: sizeClass) * UnitPool.unitBytes)

@@ -67,7 +67,7 @@ struct UnitPool {
     var isWasteful: Bool { self.capacity > 4096 && self.liveUnits * 8 < self.capacity }
 
     /// An empty pool with room for this one's live blocks and half as much again.
-    func makeSuccessor(extraUnits: Int) -> UnitPool {
+    func makeReplacement(extraUnits: Int) -> UnitPool {
         let units = self.liveUnits + self.liveUnits / 2 + extraUnits
         return UnitPool(capacity: max(Self.capacityMin, units))
     }

@@ -259,7 +259,7 @@ extension Connection {
             version: self.version,
             qos: entry.qos,
             dup: isDuplicate || isCarried,
-            retain: entry.retain && !(isDuplicate && self.isBridgeLink && self.hasForwardedSuccessor(of: message)),
+            retain: entry.retain && !(isDuplicate && self.isBridgeLink && self.hasForwardedNewer(of: message)),
             packetID: entry.packetID,
             messageExpiryInterval: expiry,
             subscriptionIdentifier: entry.subscriptionIdentifier

@@ -80,8 +80,8 @@ struct PublisherPace: Sendable {
         self.phase = .observing
         // A publisher that has paused says nothing about the effect of the report.
         guard now - renewed < WaitingPublishers.leaseTime, now - start < Self.reviewInterval else { return false }
-        let formerTime: TimeAmount = self.timePerMessage * Int64(self.acknowledged)
-        if formerTime * 4 > (now - start) * 5 {
+        let previousTime: TimeAmount = self.timePerMessage * Int64(self.acknowledged)
+        if previousTime * 4 > (now - start) * 5 {
             self.phase = .reported(start: start, renewed: now)
             return true
         }

@@ -26,8 +26,8 @@ extension Broker {
         return try await storage.loadSessions(
             into: self.shards,
             self.shared,
-            areGone: areGone,
-            hasSuccessor: taken != nil && !areGone
+            areAdopted: areGone,
+            hasPromotedReplica: taken != nil && !areGone
         )
     }
 }

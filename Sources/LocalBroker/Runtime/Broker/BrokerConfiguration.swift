@@ -143,7 +143,7 @@ public struct BrokerConfiguration: Sendable {
     /// The policies of bridge sessions at the start, by bridge name.
     package var bridgePolicies: [String: BridgeSessionPolicy] = [:]
     /// Set for a promoted replica.
-    var standsIn: StandInSettings?
+    var promotion: PromotionSettings?
     /// The name that other nodes know the broker by. Nil for the one in the storage, or `defaultName` if there is none.
     package var name: String?
     package var defaultName = ""

@@ -125,9 +125,9 @@ final class BrokerShared: Sendable {
         self.clock = clock
         self.wallClock = wallClock
         self.boot = boot
-        self.bridges = configuration.standsIn?.bridges ?? BridgeRegistry(configuration.bridgePolicies)
+        self.bridges = configuration.promotion?.bridges ?? BridgeRegistry(configuration.bridgePolicies)
         self.firstStream = seed >> 2 + 1
-        self.reconciliation.isEnabled.store(configuration.standsIn != nil, ordering: .relaxed)
+        self.reconciliation.isEnabled.store(configuration.promotion != nil, ordering: .relaxed)
         self.access = access
         self.storage = storage
         self.reloader = FileReloader(logger: configuration.logger)

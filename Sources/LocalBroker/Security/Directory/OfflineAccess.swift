@@ -58,7 +58,7 @@ struct OfflineAccess: Sendable {
 extension Shard {
     /// A promoted replica uses the directory and rules of its host.
     var offlineAccess: OfflineAccess? {
-        self.shared.configuration.standsIn?.access ?? OfflineAccess(self.shared.access, isPromoted: false)
+        self.shared.configuration.promotion?.access ?? OfflineAccess(self.shared.access, isPromoted: false)
     }
 
     /// Whether a will's owner has lost the permission to publish it since connecting.

@@ -28,7 +28,7 @@ extension Delivery {
     /// The queue's QoS 1 and 2 messages as records that only this client's session accepts.
     func records(of queue: OutboundLog, markedFor clientID: ClientID) -> ByteBuffer {
         let mark: ByteBuffer = Redirection(
-            formerNode: self.shared.nodeEpoch.load(ordering: .relaxed),
+            failedPrimary: self.shared.nodeEpoch.load(ordering: .relaxed),
             client: clientID.withBytes { StableHash.hash($0) }
         ).encoded
         var records = ByteBuffer()

@@ -158,12 +158,12 @@ extension Delivery {
     func noteShare(_ message: MessageView, atPeer route: Route, ofGroup group: UInt32) {
         var receiver = Outbox.Receiver(route, message: message)
         receiver.subscriptionIdentifier = 0
-        receiver.share = route.online == 0 && route.offline == .unreachable ? Self.shareOfGone : 0
+        receiver.share = route.online == 0 && route.offline == .unreachable ? Self.shareOfUnreachable : 0
         self.remoteShares.append((receiver, group))
     }
 
     /// A value of `Outbox.Receiver.share`: the member's node is unreachable, and was chosen because there is no other.
-    private static let shareOfGone: UInt16 = 1
+    private static let shareOfUnreachable: UInt16 = 1
 
     /// Sends the current message to the peers that were chosen for groups, one copy each. That copy names the groups,
     /// and is only for their members. Ordinary subscribers get a separate copy, at their own QoS.
@@ -250,7 +250,7 @@ extension Delivery {
     func redispatches(_ message: MessageView, for receiver: Outbox.Receiver) -> Bool {
         guard message.groups.count > 0 else { return false }
         let outlet = self.outlets[Int(receiver.slot)]
-        guard outlet == nil || (outlet?.isAway == true && receiver.share != Self.shareOfGone) else { return false }
+        guard outlet == nil || (outlet?.isAway == true && receiver.share != Self.shareOfUnreachable) else { return false }
         var records = ByteBuffer()
         MessageRecord.appendWithLength(message, qos: message.qos, to: &records)
         self.redispatch(records)

@@ -127,7 +127,7 @@ final class Delivery {
         self.shareChooser = ShareChooser(strategy: shard.configuration.shareStrategy, start: shard.index)
         self.hook = DeliveryHook(shard.shared.configuration.hooks)
         self.hookTopics = shard.shared.configuration.hooks.publish?.topics ?? HookTopics([])
-        self.replicatedShares = shard.shared.configuration.standsIn == nil ? nil : ReplicatedShares()
+        self.replicatedShares = shard.shared.configuration.promotion == nil ? nil : ReplicatedShares()
     }
 
     // MARK: The current message

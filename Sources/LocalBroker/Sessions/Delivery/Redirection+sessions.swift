@@ -4,7 +4,7 @@ extension Redirection {
     /// The redirection as a `MessageOrigin`. It is recognized by packet identifier 0, which no publisher can use.
     var encoded: ByteBuffer {
         var buffer: ByteBuffer = ByteBuffer()
-        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: self.formerNode, batch: 0, isReplicated: false)
+        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: self.failedPrimary, batch: 0, isReplicated: false)
         MessageOrigin(node: self.restartedNode, publisher: self.client, packetID: 0, batch: 0, earlier: earlier)
             .write(to: &buffer)
         return buffer
@@ -13,21 +13,21 @@ extension Redirection {
     /// - Parameter node: the boot epoch of the session's node.
     func selects(_ session: Session, at node: UInt64, hasIdentity: Bool) -> Bool {
         guard self.client == 0 || self.client == session.publisherHash else { return false }
-        if self.formerNode == Self.everySession { return session.phase == .arriving || session.state.expirySeconds > 0 }
+        if self.failedPrimary == Self.everySession { return session.phase == .arriving || session.state.expirySeconds > 0 }
         // The history of an arriving session is not known yet, and without replication none is kept.
         guard session.phase != .arriving, hasIdentity else { return true }
         // A merge can give a ledger to a session that is not persistent, and so has recorded nothing so far.
         guard self.client != 0 || session.state.expirySeconds > 0 else { return false }
-        guard let ledger = session.state.ledger, ledger.mayHaveLived(at: self.formerNode) else { return false }
+        guard let ledger = session.state.ledger, ledger.mayHaveLived(at: self.failedPrimary) else { return false }
         // A session that has never left the restarted node gets the backlog directly.
         return self.restartedNode == 0 || self.restartedNode != node
-            || ledger.homes.contains { $0.node != self.formerNode }
+            || ledger.homes.contains { $0.node != self.failedPrimary }
     }
 
     /// Fails for the origin of an ordinary message.
     init?(_ origin: MessageOrigin) {
         guard origin.packetID == 0, let earlier = origin.earlier else { return nil }
-        self.init(formerNode: earlier.node, restartedNode: origin.node, client: origin.publisher)
+        self.init(failedPrimary: earlier.node, restartedNode: origin.node, client: origin.publisher)
     }
 }
 

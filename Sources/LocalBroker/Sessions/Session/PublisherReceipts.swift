@@ -43,7 +43,7 @@ struct PublisherReceipts {
         }
         self.removeReceipt(packet.packetID)
         // The publisher has lost its state, so nothing that it sent to a failed node will come again.
-        self.session.state.former?.endRepetition()
+        self.session.state.failedPrimary?.endRepetition()
         return false
     }
 
@@ -56,7 +56,7 @@ struct PublisherReceipts {
                 self.removeReceipt(stale)
             }
         }
-        if self.session.state.former != nil { self.removeReplicatedReceipt(packetID) }
+        if self.session.state.failedPrimary != nil { self.removeReplicatedReceipt(packetID) }
         self.scheduleStoring()
     }
 
@@ -69,7 +69,7 @@ struct PublisherReceipts {
 
     private func hasReceipt(_ packetID: UInt16) -> Bool {
         self.session.state.received.contains(packetID)
-            || self.session.state.former?.messages.contains { $0.isReceipt(for: packetID) } == true
+            || self.session.state.failedPrimary?.messages.contains { $0.isReceipt(for: packetID) } == true
     }
 
     private func removeReceipt(_ packetID: UInt16) {
@@ -79,7 +79,7 @@ struct PublisherReceipts {
     }
 
     private func removeReplicatedReceipt(_ packetID: UInt16) {
-        self.session.state.former?.messages.removeAll { $0.isReceipt(for: packetID) }
+        self.session.state.failedPrimary?.messages.removeAll { $0.isReceipt(for: packetID) }
     }
 
     // MARK: Storage
@@ -122,7 +122,7 @@ struct PublisherReceipts {
     }
 }
 
-extension FormerNode.Message {
+extension FailedPrimary.Message {
     /// After a failover, such an entry takes the place of the receipt.
     fileprivate func isReceipt(for packetID: UInt16) -> Bool {
         self.packetID == packetID && self.isReplicated && !self.isAnswered

@@ -49,7 +49,7 @@ struct SessionState: Sendable {
     /// The number of its last message whose storing was deferred.
     var lastDeferred: UInt64 = 0
     /// Nil unless the session was recovered from the replica of a failed node.
-    var former: FormerNode?
+    var failedPrimary: FailedPrimary?
     /// Valid only on this node.
     var subscriptionStarts = SubscriptionStarts()
     /// Orders the client's connections across all nodes: each later one has a higher epoch.

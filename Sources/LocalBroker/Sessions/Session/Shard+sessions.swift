@@ -295,7 +295,7 @@ extension Shard {
     private func reasonToDiscard(_ session: Session, for request: HandOver) -> DiscardReason? {
         if case .earlier = request.newcomer { return nil }
         if request.discards { return .cleanStart }
-        if self.shared.configuration.standsIn?.access?.isDeleted(session.state.userName) == true { return .deleted }
+        if self.shared.configuration.promotion?.access?.isDeleted(session.state.userName) == true { return .deleted }
         if !request.isTransfer, session.hasExpired(at: self.now) { return .sessionExpired }
         // An anonymous client's session is not for a user with the same client identifier.
         guard session.state.userName != request.userName else { return nil }

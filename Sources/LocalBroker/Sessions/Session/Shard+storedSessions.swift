@@ -123,9 +123,9 @@ extension Shard {
         session.since = self.wallTime(ago: self.nowMilliseconds - min(loaded.disconnectedAt, self.nowMilliseconds))
         session.wasSubscribed = !loaded.state.subscriptions.isEmpty
         session.state.isAwayInGroups = true
-        if let standsIn = self.shared.configuration.standsIn {
+        if let promotion = self.shared.configuration.promotion {
             let replicated = loaded.state.unconfirmed.all
-            session.state.former = standsIn.former.former(of: loaded.state.storedNumber, replicated: replicated)
+            session.state.failedPrimary = promotion.failedPrimaries.failedPrimary(of: loaded.state.storedNumber, replicated: replicated)
             self.delivery.replicatedShares?.add(loaded.state, of: loaded.clientID)
         }
         self.reconciler.onLoaded(session, identifiers: loaded.identifiers)

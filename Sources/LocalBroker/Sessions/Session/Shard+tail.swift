@@ -208,7 +208,7 @@ extension Shard {
     /// Appends the messages that arrived for a session while its state was in transit. They are newer than all messages
     /// in that state.
     func appendEarly(_ early: OutboundLog, to session: Session) {
-        let early = early.withoutRepeated(session.state.former)
+        let early = early.withoutRepeated(session.state.failedPrimary)
         if early.waitingCount > 0 { self.queueRetained(for: session) }
         self.appendAndStore(early, to: session)
     }

@@ -78,7 +78,7 @@ final class JobDispatcher {
 
     private func holder(of session: Session) -> Holder? {
         // A promoted replica leaves this to the node that adopts its sessions.
-        guard self.shard.shared.configuration.standsIn == nil, session.feed == nil else { return nil }
+        guard self.shard.shared.configuration.promotion == nil, session.feed == nil else { return nil }
         if let holder: Holder = self.holders[session.slot], holder.session === session {
             if session.connection == nil, !session.clientID.holdsJobs, holder.due == .distantPast {
                 holder.due = self.shard.now + Self.grace

@@ -26,7 +26,7 @@ struct LeftoverJobs {
         }
         if session.jobsInTransit != nil || session.state.log.tail.count > 0 { return true }
         // A promoted replica reassigns the jobs in memory at once, as it would otherwise delay them until their adoption.
-        return self.shard.shared.configuration.standsIn == nil
+        return self.shard.shared.configuration.promotion == nil
             && session.state.log.entries.contains(where: \.isMovableJob)
     }
 

@@ -12,8 +12,8 @@ extension Broker {
     }
 
     /// The node had peers before it restarted, so its clients may reconnect elsewhere without its knowledge.
-    package func noteFormerPeers() {
-        self.shared.wills.hasFormerPeers.store(true, ordering: .relaxed)
+    package func notePreviousPeers() {
+        self.shared.wills.hasPreviousPeers.store(true, ordering: .relaxed)
     }
 
     /// The connections that this node has learned of after `serial`; nil if there are none.

@@ -13,7 +13,7 @@ struct LateWills {
     /// Whether the will of a failed node's client must be dropped. Counts it if so.
     func drops(_ will: StoredWill, of session: Session?) -> Bool {
         let shared = self.shard.shared
-        if let promoted = shared.configuration.standsIn {
+        if let promoted = shared.configuration.promotion {
             guard let store = shared.wills.hostRetained.withLock({ $0 }) else { return false }
             // The primary's clock may have been ahead, so only the host's own values are compared with the last contact.
             let promotedAt = shared.wills.startStamp
@@ -41,7 +41,7 @@ struct LateWills {
             !entry.isTombstone, !entry.isWill, !entry.isWritten(by: will.id.connection),
             entry.stamp.rawValue > failureStamp(entry)
         else { return false }
-        if let host = self.shard.shared.configuration.standsIn?.host {
+        if let host = self.shard.shared.configuration.promotion?.host {
             host.post(.command { $0.statistics.willsSuperseded += 1 })
         } else {
             self.shard.statistics.willsSuperseded += 1

@@ -45,7 +45,7 @@ extension Shard {
         will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
             guard let admitted = self.wills.admit(own: message) else { return }
             self.willStore.onPublished()
-            if self.shared.configuration.standsIn != nil {
+            if self.shared.configuration.promotion != nil {
                 var record = ByteBuffer()
                 MessageRecord.appendWithLength(admitted, qos: admitted.qos, to: &record)
                 self.shared.wills.publishedRecords.withLock { [record] in _ = $0.writeImmutableBuffer(record) }

@@ -14,7 +14,7 @@ struct WillOrdering {
 
     private var registry: WillRegistry { self.shard.shared.wills }
     private var hasHadPeers: Bool {
-        if self.registry.hasFormerPeers.load(ordering: .relaxed) { return true }
+        if self.registry.hasPreviousPeers.load(ordering: .relaxed) { return true }
         return self.shard.shared.sessionClaims.withLock { $0 != nil }
     }
 
@@ -210,7 +210,7 @@ struct WillOrdering {
         var stamp: UInt64 = max(1, will.stamp)
         // A promoted replica may lack the primary's last value, and a single node sees every reconnection.
         let isSingle: Bool = !self.hasHadPeers && will.stamp >= self.registry.startStamp
-        if isSingle || shared.configuration.standsIn != nil { stamp = max(stamp, shared.makeStamp().rawValue) }
+        if isSingle || shared.configuration.promotion != nil { stamp = max(stamp, shared.makeStamp().rawValue) }
         let hostRetained: RetainedStore? = self.registry.hostRetained.withLock { $0 }
         let stores: [RetainedStore?] = [shared.retained, hostRetained]
         for store in stores {
@@ -230,7 +230,7 @@ struct WillOrdering {
     /// retained values that the primary accepted but never forwarded.
     func migratingWill(of session: Session) -> StoredWill? {
         guard var will = session.delayedWill else { return nil }
-        guard will.id.isWill, let primary = self.shard.shared.configuration.standsIn?.former.node else { return will }
+        guard will.id.isWill, let primary = self.shard.shared.configuration.promotion?.failedPrimaries.node else { return will }
         guard !self.shard.lateWills.drops(will, of: session) else {
             session.delayedWill = nil
             return nil

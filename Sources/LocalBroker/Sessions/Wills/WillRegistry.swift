@@ -87,7 +87,7 @@ final class WillRegistry: Sendable {
     /// For a promoted replica, the retained messages of the node that hosts it.
     let hostRetained: Mutex<RetainedStore?> = Mutex(nil)
     /// The node had peers before it restarted.
-    let hasFormerPeers: Atomic<Bool> = Atomic(false)
+    let hasPreviousPeers: Atomic<Bool> = Atomic(false)
     /// The peer that this node lost last, if all others were present then and have been since.
     let soleLostPeer = Mutex<String?>(nil)
     /// Stored wills have been loaded, and the subscriptions of the other nodes may not be known yet.

@@ -313,7 +313,7 @@ struct NodeMetrics: Sendable {
                 .gauge,
                 "dunlin_replica_stand_ins",
                 "Promoted replicas that this node serves for other nodes.",
-                replicas.standIns.count
+                replicas.promotedReplicas.count
             ),
             Self.counter(
                 "replica_unsafe_messages",

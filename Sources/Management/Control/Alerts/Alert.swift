@@ -138,13 +138,13 @@ extension Alert {
     }
 
     static func sessionsMissing(_ absence: MemberAbsence) -> Alert {
-        let member = absence.formerOwner ?? absence.name
-        let place = absence.formerOwner == nil ? member : "the previous data directory of \(member)"
+        let member = absence.directoryMember ?? absence.name
+        let place = absence.directoryMember == nil ? member : "the previous data directory of \(member)"
         return Alert(
             .sessionsMissing,
             .critical,
             node: member,
-            subject: absence.formerOwner == nil ? "" : absence.name,
+            subject: absence.directoryMember == nil ? "" : absence.name,
             "The persistent sessions of \(place) are on no running node.",
             advice:
                 """

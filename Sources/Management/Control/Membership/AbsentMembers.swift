@@ -28,7 +28,7 @@ package struct AbsentMembers: Sendable {
         self.all = all.filter { !running.contains($0.name) }.sorted { $0.name < $1.name }
     }
 
-    private var unreplaced: [MemberAbsence] { self.all.filter { $0.replacedBy == nil && $0.formerOwner == nil } }
+    private var unreplaced: [MemberAbsence] { self.all.filter { $0.replacedBy == nil && $0.directoryMember == nil } }
 
     /// The members that have failed and are not replaced.
     package var dead: [String] { self.unreplaced.filter { !$0.hasLeft }.map(\.name) }

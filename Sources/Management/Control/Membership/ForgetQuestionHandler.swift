@@ -92,7 +92,7 @@ package struct ForgetQuestionHandler: Sendable {
         if status?.outbox.contains(where: { $0.member == name }) == true { return true }
         guard let replicas: ReplicaStatus = status?.replicas else { return false }
         if replicas.replicas.contains(where: { $0.owner == name }) { return true }
-        return replicas.standIns.contains(where: { $0.owner == name })
+        return replicas.promotedReplicas.contains(where: { $0.owner == name })
     }
 
     /// Consults all nodes, because another node may still reach the member or be the only one that remembers it.

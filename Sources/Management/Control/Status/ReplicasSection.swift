@@ -33,7 +33,7 @@ package struct ReplicasSection: StatusSection {
     }
 
     /// A promoted replica, which serves a failed node's sessions on this node.
-    package struct StandIn: Codable, Equatable, Sendable {
+    package struct PromotedReplica: Codable, Equatable, Sendable {
         package var owner: String
         /// The number of sessions that it still has.
         package var sessions: Int
@@ -50,7 +50,7 @@ package struct ReplicasSection: StatusSection {
     package var batch: UInt64
     package var replicaNodes: [ReplicaNode]
     package var hostedReplicas: [HostedReplica]
-    package var standIns: [StandIn]
+    package var promotedReplicas: [PromotedReplica]
     /// The messages acknowledged while no replica was in sync. `aloneSeconds` is the total time in that state.
     package var unsafeMessages: UInt64
     package var aloneSeconds: UInt64
@@ -63,7 +63,7 @@ package struct ReplicasSection: StatusSection {
 
     package enum CodingKeys: String, CodingKey {
         case wanted, batch, replicaNodes = "backups", hostedReplicas = "copies"
-        case standIns = "stand_ins"
+        case promotedReplicas = "stand_ins"
         case unsafeMessages = "unsafe"
         case aloneSeconds = "alone_seconds"
         case unsafeBacklog = "unsafe_backlog"
@@ -79,7 +79,7 @@ package struct ReplicasSection: StatusSection {
             \(StatusText.bytes(replica.bytes))
             """
         }
-        let standIns = self.standIns.map { "\($0.owner), sessions \($0.sessions)" }
+        let promotedReplicas = self.promotedReplicas.map { "\($0.owner), sessions \($0.sessions)" }
         let alone = StatusText.duration(seconds: Int(clamping: self.aloneSeconds))
         var section = StatusText.section(
             "replicas",
@@ -87,7 +87,7 @@ package struct ReplicasSection: StatusSection {
                 ("replicated to", replicaNodes.isEmpty ? "none" : replicaNodes.joined(separator: ", ")),
                 ("unreplicated", "\(alone), messages \(self.unsafeMessages)"),
                 ("replicas held", hostedReplicas.isEmpty ? "none" : hostedReplicas.joined(separator: "; ")),
-            ] + (standIns.isEmpty ? [] : [("promoted for", standIns.joined(separator: "; "))])
+            ] + (promotedReplicas.isEmpty ? [] : [("promoted for", promotedReplicas.joined(separator: "; "))])
         )
         if let backlog: Int = self.unsafeBacklog, backlog > 0 {
             section += "  messages held only in memory for unreachable nodes: \(backlog)\n"
@@ -106,7 +106,7 @@ extension ReplicasSection {
             hostedReplicas: status.replicas.map {
                 HostedReplica(owner: $0.owner, complete: $0.isComplete, batch: $0.batch, sessions: $0.sessions, bytes: $0.bytes)
             },
-            standIns: status.standIns.map { StandIn(owner: $0.owner, sessions: $0.sessions) },
+            promotedReplicas: status.promotedReplicas.map { PromotedReplica(owner: $0.owner, sessions: $0.sessions) },
             unsafeMessages: status.unsafeAnswers,
             aloneSeconds: status.aloneSeconds,
             unsafeBacklog: status.unsafeBacklog,
@@ -120,7 +120,7 @@ extension ReplicasSection {
         [
             ("replicas/backups", status.replicaNodes.count(where: \.isInSync)),
             ("replicas/copies", status.replicas.count(where: \.isComplete)),
-            ("replicas/stand-ins", status.standIns.count),
+            ("replicas/stand-ins", status.promotedReplicas.count),
             ("replicas/unsafe", Int(clamping: status.unsafeAnswers)),
             ("replicas/alone-seconds", Int(clamping: status.aloneSeconds)),
             ("replicas/under-replicated", Int(clamping: status.underReplicated)),

@@ -15,7 +15,7 @@ enum DamagedDatabase {
 
     /// The path of the new database while it is being written, and once it is complete.
     private static func draft(_ path: String) -> String { path + ".draft" }
-    private static func successor(_ path: String) -> String { path + ".new" }
+    private static func replacement(_ path: String) -> String { path + ".new" }
 
     /// Removes any earlier draft, and returns the path for a new one.
     static func beginDraft(_ path: String) throws -> String {
@@ -26,15 +26,15 @@ enum DamagedDatabase {
     }
 
     /// Renames the complete draft.
-    static func makeSuccessor(of path: String) throws {
+    static func makeReplacement(of path: String) throws {
         guard access(Self.draft(path) + "-wal", F_OK) != 0 else {
             throw StorageError.failed(reason: "the write-ahead log of the new database was not checkpointed")
         }
-        try Self.move(Self.draft(path), to: Self.successor(path))
+        try Self.move(Self.draft(path), to: Self.replacement(path))
         try Self.synchroniseNames(path)
     }
 
-    static func hasSuccessor(_ path: String) -> Bool { access(Self.successor(path), F_OK) == 0 }
+    static func hasReplacement(_ path: String) -> Bool { access(Self.replacement(path), F_OK) == 0 }
 
     /// Replaces the corrupt database with the new one.
     ///
@@ -53,7 +53,7 @@ enum DamagedDatabase {
         if access(changeLog, F_OK) == 0 { try Self.move(changeLog, to: aside + "-changes") }
         // The new database must never be found together with the log of the old one.
         try Self.synchroniseNames(path)
-        try Self.move(Self.successor(path), to: path)
+        try Self.move(Self.replacement(path), to: path)
         try Self.synchroniseNames(path)
         return aside
     }

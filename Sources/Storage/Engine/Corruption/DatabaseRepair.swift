@@ -59,7 +59,7 @@ struct DatabaseRepair: Sendable {
             guard DiskProbe.succeeds(in: self.directory) else {
                 throw StorageError.failed(reason: "the disk is failing")
             }
-            try DamagedDatabase.makeSuccessor(of: self.path)
+            try DamagedDatabase.makeReplacement(of: self.path)
         } catch {
             // An incomplete draft only wastes space.
             _ = try? DamagedDatabase.beginDraft(self.path)

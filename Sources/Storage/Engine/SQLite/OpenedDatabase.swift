@@ -15,7 +15,7 @@ struct OpenedDatabase: Sendable {
         let directory: String = repair.directory
         let path: String = directory + "/" + SQLiteStorage.fileName
         var reason: String = "the process exited while the database was being replaced"
-        if !DamagedDatabase.hasSuccessor(path) {
+        if !DamagedDatabase.hasReplacement(path) {
             do {
                 guard !repair.isRequested else { throw DatabaseError.damage("an earlier process has found corruption") }
                 let access: DatabaseAccess = try DatabaseAccess.open(path, isShrinkable: isShrinkable)
@@ -28,7 +28,7 @@ struct OpenedDatabase: Sendable {
                 try await repair.rebuild()
             }
         }
-        let aside: String = DamagedDatabase.hasSuccessor(path) ? try repair.install() : path
+        let aside: String = DamagedDatabase.hasReplacement(path) ? try repair.install() : path
         do {
             var opened: OpenedDatabase = try await Self.recover(directory, DatabaseAccess.open(path), checkTime: nil)
             let kept: Int = try await opened.access.queue.run { try DatabaseRepair.count($0) }

@@ -36,15 +36,15 @@ extension LinkShellTests {
     @Test("a member that has left or is proven dead is lost at once, but an unreachable one is not")
     func losesMembers() async throws {
         let (a, b, proxy) = try await self.pair()
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         #expect(try await a.seen().lost.isEmpty)
         try await a.meet("b", at: b.address)
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1, hasLeft: true) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1, hasLeft: true) }
         #expect(try await a.seen().lost == ["b"])
         try await a.meet("b", at: b.address)
         try await a.run { _, hub in
             hub.confirmDead(name: "b", epoch: 1)
-            hub.memberGone(name: "b", epoch: 1)
+            hub.memberDeparted(name: "b", epoch: 1)
         }
         #expect(try await a.seen().lost == ["b", "b"])
         proxy.stop()
@@ -69,9 +69,9 @@ extension LinkShellTests {
         try await a.run { _, hub in
             #expect(hub.peers["b"]?.outgoing.connects == 1 && hub.peers["b"]?.outgoing.phase == .up)
             hub.memberFailed(name: "b", epoch: 1)
-            #expect(hub.gone["b"] == nil)
+            #expect(hub.absentPeers["b"] == nil)
         }
-        #expect(try await a.waitForHub { $0.gone["b"] != nil })
+        #expect(try await a.waitForHub { $0.absentPeers["b"] != nil })
         proxy.stop()
         try await a.stop()
         try await b.stop()
@@ -86,7 +86,7 @@ extension LinkShellTests {
         #expect(try await a.wait { seen, _ in seen.linkChanges == ["+b"] })
         try await a.run { _, hub in hub.memberFailed(name: "b", epoch: 1) }
         proxy.cut()
-        #expect(try await a.waitForHub { $0.gone["b"] != nil })
+        #expect(try await a.waitForHub { $0.absentPeers["b"] != nil })
         try await a.run { _, hub in
             hub.memberAlive(name: "b", epoch: 1, address: b.address)
             hub.memberFailed(name: "b", epoch: 1)

@@ -58,7 +58,7 @@ extension LinkShellTests {
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
         try await a.run { _, hub in
             Self.sendBurst(hub)
-            hub.memberGone(name: "b", epoch: 1)
+            hub.memberDeparted(name: "b", epoch: 1)
         }
         #expect(try await b.wait { seen, _ in seen.controls.count == 100 })
         proxy.stop()

@@ -122,7 +122,7 @@ struct LinkShellTests {
         #expect(try await first.wait { seen, _ in seen.messages == 2 })
         let position = try #require(try await first.seen().position)
         #expect(position == PeerPosition(name: "a", epoch: 1, stream: position.stream, sequence: 2))
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         #expect(try await a.seen().detached == ["b"])
         try await first.stop()
         let second = try await RunningNode.start("b", epoch: 2)
@@ -154,7 +154,7 @@ struct LinkShellTests {
         try await a.meet("b", at: first.address)
         try await first.meet("a", at: a.address)
         #expect(try await a.wait { seen, _ in seen.routes["b"] == ["kept": kept, "passing": 2] })
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         #expect(try await a.seen().routes["b"] == ["kept": kept])
         try await first.stop()
         for number in 1...3 {
@@ -162,7 +162,7 @@ struct LinkShellTests {
         }
         // If the peer fails again before its table arrives, its routes are unchanged.
         try await a.meet("b", epoch: 2, at: first.address)
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 2) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 2) }
         #expect(try await a.seen().routes["b"] == ["kept": kept])
         let second = try await RunningNode.start("b", epoch: 3)
         try await second.run { _, hub in
@@ -191,7 +191,7 @@ struct LinkShellTests {
         let bytes = records.readableBytes
         TestRecord.append(qos: 1, payload: [1], to: &records)
         try await a.publish(records, count: 2, to: "b")
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         #expect(try await a.seen().redispatched == bytes)
         try await a.stop()
     }
@@ -342,7 +342,7 @@ struct LinkShellTests {
         // A node that is stopped closes its links gracefully. Stopping the proxy simulates a crash instead.
         proxy.stop()
         #expect(try await a.wait { seen, _ in seen.dead.contains("b@1") })
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         #expect(try await a.seen().detached == ["b"])
         let reborn = try await RunningNode.start("b", epoch: 2)
         try await a.meet("b", epoch: 2, at: reborn.address)
@@ -371,7 +371,7 @@ struct LinkShellTests {
         try await a.run { _, hub in hub.ownTableChanged([TableChange(filter: Array("t".utf8), interest: 2)]) }
         try await a.publish(TestRecord.batch([(1, 1)]).records, count: 1, to: "b")
         #expect(try await b.wait { seen, _ in seen.messages == 1 && seen.routes["a"] == ["t": 2] })
-        try await b.run { _, hub in hub.memberGone(name: "a", epoch: 1) }
+        try await b.run { _, hub in hub.memberDeparted(name: "a", epoch: 1) }
         #expect(try await b.seen().routes["a"] == nil)
         try await a.publish(TestRecord.batch([(2, 1)]).records, count: 1, to: "b")
         try await b.meet("a", at: a.address)

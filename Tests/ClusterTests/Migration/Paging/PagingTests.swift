@@ -188,8 +188,8 @@ struct PagingTests {
     func death(step: Int) {
         var node = PagingNode()
         node.play(0...step)
-        node.run { $0.onPeerGone("a", hasReplicas: true, now: $1) }
-        node.expect(.paging(.drop(1, source: "a", .sourceGone)))
+        node.run { $0.onPeerAbsent("a", hasReplicas: true, now: $1) }
+        node.expect(.paging(.drop(1, source: "a", .sourceUnavailable)))
         #expect(node.core.movingCount == 1)
         node.receiveSubscriptions()
         node.expect(.finish(1, oldOwners: [], .interrupted))
@@ -244,7 +244,7 @@ struct PagingTests {
         for peer in ["a", "b"] { node.receive(.marker(self.key, oldOwner: "n"), from: peer) }
         node.run { $0.onCaptured(self.key, ByteBuffer(), now: $1) }
         if arrivesFirst { node.receiveClaim(epoch: 9, from: "b") }
-        node.run { $0.onPeerGone("a", hasReplicas: true, now: $1) }
+        node.run { $0.onPeerAbsent("a", hasReplicas: true, now: $1) }
         if !arrivesFirst { node.receiveClaim(epoch: 9, from: "b") }
         node.expect(.send(.paging(claim: 1, .progress), to: "b"))
     }
@@ -255,7 +255,7 @@ struct PagingTests {
         node.receive(.paging(claim: 1, .pull(bytes: 1, safeThrough: 0)))
         switch cause {
         case 0: node.receive(.cancelled(claim: 1))
-        case 1: node.run { $0.onPeerGone("a", hasReplicas: true, now: $1) }
+        case 1: node.run { $0.onPeerAbsent("a", hasReplicas: true, now: $1) }
         case 2: node.run { $0.onWantedHere(self.key, now: $1) }
         case 3: node.receiveClaim(epoch: 9, discards: true, from: "b")
         default: node.receive(.paging(claim: 1, .pull(bytes: 0, safeThrough: 0)))

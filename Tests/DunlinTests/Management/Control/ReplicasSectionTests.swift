@@ -43,7 +43,7 @@ struct ReplicasSectionTests {
                 .init(owner: "n2", isComplete: true, batch: 9, sessions: 12, bytes: 4_096),
                 .init(owner: "n3", isComplete: false, batch: 1, sessions: 0, bytes: 10),
             ]
-            $0.standIns = [.init(owner: "n4", sessions: 7)]
+            $0.promotedReplicas = [.init(owner: "n4", sessions: 7)]
             $0.unsafeAnswers = 40
             $0.aloneSeconds = 61
         }

@@ -26,7 +26,7 @@ extension CrossingTests {
                 _ = try await peer.publish("t", payload, qos: .exactlyOnce, origin: origin)
             }
             var state = SessionState()
-            state.former = FormerNode(node: 7, batch: 0, messages: [])
+            state.failedPrimary = FailedPrimary(node: 7, batch: 0, messages: [])
             withMessage(topic: "t", payload: "1") {
                 state.log.append($0, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0)
             }

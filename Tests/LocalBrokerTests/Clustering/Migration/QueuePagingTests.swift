@@ -135,7 +135,7 @@ struct QueuePagingTests {
             message.id = MessageID(stream: 7, sequence: 1)
             MessageRecord.appendWithLength(message, qos: .atLeastOnce, to: &records)
         }
-        OutboxRouter(of: broker).redirect(records, Redirection(formerNode: Redirection.unknownNode), through: [])
+        OutboxRouter(of: broker).redirect(records, Redirection(failedPrimary: Redirection.unknownNode), through: [])
     }
 
     private func move(

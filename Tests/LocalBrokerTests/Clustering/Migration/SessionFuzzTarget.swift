@@ -21,7 +21,7 @@ struct SessionFuzzTarget: FuzzTarget {
         var full = plain
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
         full.absence = Absence(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
-        full.former = FormerNode(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
+        full.failedPrimary = FailedPrimary(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
         let home = SessionHome(node: 1, number: 2, batch: 3)
         var ledger = SessionLedger(restoring: full.log)
         ledger.addHome(home)

@@ -151,17 +151,17 @@ struct SessionImageTests {
     }
 
     @Test("the image includes the state for recognizing messages resent after a node failure")
-    func formerNode() throws {
+    func failedPrimary() throws {
         var state = self.state()
         let messages = [
-            FormerNode.Message(packetID: 3, batch: 8, isReplicated: true), FormerNode.Message(packetID: 4, batch: 9),
-            FormerNode.Message(packetID: 5, batch: 9, isAnswered: true),
+            FailedPrimary.Message(packetID: 3, batch: 8, isReplicated: true), FailedPrimary.Message(packetID: 4, batch: 9),
+            FailedPrimary.Message(packetID: 5, batch: 9, isAnswered: true),
         ]
-        state.former = FormerNode(node: 77, batch: 6, messages: messages)
+        state.failedPrimary = FailedPrimary(node: 77, batch: 6, messages: messages)
         let subscribed = try self.subscribed(state)
         let image = SessionImage.encode(state, nowMilliseconds: 5)
         let decoded = try #require(SessionImage.decode(image, subscribed: subscribed, nowMilliseconds: 5))
-        #expect(decoded.former == FormerNode(node: 77, batch: 6, messages: Array(messages.prefix(2))))
+        #expect(decoded.failedPrimary == FailedPrimary(node: 77, batch: 6, messages: Array(messages.prefix(2))))
     }
 
     static let version2 = ByteBuffer(bytes: [
@@ -210,7 +210,7 @@ struct SessionImageTests {
         var state = self.state()
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
         state.absence = Absence(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
-        state.former = FormerNode(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
+        state.failedPrimary = FailedPrimary(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
         let subscribed = try self.subscribed(state)
         let whole = Array(SessionImage.encode(state, nowMilliseconds: 5).readableBytesView)
         for length in whole.indices {

@@ -83,7 +83,7 @@ struct PeerPromiseTests {
     }
 
     @Test("detaching a peer releases the acknowledgements that wait for it")
-    func gone() async throws {
+    func absent() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
             try await peer.subscribe("t", isKept: true)

@@ -94,7 +94,7 @@ struct WaitingHookTests {
         "messages sent before a client closes pass the hook and are delivered before its will",
         arguments: [false, true]
     )
-    func clientGone(saysGoodbye: Bool) async throws {
+    func clientDisconnected(saysGoodbye: Bool) async throws {
         let gate = HookGate()
         let hook = PublishHook(topics: ["a"]) { _, _ in
             await gate.wait()

@@ -221,9 +221,9 @@ struct DirectoryAccessTests {
             #expect(try await eventually { broker.sessionCount == 1 })
             try await bob.expectNothing()
             guard isAddedAgain else { return }
-            let successor = try await broker.user("alice")
+            let recreated = try await broker.user("alice")
             try await broker.change(.role("more", "more"), .grant(name: "alice", role: "more"))
-            try await successor.publish("more", "x")
+            try await recreated.publish("more", "x")
         }
     }
 

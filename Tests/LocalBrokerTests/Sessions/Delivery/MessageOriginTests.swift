@@ -93,8 +93,8 @@ struct MessageOriginTests {
         freed.note(.delete(.receipt(session: 1, packetID: 5)), in: 6)
         freed.note(.delete(.receipt(session: 1, packetID: 6)), in: 7)
         freed.note(.delete(.receipt(session: 2, packetID: 6)), in: 8)
-        let former = freed.formerNodes(77)
-        var first = former.former(of: 1, replicated: [6, 9])
+        let failedPrimary = freed.failedPrimaries(77)
+        var first = failedPrimary.failedPrimary(of: 1, replicated: [6, 9])
         // The client resends identifiers whose receipts are in the replica (6, 9), were deleted (5), or never existed
         // (10).
         #expect(first.messageSentAgain(6) == .init(node: 77, batch: 7, isReplicated: true))
@@ -106,7 +106,7 @@ struct MessageOriginTests {
         first.endRepetition()
         #expect(first.messageSentAgain(11) == nil)
         #expect(first.node == 77)
-        var other = former.former(of: 2, replicated: [])
+        var other = failedPrimary.failedPrimary(of: 2, replicated: [])
         #expect(other.messageSentAgain(6) == .init(node: 77, batch: 8, isReplicated: false))
         #expect(other.messageSentAgain(7) == .init(node: 77, batch: 3, isReplicated: false))
     }
@@ -117,11 +117,11 @@ struct MessageOriginTests {
         for packetID in 1...UInt16(3_000) {
             freed.note(.delete(.receipt(session: 1, packetID: packetID)), in: UInt64(packetID))
         }
-        var former = freed.formerNodes(7).former(of: 1, replicated: [])
-        #expect(former.messages.count == 1_000)
-        #expect(former.messageSentAgain(2_500)?.batch == 2_500)
-        #expect(former.messageSentAgain(1)?.batch == 2_000)
-        var unknown = FreedIdentifiers(after: .max).formerNodes(7).former(of: 1, replicated: [3])
+        var failedPrimary = freed.failedPrimaries(7).failedPrimary(of: 1, replicated: [])
+        #expect(failedPrimary.messages.count == 1_000)
+        #expect(failedPrimary.messageSentAgain(2_500)?.batch == 2_500)
+        #expect(failedPrimary.messageSentAgain(1)?.batch == 2_000)
+        var unknown = FreedIdentifiers(after: .max).failedPrimaries(7).failedPrimary(of: 1, replicated: [3])
         #expect(unknown.messageSentAgain(3)?.isReplicated == true)
         #expect(unknown.messageSentAgain(4) == nil)
     }
@@ -134,9 +134,9 @@ struct MessageOriginTests {
             freed.note(.delete(.receipt(session: number, packetID: 1)), in: number)
             freed.note(removesAllRows ? .deleteSession(number) : .delete(.session(number)), in: number)
         }
-        var former = freed.formerNodes(7).former(of: 1, replicated: [])
-        #expect(former.messageSentAgain(5)?.batch == 2)
-        #expect(former.messageSentAgain(6)?.batch == 0)
+        var failedPrimary = freed.failedPrimaries(7).failedPrimary(of: 1, replicated: [])
+        #expect(failedPrimary.messageSentAgain(5)?.batch == 2)
+        #expect(failedPrimary.messageSentAgain(6)?.batch == 0)
     }
 
     // MARK: With a broker
@@ -171,7 +171,7 @@ struct MessageOriginTests {
             let peer = try await broker.attachPeer("a")
             let client = try await broker.connect("s")
             try await client.subscribe("t", qos)
-            let mark = Redirection(formerNode: 7).encoded.withUnsafeReadableBytes { MessageOrigin($0) }
+            let mark = Redirection(failedPrimary: 7).encoded.withUnsafeReadableBytes { MessageOrigin($0) }
             try await peer.publish("t", "redirected", origin: mark)
             try await peer.publish("t", "live")
             let first = try await String(buffer: client.nextMessage().payload)

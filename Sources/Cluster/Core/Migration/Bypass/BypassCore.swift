@@ -74,7 +74,7 @@ package struct BypassCore: Sendable {
     }
 
     /// The peer's link is closed with it, so the peer sends another query if it returns.
-    mutating func onPeerGone(_ peer: String) {
+    mutating func onPeerAbsent(_ peer: String) {
         let pendingLists: Int = self.peers.removeValue(forKey: peer)?.pendingLists ?? 0
         if pendingLists > 0 { self.peers[peer] = Peer(pendingLists: pendingLists) }
         self.bypasses = self.bypasses.filter { $0.key != peer && $0.value.witness != peer }

@@ -35,7 +35,7 @@ extension TakeoverCore {
         else { return false }
         // Any other member could be the witness of a bypass in the opposite direction.
         guard claim.asked.count > 1, !self.peers.hasLiveMember(outside: claim.asked) else { return false }
-        guard self.standIns.isEmpty, claim.replicas.isEmpty, claim.arrivals.isEmpty, claim.owners[peer] == nil,
+        guard self.promotedReplicas.isEmpty, claim.replicas.isEmpty, claim.arrivals.isEmpty, claim.owners[peer] == nil,
             !claim.isOvertaken, !claim.paging.isActive
         else { return false }
         return self.isUnrelated(peer, to: claim)

@@ -7,7 +7,7 @@ package enum PageAction: Hashable, Sendable {
         case sourceTimeout = "the peer has stopped sending pages"
         case storageTimeout = "storing or replicating a page timed out"
         case rejected = "the queue is invalid or too large, or the session is no longer needed here"
-        case sourceGone = "the peer is unavailable"
+        case sourceUnavailable = "the peer is unavailable"
         case takenBack = "the peer keeps the session"
         case refused = "another node refused the claim"
         case outOfSequence = "the peer sent an unexpected message"

@@ -70,7 +70,7 @@ extension TakeoverCore {
             let paged: Arrival = Arrival(epoch: newest.value.epoch, deadline: now)
             if claim.arrivals.allSatisfy({ paged.isNewer(newest.key, than: $0.value, $0.key) }) {
                 // A dead node cannot take its session back.
-                declined += claim.arrivals.filter { !$0.value.isOldOwnerGone }.keys.sorted()
+                declined += claim.arrivals.filter { !$0.value.isSourceDead }.keys.sorted()
                 declined.removeAll { $0 == newest.key }
                 self.claims[number]?.paging.heads[newest.key] = nil
                 self.claims[number]?.paging.source = newest.key
@@ -163,11 +163,11 @@ extension TakeoverCore {
     }
 
     /// The peer's disk and replica still have the whole queue, so the claim continues with the promoted replica.
-    mutating func onPageSourceGone(_ number: UInt64, _ peer: String, hasReplicas: Bool, now: NIODeadline) -> [Action] {
+    mutating func onPageSourceAbsent(_ number: UInt64, _ peer: String, hasReplicas: Bool, now: NIODeadline) -> [Action] {
         let hasBegun: Bool = self.claims[number]?.paging.partialHeads.removeValue(forKey: peer) != nil
         guard hasBegun || self.awaitsPagedSession(number, from: peer) else { return [] }
         self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
-        if hasReplicas { self.awaitStandIn(of: peer, for: number, now: now) }
-        return self.exclude(number, peer, .sourceGone)
+        if hasReplicas { self.awaitPromotedReplica(of: peer, for: number, now: now) }
+        return self.exclude(number, peer, .sourceUnavailable)
     }
 }

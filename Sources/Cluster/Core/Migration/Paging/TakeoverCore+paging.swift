@@ -51,7 +51,7 @@ extension TakeoverCore {
     /// node may not know that the session is here, and would stop waiting too early.
     mutating func reportProgressIfDelayed(_ clientID: String, now: NIODeadline) -> [Action] {
         let own: PagedClaim? = self.ownClaim(of: clientID)?.paging
-        let isLeaving = self.departures.departure(of: clientID).map { $0.paging != nil || $0.awaitsStandIn } ?? false
+        let isLeaving = self.departures.departure(of: clientID).map { $0.paging != nil || $0.awaitsPromotedReplica } ?? false
         guard isLeaving || own?.isActive == true || own?.wasHeld == true else { return [] }
         return self.reportProgress(of: clientID, now: now)
     }

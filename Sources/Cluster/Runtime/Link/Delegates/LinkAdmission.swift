@@ -28,6 +28,6 @@ protocol LinkAdmission: AnyObject {
     /// Whether a peer is a cluster member. Other peers run inside a member's process.
     func isMember(_ name: String) -> Bool
 
-    /// The value of `LinkHello.successor` in a hello to this process.
-    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor?
+    /// The value of `LinkHello.failoverRecord` in a hello to this process.
+    func failoverRecord(of name: String, before epoch: UInt64) -> LinkHello.FailoverRecord?
 }

@@ -8,7 +8,7 @@ protocol PeerLifecycle: AnyObject {
     // MARK: Adding a peer
 
     /// A peer has been removed because a later process with the same name is about to be added.
-    func peerRestarted(_ former: LinkPeer)
+    func peerRestarted(_ previous: LinkPeer)
 
     func willAddPeer(_ node: NodeID)
 
@@ -16,7 +16,7 @@ protocol PeerLifecycle: AnyObject {
     ///
     /// - Parameter wasUnreachable: whether the name belonged to a process that was gone but not proven dead.
     /// - Returns: false if the implementation has taken ownership of `retained`.
-    func shouldResume(_ node: NodeID, from retained: GonePeer?, wasUnreachable: Bool) -> Bool
+    func shouldResume(_ node: NodeID, from retained: AbsentPeer?, wasUnreachable: Bool) -> Bool
 
     /// Called before the link to the peer is opened.
     func didAddPeer(_ node: NodeID)
@@ -43,10 +43,10 @@ protocol PeerLifecycle: AnyObject {
     func retentionTime(for name: String) -> TimeAmount?
 
     /// A peer has been removed because it failed or left.
-    func peerGone(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool)
+    func peerRemoved(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool)
 
     /// The state of a removed peer is no longer retained.
-    func peerExpired(_ name: String, _ peer: GonePeer)
+    func peerExpired(_ name: String, _ peer: AbsentPeer)
 
     /// Whether another peer has taken the place of this process.
     func isReplaced(_ node: NodeID) -> Bool

@@ -123,7 +123,7 @@ extension OutgoingLink {
     }
 
     /// Whether messages are sent on the current connection.
-    var isSending: Bool { self.phase == .up && self.successor == nil }
+    var isSending: Bool { self.phase == .up && self.replacement == nil }
 
     /// A connection is open. A direct one replaces a relayed one, and never the other way round.
     ///
@@ -139,7 +139,7 @@ extension OutgoingLink {
         case .awaitingAnswer where self.via != nil && handler.via == nil:
             self.leaveConnection()
             return true
-        case .up where self.via != nil && handler.via == nil && self.successor == nil:
+        case .up where self.via != nil && handler.via == nil && self.replacement == nil:
             self.beginChangeOver(to: handler, channel)
             return false
         case .awaitingAnswer, .up, .stopped:
@@ -153,18 +153,18 @@ extension OutgoingLink {
     private func beginChangeOver(to handler: OutgoingLinkHandler, _ channel: any Channel) {
         self.drain()
         guard self.phase == .up else { return channel.close(promise: nil) }
-        self.successor = (handler, channel)
+        self.replacement = (handler, channel)
         // If this cannot be sent, the relayed connection has ended already.
         try? self.feed?.send(.goodbye(.superseded))
         self.hub.loop.assumeIsolated().scheduleTask(in: self.hub.configuration.changeOverMax) { [weak self] in
-            guard let self, self.successor?.handler === handler else { return }
+            guard let self, self.replacement?.handler === handler else { return }
             self.changeOver()
         }
     }
 
     /// The relayed connection has ended, and the link continues on the direct one.
     func changeOver() {
-        guard let (handler, channel) = self.successor.take() else { return }
+        guard let (handler, channel) = self.replacement.take() else { return }
         self.leaveConnection()
         if channel.isActive {
             self.onConnected(handler, channel: channel)

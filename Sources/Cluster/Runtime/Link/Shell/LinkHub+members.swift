@@ -10,7 +10,7 @@ extension LinkHub {
     /// A member with a link port is alive. This node maintains a link to it from now on.
     package func memberAlive(name: String, epoch: UInt64, address: SocketAddress) {
         guard !self.isStopping, name != self.configuration.name else { return }
-        let wasUnreachable: Bool = self.gone[name]?.isSilent == true
+        let wasUnreachable: Bool = self.absentPeers[name]?.isSilent == true
         if let known = self.peers[name] {
             if known.epoch > epoch { return }
             known.deferredVerdict.take()?.cancel()
@@ -20,22 +20,22 @@ extension LinkHub {
         }
         let node: NodeID = NodeID(name: name, epoch: epoch)
         self.lifecycle?.willAddPeer(node)
-        var gone = self.gone.removeValue(forKey: name)
-        if self.lifecycle?.shouldResume(node, from: gone, wasUnreachable: wasUnreachable) == false { gone = nil }
+        var absent = self.absentPeers.removeValue(forKey: name)
+        if self.lifecycle?.shouldResume(node, from: absent, wasUnreachable: wasUnreachable) == false { absent = nil }
         // A restarted peer starts a new stream to this node. The stream to it resumes where its hello answer says.
-        let kept = gone.flatMap { $0.epoch == epoch ? $0 : nil }
-        let sender = gone?.sender ?? LinkSender(stream: self.nextStream(), limits: self.configuration.sender)
-        let outlet = gone?.outlet ?? self.host.attach(peer: name)
+        let kept = absent.flatMap { $0.epoch == epoch ? $0 : nil }
+        let sender = absent?.sender ?? LinkSender(stream: self.nextStream(), limits: self.configuration.sender)
+        let outlet = absent?.outlet ?? self.host.attach(peer: name)
         let outgoing = OutgoingLink(
             name: name,
             epoch: epoch,
             address: address,
             outlet: outlet,
             sender: sender,
-            takenBefore: gone?.outlet == nil ? sender.taken : gone?.takenBefore ?? 0,
+            takenBefore: absent?.outlet == nil ? sender.taken : absent?.takenBefore ?? 0,
             hub: self
         )
-        outgoing.owner = gone?.owner
+        outgoing.owner = absent?.owner
         self.host.setAway(outlet, false)
         self.observer?.attached(peer: name, slot: outlet.slot)
         self.observer?.memberKnown(name, epoch: epoch)
@@ -51,7 +51,7 @@ extension LinkHub {
         if let kept, kept.table.count > 0, !kept.hasOldRoutes {
             self.host.replaceRoutes(kept.table.all, of: outlet)
         } else {
-            peer.oldRoutes = gone?.routes ?? []
+            peer.oldRoutes = absent?.routes ?? []
         }
         // Report an empty table too, because its sequence number matters.
         if let kept { self.observer?.tableAdvanced(peer: name, to: kept.table.sequence) }
@@ -66,7 +66,7 @@ extension LinkHub {
     /// links, replication and migrations, so a responsive member gets a moment to refute them.
     package func memberFailed(name: String, epoch: UInt64) {
         guard let peer = self.peers[name], peer.epoch == epoch, !peer.isDead, peer.outgoing.isLively else {
-            return self.memberGone(name: name, epoch: epoch)
+            return self.memberDeparted(name: name, epoch: epoch)
         }
         guard peer.deferredVerdict == nil else { return }
         peer.deferredVerdict = self.loop.assumeIsolated().scheduleTask(in: self.configuration.refutationMax) {
@@ -79,7 +79,7 @@ extension LinkHub {
     /// A member that was declared dead has not refuted that in time, or its link has broken.
     func enforceVerdict(on name: String) {
         guard let peer = self.peers[name], peer.deferredVerdict != nil else { return }
-        self.memberGone(name: name, epoch: peer.epoch)
+        self.memberDeparted(name: name, epoch: peer.epoch)
         self.onDeferredVerdict()
     }
 
@@ -87,13 +87,13 @@ extension LinkHub {
     /// sessions. Its unacknowledged messages are kept for a while, in case it returns.
     ///
     /// - Parameter hasLeft: it has left gracefully, so this process will not return.
-    package func memberGone(name: String, epoch: UInt64, hasLeft: Bool = false) {
+    package func memberDeparted(name: String, epoch: UInt64, hasLeft: Bool = false) {
         guard !self.isStopping, let known = self.peers[name], known.epoch <= epoch else { return }
         self.forget(known)
         let isDead = hasLeft || known.isDead
-        if isDead { self.gone[name]?.state.onProvenDead() }
+        if isDead { self.absentPeers[name]?.state.onProvenDead() }
         if isDead { self.observer?.memberLost(name) }
-        self.lifecycle?.peerGone(known, isDead: isDead, hasLeft: hasLeft)
+        self.lifecycle?.peerRemoved(known, isDead: isDead, hasLeft: hasLeft)
     }
 
     /// A member's process is proven dead.
@@ -116,10 +116,10 @@ extension LinkHub {
             self.host.setAway(peer.outlet, true)
             self.observer?.detached(peer: peer.name)
             self.host.replaceRoutes(routes, of: peer.outlet)
-            peer.outlet.onPending = { [weak self] in self?.collect(forGone: peer.name) }
+            peer.outlet.onPending = { [weak self] in self?.collect(forAbsent: peer.name) }
         }
         if shares.readableBytes > 0 { self.host.redispatch(shares) }
-        self.gone[peer.name] = GonePeer(
+        self.absentPeers[peer.name] = AbsentPeer(
             epoch: peer.epoch,
             receiver: peer.receiver,
             table: peer.table,
@@ -129,7 +129,7 @@ extension LinkHub {
             outlet: routes.isEmpty ? nil : peer.outlet,
             takenBefore: peer.outgoing.takenBefore,
             owner: peer.outgoing.owner,
-            until: self.loop.now + (self.lifecycle?.retentionTime(for: peer.name) ?? self.configuration.goneGrace)
+            until: self.loop.now + (self.lifecycle?.retentionTime(for: peer.name) ?? self.configuration.absenceGrace)
         )
         self.onProgress()
     }
@@ -190,17 +190,17 @@ extension LinkHub {
     }
 
     /// Moves the messages that were collected for an absent member's persistent sessions into its backlog.
-    func collect(forGone name: String) {
-        guard let outlet = self.gone[name]?.outlet else { return }
+    func collect(forAbsent name: String) {
+        guard let outlet = self.absentPeers[name]?.outlet else { return }
         do throws(LinkError) {
             let (records, count) = outlet.take()
             // The adopted sessions have these messages, so they are not lost.
-            if outlet.isRedundant, self.gone[name]?.sender?.hasRoom(for: count, bytes: records.readableBytes) == false {
-                self.gone[name]?.outlet = nil
+            if outlet.isRedundant, self.absentPeers[name]?.sender?.hasRoom(for: count, bytes: records.readableBytes) == false {
+                self.absentPeers[name]?.outlet = nil
                 return self.detach(outlet)
             }
-            try self.gone[name]?.sender?.enqueue(records, isBounded: outlet.backing != nil)
-            if let owner = self.gone[name]?.owner { self.keep(records, for: owner) }
+            try self.absentPeers[name]?.sender?.enqueue(records, isBounded: outlet.backing != nil)
+            if let owner = self.absentPeers[name]?.owner { self.keep(records, for: owner) }
         } catch {
             self.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -211,11 +211,11 @@ extension LinkHub {
 
     /// Adds messages that were queued for a gone member's replacement to the member's own backlog, in case it returns.
     func keep(_ records: ByteBuffer, for owner: NodeID) {
-        guard self.gone[owner.name]?.epoch == owner.epoch else { return }
+        guard self.absentPeers[owner.name]?.epoch == owner.epoch else { return }
         // The replacement has these messages, so a full backlog must not count them as lost.
-        guard self.gone[owner.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else { return }
+        guard self.absentPeers[owner.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else { return }
         do throws(LinkError) {
-            try self.gone[owner.name]?.sender?.enqueue(records)
+            try self.absentPeers[owner.name]?.sender?.enqueue(records)
         } catch {
             self.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -226,14 +226,14 @@ extension LinkHub {
 
     /// Creates a sender for a member that this process has never linked with. Other nodes may already have met it.
     func expect(_ name: String) {
-        guard self.gone[name]?.sender == nil else { return }
-        let unmet = GonePeer(
+        guard self.absentPeers[name]?.sender == nil else { return }
+        let unmet = AbsentPeer(
             epoch: 0,
             receiver: LinkReceiver(),
             table: PeerTable(),
-            until: self.loop.now + self.configuration.goneGrace
+            until: self.loop.now + self.configuration.absenceGrace
         )
-        self.gone[name, default: unmet].sender = LinkSender(
+        self.absentPeers[name, default: unmet].sender = LinkSender(
             stream: self.nextStream(),
             limits: self.configuration.sender
         )
@@ -241,18 +241,18 @@ extension LinkHub {
 
     /// Restores the position up to which this node had stored a member's messages before it restarted.
     package func restore(_ position: PeerPosition) {
-        self.gone[position.name] = GonePeer(
+        self.absentPeers[position.name] = AbsentPeer(
             epoch: position.epoch,
             receiver: LinkReceiver(stream: position.stream, highest: position.sequence),
             table: PeerTable(),
             sender: nil,
             // Each failover has a name of its own, so those positions would accumulate.
-            until: position.name.isPromotedReplicaName ? self.loop.now + self.configuration.goneGrace : .distantFuture
+            until: position.name.isPromotedReplicaName ? self.loop.now + self.configuration.absenceGrace : .distantFuture
         )
     }
 
-    func forgetForGood(_ name: String, _ peer: GonePeer) {
-        self.gone[name] = nil
+    func forgetForGood(_ name: String, _ peer: AbsentPeer) {
+        self.absentPeers[name] = nil
         self.lifecycle?.peerExpired(name, peer)
         if !self.isStopping { self.observer?.memberLost(name) }
         let process = NodeID(name: name, epoch: peer.epoch)
@@ -260,7 +260,7 @@ extension LinkHub {
     }
 
     /// Discards a backlog, and counts the messages that exist nowhere else as lost.
-    func discard(_ peer: GonePeer, of name: String, isReplaced: Bool = false) {
+    func discard(_ peer: AbsentPeer, of name: String, isReplaced: Bool = false) {
         if let outlet = peer.outlet { self.detach(outlet) }
         guard var sender = peer.sender else { return }
         defer { self.past.sender.add(sender.counters) }
@@ -274,13 +274,13 @@ extension LinkHub {
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
         // An outbox releases a backlog only if no persistent session needs it. Retained messages are synchronized.
         guard disposal == .lost, self.lifecycle?.hasOutbox != true else { return }
-        OutgoingLink.report(lost: sender.onPeerGone(), for: name, self)
+        OutgoingLink.report(lost: sender.onPeerLost(), for: name, self)
     }
 
     /// The counters for members that are gone.
     var countedBefore: LinkStatistics {
         var counted = self.past
-        for peer in self.gone.values { counted.sender.add(peer.sender?.counters ?? LinkSender.Counters()) }
+        for peer in self.absentPeers.values { counted.sender.add(peer.sender?.counters ?? LinkSender.Counters()) }
         return counted
     }
 }

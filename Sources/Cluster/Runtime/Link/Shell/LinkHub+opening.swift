@@ -45,7 +45,7 @@ extension LinkHub {
             targetEpoch: epoch,
             stream: stream,
             via: via,
-            successor: self.admission?.successor(of: name, before: epoch),
+            failoverRecord: self.admission?.failoverRecord(of: name, before: epoch),
             linkedCount: self.linkedCount(besides: name)
         )
         var buffer = channel.allocator.buffer(capacity: 128)

@@ -35,7 +35,7 @@ package final class LinkHub {
 
     var peers: [String: LinkPeer] = [:]
     /// The state that is kept for absent members, in case they were only unreachable.
-    var gone: [String: GonePeer] = [:]
+    var absentPeers: [String: AbsentPeer] = [:]
     /// Called when a deferred declaration of a member's death takes effect.
     var onDeferredVerdict: () -> Void = {}
     /// Called when a link to a member is up, or a member has opened a replication connection.
@@ -193,7 +193,7 @@ package final class LinkHub {
         for link in self.incoming.values { link.close(.stopping) }
         self.closeTunnels { _ in true }
         for peer in self.peers.values { self.detach(peer.outlet) }
-        for (name, peer) in self.gone { self.forgetForGood(name, peer) }
+        for (name, peer) in self.absentPeers { self.forgetForGood(name, peer) }
         self.peers = [:]
         stopped.succeed()
     }
@@ -236,9 +236,9 @@ package final class LinkHub {
             return peer.outgoing.send(control: body, isLasting: isLasting, flushes: flushes)
         }
         guard isLasting else { return }
-        self.collect(forGone: name)
+        self.collect(forAbsent: name)
         self.expect(name)
-        self.gone[name]?.sender?.enqueue(control: body, isLasting: true)
+        self.absentPeers[name]?.sender?.enqueue(control: body, isLasting: true)
     }
 
     // MARK: Held peers
@@ -320,8 +320,8 @@ package final class LinkHub {
         if let peer = self.peers[position.name], peer.epoch == position.epoch {
             peer.receiver.onStored(first: first, stream: position.stream)
             peer.incoming?.onStored(count: Int(position.sequence + 1 - first))
-        } else if self.gone[position.name]?.epoch == position.epoch {
-            self.gone[position.name]?.receiver.onStored(first: first, stream: position.stream)
+        } else if self.absentPeers[position.name]?.epoch == position.epoch {
+            self.absentPeers[position.name]?.receiver.onStored(first: first, stream: position.stream)
         }
     }
 
@@ -345,7 +345,7 @@ package final class LinkHub {
         let now = self.loop.now
         for peer in self.peers.values { peer.outgoing.onHeartbeat(now: now) }
         for link in self.incoming.values { link.onTick(now: now) }
-        for (name, peer) in self.gone where peer.until <= now { self.forgetForGood(name, peer) }
+        for (name, peer) in self.absentPeers where peer.until <= now { self.forgetForGood(name, peer) }
         self.lifecycle?.onHeartbeat(now: now)
     }
 

@@ -168,7 +168,7 @@ extension OutgoingLink {
         }
         let shares = self.hub.takeShares(of: &self.sender, all: false)
         if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
-        self.report(lost: self.sender.onPeerGone())
+        self.report(lost: self.sender.onPeerLost())
         self.sender.restart(stream: self.hub.nextStream())
         self.reportProgress()
     }

@@ -40,7 +40,7 @@ package final class OutgoingLink: LinkOpener {
     /// The direct connection that is being opened, also while a relay carries the link.
     var dialing: OutgoingLinkHandler?
     /// The direct connection that takes over as soon as the relayed one has closed gracefully.
-    var successor: (handler: OutgoingLinkHandler, channel: any Channel)?
+    var replacement: (handler: OutgoingLinkHandler, channel: any Channel)?
     /// The pending request to a member to relay the link.
     var relayCall: RelayOpener?
     var relayChoice = RelayChoice()
@@ -133,7 +133,7 @@ package final class OutgoingLink: LinkOpener {
 
     /// The connection, or the attempt to make one, has ended.
     func onDown(_ ending: LinkConnector.Ending, _ reason: String, wasConnected: Bool) {
-        guard self.phase != .stopped, self.successor == nil else { return self.changeOver() }
+        guard self.phase != .stopped, self.replacement == nil else { return self.changeOver() }
         self.failure = reason
         let wasRelayed = self.via != nil
         self.leaveConnection()
@@ -356,14 +356,14 @@ package final class OutgoingLink: LinkOpener {
     /// Ends the link permanently, and drops the unacknowledged messages unless the outbox keeps them.
     func stopNow() {
         self.gatherDeferred()
-        if self.outlet.backing == nil { self.report(lost: self.sender.onPeerGone()) }
+        if self.outlet.backing == nil { self.report(lost: self.sender.onPeerLost()) }
         self.end()
     }
 
     private func end() {
         guard self.phase != .stopped else { return }
         let channel = self.channel
-        self.successor.take()?.channel.close(promise: nil)
+        self.replacement.take()?.channel.close(promise: nil)
         self.endDoubt()
         if self.phase == .up {
             // If this cannot be sent any more, the peer misses only the reason.

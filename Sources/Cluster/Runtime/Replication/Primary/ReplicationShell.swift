@@ -157,7 +157,7 @@ final class ReplicationShell {
     /// Passes the current members and the state of their links to `ReplicaSet`.
     func updateMembers() {
         guard !self.isStopping else { return }
-        self.tags = self.tags.filter { self.hub.peers[$0.key] != nil || self.hub.gone[$0.key] != nil }
+        self.tags = self.tags.filter { self.hub.peers[$0.key] != nil || self.hub.absentPeers[$0.key] != nil }
         self.beginIfDue()
         let members = self.presentMembers
         guard self.hasBegun, members != self.members else { return }
@@ -234,7 +234,7 @@ final class ReplicationShell {
                 guard let index = self.inSync.firstIndex(where: { $0.name == name }) else { break }
                 self.inSync.remove(at: index)
                 self.failover.onDisturbance()
-                if self.wanted > 1, !self.isStopping { self.failover.succession?.announceReplicaNodes() }
+                if self.wanted > 1, !self.isStopping { self.failover.promotions?.announceReplicaNodes() }
             case .send(let message, let name): self.links[name]?.send(message)
             case .read(let read, let generation):
                 self.gate.want(read, generation: generation)
@@ -243,7 +243,7 @@ final class ReplicationShell {
             case .inSync(let name):
                 self.lastChange = ["peer": "\(name)"]
                 self.inSync.append(NodeID(name: name, epoch: self.hub.peers[name]?.epoch ?? 0))
-                self.failover.succession?.announceReplicaNodes()
+                self.failover.promotions?.announceReplicaNodes()
                 self.failover.broker?.onReplicaInSync()
             case .givenUp(let name, let ending):
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]

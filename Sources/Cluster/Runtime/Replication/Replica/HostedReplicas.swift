@@ -316,9 +316,9 @@ final class HostedReplicas: ReplicationLaneReceiver {
     func wasPromoted(_ owner: String) -> Bool { self.owners[owner]?.store.completeHeader?.wasPromoted ?? false }
 
     /// Deletes outdated and incomplete replicas that their primaries will not replace.
-    func removeUnusable(where isGone: (String) -> Bool) {
+    func removeUnusable(where isAbsent: (String) -> Bool) {
         for (owner, kept) in self.owners
-        where kept.link == nil && (kept.isOutdated || kept.store.replicatedPrimary == nil) && isGone(owner) {
+        where kept.link == nil && (kept.isOutdated || kept.store.replicatedPrimary == nil) && isAbsent(owner) {
             self.remove(kept, of: owner)
         }
     }

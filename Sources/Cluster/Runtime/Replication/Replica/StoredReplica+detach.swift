@@ -19,7 +19,7 @@ extension StoredReplica {
     /// - Returns: nil if that fails, which is logged.
     func detached(in root: String?, keepsWills: Bool = false, _ logger: Logger) async -> StoredReplica? {
         var head: ReplicaHeader = self.head
-        head.owner = StandIn.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
+        head.owner = PromotedReplica.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
         do {
             var storage: any Storage = self.storage
             var directory: String?

@@ -6,15 +6,15 @@ import Testing
 @testable import DunlinClusterCore
 
 @Suite("Promoted replicas as other nodes see them")
-struct StandInLinkTests {
+struct PromotedReplicaLinkTests {
     private struct Nodes {
         var a: RunningNode
         /// The primary. It has received the first two messages, and `a` considers it gone.
         var owner: RunningNode
-        var standIn: RunningNode
+        var promotedReplica: RunningNode
 
         func stop() async throws {
-            for node in [self.a, self.owner, self.standIn] { try await node.stop() }
+            for node in [self.a, self.owner, self.promotedReplica] { try await node.stop() }
         }
     }
 
@@ -30,20 +30,20 @@ struct StandInLinkTests {
         try await a.publish(TestRecord.batch([(1, 1), (2, 2)]).records, count: 2, to: "b")
         #expect(try await owner.wait { seen, _ in seen.messages == 2 })
         let position = try #require(try await owner.seen().position)
-        try await a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         try await a.publish(TestRecord.batch([(3, 2), (4, 1)]).records, count: 2, to: "b")
-        let standIn = try await RunningNode.start("b~1", epoch: 5)
-        try await standIn.run { _, hub in hub.restore(position) }
-        try await standIn.meet("a", at: a.address)
-        let notice = StandInNotice(
+        let promotedReplica = try await RunningNode.start("b~1", epoch: 5)
+        try await promotedReplica.run { _, hub in hub.restore(position) }
+        try await promotedReplica.meet("a", at: a.address)
+        let notice = PromotionNotice(
             owner: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~1", epoch: 5),
-            port: UInt16(try #require(standIn.address.port)),
+            port: UInt16(try #require(promotedReplica.address.port)),
             batch: 1,
             isOwnerDead: isOwnerDead
         )
-        try await a.run { _, hub in hub.failover.onStandIn(notice, at: "a") }
-        return Nodes(a: a, owner: owner, standIn: standIn)
+        try await a.run { _, hub in hub.failover.onPromotion(notice, at: "a") }
+        return Nodes(a: a, owner: owner, promotedReplica: promotedReplica)
     }
 
     @Test(
@@ -52,22 +52,22 @@ struct StandInLinkTests {
     )
     func inherits(isOwnerDead: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: isOwnerDead)
-        #expect(try await nodes.standIn.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
+        #expect(try await nodes.promotedReplica.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
         try await nodes.a.publish(TestRecord.batch([(5, 1)]).records, count: 1, to: "b")
-        #expect(try await nodes.standIn.wait { seen, _ in seen.numbers.map(\.number) == [3, 4, 5] })
+        #expect(try await nodes.promotedReplica.wait { seen, _ in seen.numbers.map(\.number) == [3, 4, 5] })
         try await nodes.stop()
     }
 
     @Test("a primary that returns gets the promoted replica's messages once, and all later ones")
     func returns() async throws {
         let nodes = try await self.begin(isOwnerDead: false)
-        #expect(try await nodes.standIn.wait { seen, _ in seen.messages == 2 })
+        #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
         try await nodes.a.meet("b", at: nodes.owner.address)
         try await nodes.a.publish(TestRecord.batch([(5, 2)]).records, count: 1, to: "b")
         #expect(try await nodes.owner.wait { seen, _ in seen.numbers.map(\.number) == [1, 2, 3, 4, 5] })
-        #expect(try await nodes.standIn.seen().messages == 2)
+        #expect(try await nodes.promotedReplica.seen().messages == 2)
         // Nothing changes when the host announces that the promoted replica has ended.
-        try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: false) }
+        try await nodes.a.run { _, hub in hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: false) }
         try await nodes.a.publish(TestRecord.batch([(6, 1)]).records, count: 1, to: "b")
         #expect(try await nodes.owner.wait { seen, _ in seen.messages == 6 })
         try await nodes.stop()
@@ -79,7 +79,7 @@ struct StandInLinkTests {
     )
     func hostHearsFirst(isDone: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: false)
-        try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
+        try await nodes.a.run { _, hub in hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
         #expect(try await nodes.a.seen().dismissed == (isDone ? [] : ["b~1"]))
         try await nodes.stop()
     }
@@ -88,12 +88,12 @@ struct StandInLinkTests {
     func ownerRoutes(isOwnerDead: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: isOwnerDead)
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
-        try await nodes.standIn.run { _, hub in hub.ownTableChanged([kept]) }
+        try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([kept]) }
         let routes = isOwnerDead ? ["u"] : ["t", "u"]
         // The primary's routes apply until a heartbeat has confirmed the replica's table.
         #expect(try await nodes.a.waitForHub { $0.peers["b~1"]?.oldRoutes.isEmpty == true })
         #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == routes })
-        try await nodes.a.run { _, hub in hub.memberGone(name: "b~1", epoch: 5) }
+        try await nodes.a.run { _, hub in hub.memberDeparted(name: "b~1", epoch: 5) }
         #expect(try await nodes.a.seen().routes["b~1"]?.keys.sorted() == routes)
         try await nodes.stop()
     }
@@ -102,9 +102,9 @@ struct StandInLinkTests {
     func done() async throws {
         let nodes = try await self.begin(isOwnerDead: true)
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
-        try await nodes.standIn.run { _, hub in hub.ownTableChanged([kept]) }
+        try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([kept]) }
         #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == ["u"] })
-        try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: true) }
+        try await nodes.a.run { _, hub in hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: true) }
         #expect(try await nodes.a.seen().routes["b~1"] == nil)
         try await nodes.stop()
     }
@@ -112,21 +112,21 @@ struct StandInLinkTests {
     @Test("no messages are collected for a promoted replica that a newer one has replaced", arguments: [true, false])
     func replaced(isOver: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: false)
-        #expect(try await nodes.standIn.wait { seen, _ in seen.messages == 2 })
-        if isOver { try await nodes.a.run { _, hub in hub.memberGone(name: "b~1", epoch: 5) } }
+        #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
+        if isOver { try await nodes.a.run { _, hub in hub.memberDeparted(name: "b~1", epoch: 5) } }
         let better = try await RunningNode.start("b~2", epoch: 6)
         try await better.run { [position = try await nodes.owner.seen().position] _, hub in
             if let position { hub.restore(position) }
         }
         try await better.meet("a", at: nodes.a.address)
-        let notice = StandInNotice(
+        let notice = PromotionNotice(
             owner: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~2", epoch: 6),
             port: UInt16(try #require(better.address.port)),
             batch: 2,
             isOwnerDead: false
         )
-        try await nodes.a.run { _, hub in hub.failover.onStandIn(notice, at: "a") }
+        try await nodes.a.run { _, hub in hub.failover.onPromotion(notice, at: "a") }
         #expect(try await better.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
         try await nodes.a.publishToAll(TestRecord.batch([(5, 2)]).records, count: 1)
         #expect(try await better.wait { seen, _ in seen.numbers.map(\.number) == [3, 4, 5] })
@@ -141,22 +141,22 @@ struct StandInLinkTests {
     @Test(
         "an unreachable promoted replica counts as lost once it is replaced, even if the primary restarted"
     )
-    func replacedWhileGone() async throws {
+    func replacedWhileAbsent() async throws {
         let nodes = try await self.begin(isOwnerDead: true)
-        let notice = StandInNotice(
+        let notice = PromotionNotice(
             owner: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~2", epoch: 6),
-            port: UInt16(try #require(nodes.standIn.address.port)),
+            port: UInt16(try #require(nodes.promotedReplica.address.port)),
             batch: 2,
             isOwnerDead: true
         )
         try await nodes.a.run { _, hub in
-            hub.memberGone(name: "b~1", epoch: 5)
-            hub.failover.core.standIns[notice.owner]?.isOver = true
+            hub.memberDeparted(name: "b~1", epoch: 5)
+            hub.failover.core.promotedReplicas[notice.owner]?.isOver = true
             hub.memberAlive(name: "b", epoch: 2, address: nodes.owner.address)
         }
         #expect(try await nodes.a.seen().lost.contains("b~1") == false)
-        try await nodes.a.run { _, hub in hub.failover.onStandIn(notice, at: "a") }
+        try await nodes.a.run { _, hub in hub.failover.onPromotion(notice, at: "a") }
         #expect(try await nodes.a.seen().lost.contains("b~1"))
         try await nodes.stop()
     }
@@ -164,10 +164,10 @@ struct StandInLinkTests {
     @Test("a promoted replica is a peer only while its primary is gone")
     func waitsForTheOwner() async throws {
         let nodes = try await self.begin(isOwnerDead: false)
-        #expect(try await nodes.standIn.wait { seen, _ in seen.messages == 2 })
+        #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
         try await nodes.a.meet("b", at: nodes.owner.address)
         #expect(try await nodes.a.waitForHub { $0.peers.keys.sorted() == ["b"] })
-        try await nodes.a.run { _, hub in hub.memberGone(name: "b", epoch: 1) }
+        try await nodes.a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         #expect(try await nodes.a.waitForHub { $0.peers.keys.sorted() == ["b~1"] })
         try await nodes.stop()
     }
@@ -175,18 +175,18 @@ struct StandInLinkTests {
     @Test("an older replica that is promoted after all sessions have migrated is ignored")
     func outdated() async throws {
         let nodes = try await self.begin(isOwnerDead: true)
-        let notice = StandInNotice(
+        let notice = PromotionNotice(
             owner: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~2", epoch: 6),
-            port: UInt16(try #require(nodes.standIn.address.port)),
+            port: UInt16(try #require(nodes.promotedReplica.address.port)),
             batch: 0,
             isOwnerDead: true
         )
         try await nodes.a.run { _, hub in
-            hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: true)
-            hub.failover.onStandIn(notice, at: "a")
+            hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: true)
+            hub.failover.onPromotion(notice, at: "a")
         }
-        #expect(try await nodes.a.waitForHub { $0.failover.core.standIns[notice.owner]?.notice.node != notice.node })
+        #expect(try await nodes.a.waitForHub { $0.failover.core.promotedReplicas[notice.owner]?.notice.node != notice.node })
         #expect(try await nodes.a.waitForHub { $0.peers.isEmpty })
         try await nodes.stop()
     }
@@ -196,7 +196,7 @@ struct StandInLinkTests {
         let node = try await RunningNode.start("b", epoch: 3)
         let host = try await RunningNode.start("c")
         try await host.meet("b", epoch: 3, at: node.address)
-        let notice = StandInNotice(
+        let notice = PromotionNotice(
             owner: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~1", epoch: 5),
             port: 1,
@@ -204,14 +204,14 @@ struct StandInLinkTests {
             isOwnerDead: true
         )
         try await node.run { _, hub in
-            hub.failover.onSuccessors(["b": LinkHello.Successor(epoch: 2, batch: 7)], from: "d")
-            hub.failover.onStandIn(notice, at: "c")
+            hub.failover.onFailoverRecords(["b": LinkHello.FailoverRecord(epoch: 2, batch: 7)], from: "d")
+            hub.failover.onPromotion(notice, at: "c")
         }
         try await node.meet("c", at: host.address)
-        let dismissal = String(buffer: TakeoverMessage.standInOver(notice.node, isDone: false).encode())
+        let dismissal = String(buffer: TakeoverMessage.promotionEnded(notice.node, isDone: false).encode())
         #expect(try await host.wait { seen, _ in seen.controls == ["\(dismissal) after 0"] })
         #expect(
-            try await node.waitForHub { $0.failover.core.outdatedStandIns.isEmpty && $0.peers.keys.sorted() == ["c"] }
+            try await node.waitForHub { $0.failover.core.outdatedPromotedReplicas.isEmpty && $0.peers.keys.sorted() == ["c"] }
         )
         for node in [node, host] { try await node.stop() }
     }
@@ -269,17 +269,17 @@ struct StandInLinkTests {
         "a peer that is unaware of the failover is refused, and for longer while the promoted replica runs",
         arguments: [true, false]
     )
-    func refusesUntold(isStandInOpen: Bool) {
-        let successor = LinkHello.Successor(epoch: 1, batch: 1)
-        let takenOver = TakenOver(successor: successor, since: .uptimeNanoseconds(0))
-        func mustWait(after milliseconds: Int64, knowing known: LinkHello.Successor?) -> Bool {
-            let hello = LinkHello(origin: "a", originEpoch: 1, target: "b", targetEpoch: 7, stream: 1, successor: known)
+    func refusesUntold(isPromoted: Bool) {
+        let failoverRecord = LinkHello.FailoverRecord(epoch: 1, batch: 1)
+        let takenOver = TakenOver(failoverRecord: failoverRecord, since: .uptimeNanoseconds(0))
+        func mustWait(after milliseconds: Int64, knowing known: LinkHello.FailoverRecord?) -> Bool {
+            let hello = LinkHello(origin: "a", originEpoch: 1, target: "b", targetEpoch: 7, stream: 1, failoverRecord: known)
             let now = takenOver.since + .milliseconds(milliseconds)
-            return takenOver.mustWait(hello, isStandInOpen: isStandInOpen, now: now)
+            return takenOver.mustWait(hello, isPromoted: isPromoted, now: now)
         }
-        #expect(!mustWait(after: 0, knowing: successor))
+        #expect(!mustWait(after: 0, knowing: failoverRecord))
         #expect(mustWait(after: 499, knowing: nil))
-        #expect(mustWait(after: 4_999, knowing: nil) == isStandInOpen)
+        #expect(mustWait(after: 4_999, knowing: nil) == isPromoted)
         #expect(!mustWait(after: 5_000, knowing: nil))
     }
 }

@@ -16,7 +16,7 @@ extension Broker {
     ///   - batch: the last batch in the replica.
     ///   - turn: how many of the primary's replica nodes come before this one.
     ///   - lastContact: when the replica last heard from the primary; nil if that is not known.
-    package func makeStandIn(
+    package func makePromotedReplica(
         name: String,
         storage: any Storage,
         nowMilliseconds: UInt64,
@@ -31,13 +31,13 @@ extension Broker {
         guard FileDescriptors.areAvailable(32) else { throw StorageError.failed(reason: "too many open files") }
         let clock = StoredClock(.now, steadyMilliseconds: nowMilliseconds)
         try await storage.write([.put(.setting(clock.setting))], isDurable: false)
-        let former = freed.formerNodes(epoch)
+        let failedPrimaries = freed.failedPrimaries(epoch)
         let promoted: Broker = try await Broker.make(
-            configuration: self.standInConfiguration(
+            configuration: self.promotedReplicaConfiguration(
                 name,
                 storage,
                 willsHeldSeconds,
-                former,
+                failedPrimaries,
                 batch: batch,
                 turn: turn,
                 lastContact: lastContact
@@ -79,11 +79,11 @@ extension Broker {
     }
 
     /// The configuration of a promoted replica, which inherits this broker's limits.
-    func standInConfiguration(
+    func promotedReplicaConfiguration(
         _ name: String,
         _ storage: any Storage,
         _ willsHeldSeconds: UInt32,
-        _ former: FormerNodes,
+        _ failedPrimaries: FailedPrimaries,
         batch: UInt64 = 0,
         turn: Int = 0,
         lastContact: NIODeadline? = nil
@@ -97,10 +97,10 @@ extension Broker {
         configuration.access = AccessConfiguration()
         configuration.memoryMark = .off
         configuration.systemIntervalSeconds = 0
-        configuration.standsIn = StandInSettings(
+        configuration.promotion = PromotionSettings(
             turn: turn,
             willsHeldSeconds: willsHeldSeconds,
-            former: former,
+            failedPrimaries: failedPrimaries,
             batch: batch,
             unconfirmedDowntime: lastContact == nil ? self.shared.downtime.unconfirmedMilliseconds : 0,
             lastContactStamp: lastContact.map { contact in
@@ -117,7 +117,7 @@ extension Broker {
 }
 
 /// The settings that are specific to a promoted replica.
-struct StandInSettings: Sendable {
+struct PromotionSettings: Sendable {
     /// The uncertainty of the failed primary's clock, in milliseconds. A client may already have connected to another
     /// node, and no session here may count as newer than its session there.
     static let clockError: Int64 = 5_000
@@ -127,7 +127,7 @@ struct StandInSettings: Sendable {
     /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelaySeconds` is set; 0 for none.
     var willsHeldSeconds: UInt32
     /// The sessions' state at the failed primary, which migrates with them.
-    var former: FormerNodes
+    var failedPrimaries: FailedPrimaries
     /// The last batch in the replica.
     var batch: UInt64 = 0
     /// The host's unconfirmed downtime in milliseconds, if the replica dates from before the host's boot.

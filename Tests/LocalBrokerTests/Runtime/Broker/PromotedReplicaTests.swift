@@ -6,9 +6,9 @@ import Testing
 @testable import LocalBroker
 
 @Suite("The broker of a promoted replica")
-struct StandInTests {
-    private func standIn(at host: Broker, _ storage: MemoryStorage, heldSeconds: UInt32) async throws -> Broker {
-        try await host.makeStandIn(
+struct PromotedReplicaTests {
+    private func promotedReplica(at host: Broker, _ storage: MemoryStorage, heldSeconds: UInt32) async throws -> Broker {
+        try await host.makePromotedReplica(
             name: "n~1",
             storage: storage,
             nowMilliseconds: 1_000_000,
@@ -31,9 +31,9 @@ struct StandInTests {
             let storage = MemoryStorage()
             try await storage.write([.put(.session(session))], isDurable: false)
             let elsewhere = test.broker.shared.makeEpoch()
-            let standIn = try await self.standIn(at: test.broker, storage, heldSeconds: 0)
-            let held = try await standIn.heldSessions().get()
-            await standIn.stop()
+            let promotedReplica = try await self.promotedReplica(at: test.broker, storage, heldSeconds: 0)
+            let held = try await promotedReplica.heldSessions().get()
+            await promotedReplica.stop()
             #expect(held.map(\.clientID) == ["c"])
             #expect(held.allSatisfy { $0.epoch < elsewhere })
         }
@@ -55,11 +55,11 @@ struct StandInTests {
             )
             let storage = MemoryStorage()
             try await storage.write([.put(.session(session))], isDurable: false)
-            let standIn = try await self.standIn(at: test.broker, storage, heldSeconds: heldSeconds)
-            let endsAt = try await standIn.linkLoop.submit {
-                standIn.linkShard.sessions.values.first.flatMap { standIn.linkShard.migration.absence(of: $0).endsAt }
+            let promotedReplica = try await self.promotedReplica(at: test.broker, storage, heldSeconds: heldSeconds)
+            let endsAt = try await promotedReplica.linkLoop.submit {
+                promotedReplica.linkShard.sessions.values.first.flatMap { promotedReplica.linkShard.migration.absence(of: $0).endsAt }
             }.get()
-            await standIn.stop()
+            await promotedReplica.stop()
             // A provisional persistent session is kept for another day, to be merged with its original.
             let retention: UInt64 = heldSeconds > 0 && expirySeconds > 0 ? 86_400 : 0
             let seconds = UInt64(heldSeconds + expirySeconds) + retention
@@ -88,8 +88,8 @@ struct StandInTests {
             )
             let storage = MemoryStorage()
             try await storage.write([.put(.session(session)), .put(.will(will))], isDurable: false)
-            let standIn = try await self.standIn(at: test.broker, storage, heldSeconds: heldSeconds)
-            await standIn.stop()
+            let promotedReplica = try await self.promotedReplica(at: test.broker, storage, heldSeconds: heldSeconds)
+            await promotedReplica.stop()
             var held = will
             held.dueAt += UInt64(heldSeconds) * 1000
             #expect(try await storage.read(.wills, after: nil, limit: 2) == [.will(held)])

@@ -3,7 +3,7 @@ import LocalBroker
 import NIOCore
 
 /// The state that is kept for an absent member, in case it was only unreachable.
-struct GonePeer {
+struct AbsentPeer {
     var epoch: UInt64
     var receiver: LinkReceiver
     var table: PeerTable

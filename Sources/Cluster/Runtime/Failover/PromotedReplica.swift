@@ -12,8 +12,8 @@ import Foundation
 /// A promoted replica: a broker with the sessions of a failed node, in the process of its replica node.
 ///
 /// Peers treat it as another node. They send it their backlogs for the primary, and claim its sessions when the clients
-/// reconnect, so these sessions need no special handling. `Succession` describes the whole failover.
-final class StandIn: Sendable {
+/// reconnect, so these sessions need no special handling. `PromotionShell` describes the whole failover.
+final class PromotedReplica: Sendable {
     /// A member with which the promoted replica must link.
     struct Member: Hashable, Sendable {
         var node: NodeID
@@ -26,8 +26,8 @@ final class StandIn: Sendable {
         /// The absent members that may be alive. All other absent members are dead.
         var silent: Set<String>
         /// The completed failovers, and those in progress.
-        var successors: [String: LinkHello.Successor]
-        var open: [NodeID: LinkHello.Successor]
+        var failoverRecords: [String: LinkHello.FailoverRecord]
+        var open: [NodeID: LinkHello.FailoverRecord]
         var wantsSeveralReplicas: Bool = false
         var processOrders: [String: ProcessOrder]
         /// The host's current ones, which may have been rotated or renewed since it started.
@@ -48,7 +48,7 @@ final class StandIn: Sendable {
     private static let roundTimeMax = TimeAmount.minutes(1)
     private static let pause = TimeAmount.milliseconds(50)
 
-    let notice: StandInNotice
+    let notice: PromotionNotice
     private let broker: Broker
     private let cluster: ClusterService
     private let clients: ClientIndex
@@ -66,7 +66,7 @@ final class StandIn: Sendable {
         self.cluster = cluster
         self.clients = replica.clients
         self.directory = replica.directory
-        self.notice = StandInNotice(
+        self.notice = PromotionNotice(
             owner: replica.head.process,
             node: NodeID(name: broker.identity.name, epoch: broker.identity.bootEpoch),
             port: UInt16(clamping: cluster.linkPort),
@@ -99,7 +99,7 @@ final class StandIn: Sendable {
 
     /// Begins to link with the members. Claims for its clients wait until `serve`.
     func begin(with view: View) {
-        self.cluster.standIn(for: self.clients)
+        self.cluster.holdClaims(for: self.clients)
         self.follow(view)
     }
 
@@ -180,12 +180,12 @@ final class StandIn: Sendable {
 
 extension ClusterService {
     /// Updates a promoted replica's members from its host's view, in place of gossip.
-    fileprivate func follow(_ view: StandIn.View, for owner: NodeID) {
+    fileprivate func follow(_ view: PromotedReplica.View, for owner: NodeID) {
         self.loop.execute {
             let hub = self.state.value.hub
             let failover: FailoverCoordinator = self.state.value.failover
-            failover.standsInFor = owner
-            failover.core.successors = view.successors
+            failover.replacedPrimary = owner
+            failover.core.failoverRecords = view.failoverRecords
             failover.core.opening = view.open
             failover.core.processOrders = view.processOrders
             hub.credentials = view.credentials
@@ -195,12 +195,12 @@ extension ClusterService {
             if !view.gaps.isSubset(of: ownGaps) { failover.hasLackedRoutes = true }
             failover.wantsSeveralReplicas = view.wantsSeveralReplicas
             let names = Set(view.members.map(\.node.name))
-            for peer in hub.peers.values where !names.contains(peer.name) && !failover.isStandIn(peer.name) {
-                hub.memberGone(name: peer.name, epoch: peer.epoch)
+            for peer in hub.peers.values where !names.contains(peer.name) && !failover.isPromotedReplica(peer.name) {
+                hub.memberDeparted(name: peer.name, epoch: peer.epoch)
             }
-            for (name, gone) in hub.gone
-            where gone.isSilent && !names.contains(name) && !view.silent.contains(name) && !failover.isStandIn(name) {
-                failover.confirmDeath(of: NodeID(name: name, epoch: gone.epoch))
+            for (name, absent) in hub.absentPeers
+            where absent.isSilent && !names.contains(name) && !view.silent.contains(name) && !failover.isPromotedReplica(name) {
+                failover.confirmDeath(of: NodeID(name: name, epoch: absent.epoch))
             }
             for member in view.members.sorted(by: { $0.node < $1.node }) {
                 hub.memberAlive(name: member.node.name, epoch: member.node.epoch, address: member.address)
@@ -242,8 +242,8 @@ extension ClusterService {
     /// Returns false if the links' loop is gone.
     fileprivate func pause(for time: TimeAmount) async -> Bool { await self.run(in: time) {} != nil }
 
-    fileprivate func standIn(for clients: ClientIndex) {
-        self.loop.execute { self.state.value.takeover?.standIn(for: clients) }
+    fileprivate func holdClaims(for clients: ClientIndex) {
+        self.loop.execute { self.state.value.takeover?.actAsPromotedReplica(for: clients) }
     }
 
     fileprivate func releaseClaims() async {

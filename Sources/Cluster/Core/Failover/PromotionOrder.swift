@@ -3,7 +3,7 @@
 ///
 /// Acknowledgements wait for all in-sync replicas, so each has everything that was acknowledged, and they need not be
 /// compared. A value without I/O or clock.
-package struct SuccessionOrder: Sendable {
+package struct PromotionOrder: Sendable {
     private let own: String
     /// By the name of the primary. Only its last two processes are kept.
     private var lists: [String: [(owner: NodeID, replicaNodes: [NodeID])]] = [:]

@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinClusterCore
 
 @Suite("Waiting for the promoted replica of a dead node")
-struct StandInWaitTests {
+struct PromotionWaitTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let owner = NodeID(name: "a", epoch: 7)
 
@@ -32,7 +32,7 @@ struct StandInWaitTests {
     private func cutOff() -> TakeoverCore {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
-        for peer in ["a", "b"] { _ = core.onPeerGone(peer, hasReplicas: true, now: self.now) }
+        for peer in ["a", "b"] { _ = core.onPeerAbsent(peer, hasReplicas: true, now: self.now) }
         return core
     }
 
@@ -84,14 +84,14 @@ struct StandInWaitTests {
             now: self.now
         )
         if isLinked {
-            _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+            _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
             _ = core.onLinkUp("a~7", now: self.now)
         }
         let later = self.now + .minutes(10)
         core.prolongBridgeClaims(promoting: [self.owner], now: later)
         let during = self.finishes(core.onTime(later), number)
         #expect(during == (client == "s"))
-        let end = later + core.settings.standInTimeout
+        let end = later + core.settings.promotedReplicaTimeout
         core.prolongBridgeClaims(promoting: [], now: end)
         let afterwards = self.finishes(core.onTime(end), number)
         #expect(afterwards != during)
@@ -100,8 +100,8 @@ struct StandInWaitTests {
     @Test("a claim restarts if the promoted replica has handed the session to a node that had responded")
     func givenMeanwhile() {
         var core = self.core()
-        _ = core.onPeerGone("a", now: self.now)
-        _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+        _ = core.onPeerAbsent("a", now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         let number = self.connect(&core)
         let none = TakeoverMessage.answer(claim: number, .none, epoch: 0)
@@ -114,18 +114,18 @@ struct StandInWaitTests {
     func unresponsiveReplicaNode() {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
-        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
+        _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onLost("a", now: self.now)
         let number = self.connect(&core)
         #expect(!self.finishes(core.onTime(self.now + core.settings.answerTimeout), number))
-        #expect(self.finishes(core.onTime(self.now + core.settings.standInTimeout), number))
+        #expect(self.finishes(core.onTime(self.now + core.settings.promotedReplicaTimeout), number))
     }
 
     @Test("a client does not wait for a dead node whose promoted replica has already ended")
     func succeeded() {
         var core = self.cutOff()
-        _ = core.onStandIn("a~7", of: self.owner, now: self.now)
-        _ = core.onPeerGone("a~7", now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
+        _ = core.onPeerAbsent("a~7", now: self.now)
         let late = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         #expect(self.finishes(late.actions, late.number))
     }
@@ -134,7 +134,7 @@ struct StandInWaitTests {
     func longBreak() {
         var core = self.cutOff()
         let number = self.connect(&core)
-        let end = self.now + core.settings.standInTimeout
+        let end = self.now + core.settings.promotedReplicaTimeout
         #expect(self.finishes(core.onTime(end), number))
         core = self.cutOff()
         let late = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: end)
@@ -149,8 +149,8 @@ struct StandInWaitTests {
         #expect(
             !self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
-        #expect(!self.finishes(core.onPeerGone("a", now: self.now), number))
-        _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+        #expect(!self.finishes(core.onPeerAbsent("a", now: self.now), number))
+        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         let asked = core.onLinkUp("a~7", now: self.now).compactMap { action -> String? in
             if case .send(.claim, let peer) = action { peer } else { nil }
         }
@@ -166,7 +166,7 @@ struct StandInWaitTests {
         var core = TakeoverCore(name: "b", epoch: 0)
         let number = self.connect(&core, replicas: [self.owner])
         #expect(core.movingCount == 1)
-        _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         #expect(
             self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a~7", now: self.now), number)
@@ -179,12 +179,12 @@ struct StandInWaitTests {
         let number = self.connect(&core)
         _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now)
-        _ = core.onPeerGone("a", now: self.now)
-        _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+        _ = core.onPeerAbsent("a", now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
-        #expect(!self.finishes(core.onStandInDismissed("a~7", now: self.now), number))
+        #expect(!self.finishes(core.onPromotedReplicaDismissed("a~7", now: self.now), number))
         #expect(!self.finishes(core.onLost("a~7", now: self.now), number))
-        #expect(!self.finishes(core.onPeerGone("a~7", now: self.now), number))
+        #expect(!self.finishes(core.onPeerAbsent("a~7", now: self.now), number))
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let asked = core.onLinkUp("a", now: self.now).compactMap { action -> String? in
             if case .send(.claim, let peer) = action { peer } else { nil }
@@ -207,7 +207,7 @@ struct StandInWaitTests {
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 3, now: self.now)
-        _ = core.onPeerGone("a", hasReplicas: true, now: self.now)
+        _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onLinkUp("a", now: self.now)
         let actions = core.onMessage(subscriptions, from: "a", now: self.now)
@@ -247,7 +247,7 @@ struct StandInWaitTests {
         _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now)
         let died = self.now + .seconds(1)
-        _ = core.onPeerGone("a", now: died)
+        _ = core.onPeerAbsent("a", now: died)
         #expect(!self.finishes(core.onTime(died + .milliseconds(4_999)), number))
         #expect(core.nextDeadline == died + .seconds(5))
         #expect(self.finishes(core.onTime(died + .seconds(5)), number))

@@ -5,12 +5,12 @@ import Testing
 @testable import DunlinClusterCore
 
 @Suite("When a replica is promoted")
-struct SuccessionCoreTests {
+struct PromotionCoreTests {
     private let owner = NodeID(name: "a", epoch: 7)
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    private func core() -> SuccessionCore {
-        var core = SuccessionCore()
+    private func core() -> PromotionCore {
+        var core = PromotionCore()
         core.onAlive(self.owner, goesOn: true)
         return core
     }
@@ -19,7 +19,7 @@ struct SuccessionCoreTests {
     func provenDeath() {
         var core = self.core()
         #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
-        core.onGone(self.owner, isDead: true, now: self.start)
+        core.onPeerLost(self.owner, isDead: true, now: self.start)
         #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
         #expect(core.decide(replicas: [], now: self.start + .hours(1)).isEmpty)
     }
@@ -28,9 +28,9 @@ struct SuccessionCoreTests {
     func doubt() {
         for comes in [true, false] {
             var core = self.core()
-            core.onGone(self.owner, isDead: true, now: self.start)
+            core.onPeerLost(self.owner, isDead: true, now: self.start)
             #expect(core.dead == [self.owner])
-            let decide = { (core: inout SuccessionCore, replicas: [NodeID], now: NIODeadline) in
+            let decide = { (core: inout PromotionCore, replicas: [NodeID], now: NIODeadline) in
                 core.decide(replicas: replicas, doubtful: [self.owner], now: now)
             }
             #expect(decide(&core, [self.owner], self.start + .milliseconds(100)).isEmpty)
@@ -50,7 +50,7 @@ struct SuccessionCoreTests {
     @Test("promotion waits until there is a complete replica")
     func noReplica() {
         var core = self.core()
-        core.onGone(self.owner, isDead: true, now: self.start)
+        core.onPeerLost(self.owner, isDead: true, now: self.start)
         #expect(core.decide(replicas: [], now: self.start).isEmpty)
         #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
     }
@@ -59,7 +59,7 @@ struct SuccessionCoreTests {
     func silence() {
         for comes in [true, false] {
             var core = self.core()
-            core.onGone(self.owner, isDead: false, now: self.start)
+            core.onPeerLost(self.owner, isDead: false, now: self.start)
             #expect(core.decide(replicas: [self.owner], now: self.start + .milliseconds(100)).isEmpty)
             let now = self.start + (comes ? .milliseconds(100) : .seconds(2))
             if comes { core.onClient(of: self.owner, now: now) }
@@ -76,7 +76,7 @@ struct SuccessionCoreTests {
         var core = self.core()
         core.onClient(of: self.owner, now: self.start)
         #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
-        core.onGone(self.owner, isDead: false, now: self.start + .seconds(5))
+        core.onPeerLost(self.owner, isDead: false, now: self.start + .seconds(5))
         let now = self.start + .seconds(5)
         #expect(core.decide(replicas: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
     }
@@ -84,14 +84,14 @@ struct SuccessionCoreTests {
     @Test("a promoted replica is closed when its primary returns")
     func returns() {
         var core = self.core()
-        core.onGone(self.owner, isDead: false, now: self.start)
+        core.onPeerLost(self.owner, isDead: false, now: self.start)
         core.onClient(of: self.owner, now: self.start)
         #expect(core.decide(replicas: [self.owner], now: self.start).count == 1)
         core.onAlive(self.owner, goesOn: true)
         #expect(core.decide(replicas: [], now: self.start) == [.close(self.owner)])
         #expect(core.decide(replicas: [self.owner], now: self.start + .hours(1)).isEmpty)
         // A new replica is promoted only after the previous one has closed.
-        core.onGone(self.owner, isDead: true, now: self.start)
+        core.onPeerLost(self.owner, isDead: true, now: self.start)
         #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
         core.onClosed(self.owner)
         #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
@@ -103,15 +103,15 @@ struct SuccessionCoreTests {
     )
     func restart(goesOn: Bool) {
         var core = self.core()
-        core.onGone(self.owner, isDead: true, now: self.start)
+        core.onPeerLost(self.owner, isDead: true, now: self.start)
         core.onAlive(NodeID(name: "a", epoch: 8), goesOn: goesOn)
-        let expected: [SuccessionCore.Instruction] = goesOn ? [] : [.open(self.owner, isOwnerDead: true)]
+        let expected: [PromotionCore.Instruction] = goesOn ? [] : [.open(self.owner, isOwnerDead: true)]
         #expect(core.decide(replicas: [self.owner], now: self.start) == expected)
     }
 
     @Test("a replica that is found at startup waits five minutes for its primary")
     func found() {
-        var core = SuccessionCore()
+        var core = PromotionCore()
         #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
         #expect(
             core.decide(replicas: [self.owner], now: self.start + .minutes(5)) == [.open(self.owner, isOwnerDead: false)]

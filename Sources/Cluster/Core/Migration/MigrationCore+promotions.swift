@@ -5,7 +5,7 @@ package import NIOCore
 ///
 /// A client may reconnect before the replica with its session is promoted. The replica node therefore sends `copy`
 /// ahead of its response to the claim. If the primary does not respond, the claim then waits for the promoted replica,
-/// until `standInTimeout` after the primary's death. It waits equally long for any unresponsive node, which might hold
+/// until `promotedReplicaTimeout` after the primary's death. It waits equally long for any unresponsive node, which might hold
 /// the replica.
 ///
 /// A session can also migrate to a node that has already responded. The node that handed it over says so in
@@ -20,23 +20,23 @@ package import NIOCore
 /// - The source fails afterwards, and its replica still contains the session. On linking with the promoted replica,
 ///   each peer lists its `RecentMoves` in `moved`, and the promoted replica deletes those sessions. The list omits a
 ///   session until its backlogs have arrived, and is ignored for a client that has a residual queue.
-/// - The destination fails before it has sent `taken`. The source waits `standInTimeout` for an `owned` message that
+/// - The destination fails before it has sent `taken`. The source waits `promotedReplicaTimeout` for an `owned` message that
 ///   lists the session, from the promoted replica or the restarted destination, and treats that as `taken`. If the
 ///   claim had `isMerge` or `hasRemnant` set, the destination lists the client in any case, so the source resumes its
 ///   session at once.
 extension TakeoverCore {
     /// A replica of a failed node has been promoted. Pending claims are sent to it as soon as it is linked.
-    package mutating func onStandIn(_ name: String, of owner: NodeID, now: NIODeadline) -> [Action] {
-        self.standIns[owner] = name
+    package mutating func onPromotedReplica(_ name: String, of owner: NodeID, now: NIODeadline) -> [Action] {
+        self.promotedReplicas[owner] = name
         // The promoted replica may have handed over all sessions and ended by the time a client connects.
         if self.isKnown(owner) { self.peers.onReplicaPromoted(of: owner.name) }
-        return self.peers.linked.contains(name) ? self.askStandIn(name, now: now) : []
+        return self.peers.linked.contains(name) ? self.queryPromotedReplica(name, now: now) : []
     }
 
     /// The primary is alive and has its sessions. Partial sessions from the promoted replica are dropped, and their
     /// claims continue with the primary as soon as it is linked.
-    package mutating func onStandInDismissed(_ name: String, now: NIODeadline) -> [Action] {
-        let owner = self.standIns.first { $0.value == name }?.key
+    package mutating func onPromotedReplicaDismissed(_ name: String, now: NIODeadline) -> [Action] {
+        let owner = self.promotedReplicas.first { $0.value == name }?.key
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
             let arrival = self.claims[number]?.arrivals[name]
@@ -52,15 +52,15 @@ extension TakeoverCore {
     }
 
     /// A peer is gone. If it was a promoted replica, another replica of its primary may be promoted next.
-    package mutating func awaitNextStandIn(after peer: String, if hasSeveralReplicas: (String) -> Bool, now: NIODeadline)
+    package mutating func awaitNextPromotedReplica(after peer: String, if hasSeveralReplicas: (String) -> Bool, now: NIODeadline)
     {
-        guard let owner = self.standIns.first(where: { $0.value == peer })?.key, hasSeveralReplicas(owner.name) else {
+        guard let owner = self.promotedReplicas.first(where: { $0.value == peer })?.key, hasSeveralReplicas(owner.name) else {
             return
         }
         for claim in self.claims.values where claim.isForAnyNode && claim.replicas[owner] == nil {
             guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false else { continue }
             RecoveryBranch.claimAwaitsNextReplica.mark()
-            self.claims[claim.number]?.replicas[owner] = now + self.settings.standInTimeout
+            self.claims[claim.number]?.replicas[owner] = now + self.settings.promotedReplicaTimeout
         }
     }
 
@@ -77,7 +77,7 @@ extension TakeoverCore {
 
     /// A peer lists sessions that it may have received from a promoted replica after responding to the claims for them.
     mutating func noteOvertaken(_ sessions: [HeldSession], by peer: String) {
-        guard !self.standIns.isEmpty, let node = self.id(of: peer) else { return }
+        guard !self.promotedReplicas.isEmpty, let node = self.id(of: peer) else { return }
         for session in sessions {
             guard let claim = self.claims.connection(of: session.clientID) else { continue }
             if claim.answered.contains(node) { self.claims[claim.number]?.isOvertaken = true }
@@ -90,27 +90,27 @@ extension TakeoverCore {
         guard let claim = self.claims[number], owner.name != self.name, claim.isForAnyNode,
             !claim.answered.contains(owner)
         else { return [] }
-        if let name = self.standIns[owner], claim.asked.contains(name) { return [] }
+        if let name = self.promotedReplicas[owner], claim.asked.contains(name) { return [] }
         let mayAnswer = self.peers.isMember(owner.name) && self.isKnown(owner)
         if mayAnswer, self.peers.linked.contains(owner.name), !claim.asked.contains(owner.name) {
             return self.ask(owner.name, for: number, until: now + self.settings.ownerTimeout)
         }
-        let patience = mayAnswer ? self.settings.ownerTimeout : self.settings.standInTimeout
+        let patience = mayAnswer ? self.settings.ownerTimeout : self.settings.promotedReplicaTimeout
         self.claims[number]?.replicas[owner] = now + patience
-        return self.standIns[owner].map { self.peers.linked.contains($0) ? self.askStandIn($0, now: now) : [] } ?? []
+        return self.promotedReplicas[owner].map { self.peers.linked.contains($0) ? self.queryPromotedReplica($0, now: now) : [] } ?? []
     }
 
     /// Sends the pending claims to a promoted replica that is now linked.
-    private mutating func askStandIn(_ name: String, now: NIODeadline) -> [Action] {
-        guard let owner = self.standIns.first(where: { $0.value == name })?.key else { return [] }
+    private mutating func queryPromotedReplica(_ name: String, now: NIODeadline) -> [Action] {
+        guard let owner = self.promotedReplicas.first(where: { $0.value == name })?.key else { return [] }
         let departing: [Departure] = self.departures.values.filter { $0.key.newOwner == owner.name }
-        for departure in departing { self.departures[departure.key]?.hasMetStandIn = true }
+        for departure in departing { self.departures[departure.key]?.sawPromotedReplica = true }
         // Omit a session that is migrating back there, because it may have arrived before that node died.
         let leaving = Set(departing.map(\.claim.clientID))
         let moved = self.moves.sessions(from: owner).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = TakeoverMessage.moved(all: moved).map { .send($0, to: name) }
         for number in self.claims.sortedNumbers {
-            actions += self.ask(name, replacing: owner, for: number, timeout: self.settings.standInTimeout, now: now)
+            actions += self.ask(name, replacing: owner, for: number, timeout: self.settings.promotedReplicaTimeout, now: now)
         }
         return actions
     }
@@ -124,7 +124,7 @@ extension TakeoverCore {
             let node: NodeID = self.peers.presumedID(of: peer)
             actions += self.ask(peer, replacing: node, for: number, timeout: self.settings.ownerTimeout, now: now)
         }
-        return actions + self.askStandIn(peer, now: now)
+        return actions + self.queryPromotedReplica(peer, now: now)
     }
 
     /// Waits for the peer's answer instead of a replica of `owner`.
@@ -153,18 +153,18 @@ extension TakeoverCore {
 
     /// The deadlines for the promoted replicas that a new claim is sent to. They respond only when they have all
     /// messages for their sessions, which can take longer than at other nodes.
-    func standInsToAsk(_ asked: Set<String>, _ now: NIODeadline) -> [String: NIODeadline] {
+    func promotionsToQuery(_ asked: Set<String>, _ now: NIODeadline) -> [String: NIODeadline] {
         var deadlines: [String: NIODeadline] = [:]
-        for name in self.standIns.values where asked.contains(name) {
-            deadlines[name] = now + self.settings.standInTimeout
+        for name in self.promotedReplicas.values where asked.contains(name) {
+            deadlines[name] = now + self.settings.promotedReplicaTimeout
         }
         return deadlines
     }
 
     /// Makes a claim wait for the promoted replica of a peer that has died, which may have the session.
-    mutating func awaitStandIn(of peer: String, for number: UInt64, now: NIODeadline) {
+    mutating func awaitPromotedReplica(of peer: String, for number: UInt64, now: NIODeadline) {
         guard let node = self.id(of: peer), self.claims[number]?.isForAnyNode == true else { return }
-        self.claims[number]?.replicas[node] = now + self.settings.standInTimeout
+        self.claims[number]?.replicas[node] = now + self.settings.promotedReplicaTimeout
     }
 
     /// A node died before it responded. If it probably had the session, the claim waits for its promoted replica even
@@ -173,17 +173,17 @@ extension TakeoverCore {
         guard let clientID = self.claims[number]?.message.clientID, let owners = self.directory.owners(of: clientID),
             owners.last == peer || owners.previous == peer
         else { return }
-        self.awaitStandIn(of: peer, for: number, now: now)
+        self.awaitPromotedReplica(of: peer, for: number, now: now)
     }
 
     /// Makes a client whose node has just been declared dead wait as long as one that connected just before. After a
     /// brief network partition the node is back by then, and its replica node may have been unreachable too.
     mutating func awaitFailedOwner(of clientID: String, for number: UInt64, now: NIODeadline) {
         guard let peer = self.directory.owners(of: clientID)?.last else { return }
-        if let since = self.peers.failureTime(of: peer), let owner = self.id(of: peer), self.standIns[owner] == nil,
-            now < since + self.settings.standInTimeout
+        if let since = self.peers.failureTime(of: peer), let owner = self.id(of: peer), self.promotedReplicas[owner] == nil,
+            now < since + self.settings.promotedReplicaTimeout
         {
-            self.claims[number]?.replicas[owner] = since + self.settings.standInTimeout
+            self.claims[number]?.replicas[owner] = since + self.settings.promotedReplicaTimeout
         }
         // Any node that is slow to respond may be the one with the replica.
         guard let deadline = self.peers.replicaNodeDeadline(of: peer), now < deadline,
@@ -214,13 +214,13 @@ extension TakeoverCore {
     mutating func awaitWord(of peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.departures.sortedKeys where key.newOwner == peer {
-            guard let departure = self.departures[key], departure.awaitsStandIn, !departure.isNewOwnerLost else {
+            guard let departure = self.departures[key], departure.awaitsPromotedReplica, !departure.isNewOwnerLost else {
                 continue
             }
-            self.departures[key]?.setAwaitsStandIn(false)
+            self.departures[key]?.setAwaitsPromotedReplica(false)
             RecoveryBranch.destinationReturnsDuringMigration.mark()
             self.departures[key]?.deadline = now + self.settings.giveTimeout
-            if departure.hasMetStandIn { actions += self.cancel(key, now: now) }
+            if departure.sawPromotedReplica { actions += self.cancel(key, now: now) }
         }
         return actions
     }
@@ -228,9 +228,9 @@ extension TakeoverCore {
     /// A restarted node or a promoted replica has listed its sessions. This confirms those that were migrating there
     /// when the node died.
     mutating func onOwnedAgain(_ sessions: [HeldSession], by peer: String, now: NIODeadline) -> [Action] {
-        let primary: NodeID? = self.standIns.first { $0.value == peer }?.key
+        let primary: NodeID? = self.promotedReplicas.first { $0.value == peer }?.key
         var leaving: [String: ClaimKey] = [:]
-        for departure in self.departures.values where departure.awaitsStandIn {
+        for departure in self.departures.values where departure.awaitsPromotedReplica {
             let key: ClaimKey = departure.key
             guard key.newOwner == primary?.name ?? peer else { continue }
             // If its client has connected there since, the session may be a new one. It is then taken back and merged.
@@ -260,11 +260,11 @@ extension TakeoverCore {
     }
 
     /// A node is dead, so the claims that were waiting for it now wait for its promoted replica.
-    mutating func expectStandIn(of peer: String, now: NIODeadline) {
-        self.standIns = self.standIns.filter { $0.value != peer }
+    mutating func expectPromotedReplica(of peer: String, now: NIODeadline) {
+        self.promotedReplicas = self.promotedReplicas.filter { $0.value != peer }
         for claim in self.claims.values {
             for owner in claim.replicas.keys where owner.name == peer {
-                self.claims[claim.number]?.replicas[owner] = now + self.settings.standInTimeout
+                self.claims[claim.number]?.replicas[owner] = now + self.settings.promotedReplicaTimeout
             }
         }
     }
@@ -275,7 +275,7 @@ extension TakeoverCore {
     /// packet identifiers that are in flight, and send new messages ahead of its backlog.
     package mutating func prolongBridgeClaims(promoting owners: Set<NodeID>, now: NIODeadline) {
         guard !owners.isEmpty else { return }
-        let deadline: NIODeadline = now + self.settings.standInTimeout
+        let deadline: NIODeadline = now + self.settings.promotedReplicaTimeout
         for number in self.claims.sortedNumbers(where: { SpecialClientID.isBridge($0.message.clientID) }) {
             guard let claim = self.claims[number], self.claims.connection(of: claim.message.clientID)?.number == number,
                 claim.isForAnyNode, claim.refusal == nil, claim.arrivals.values.allSatisfy(\.isPartial),
@@ -283,7 +283,7 @@ extension TakeoverCore {
             else { continue }
             for owner in owners {
                 if let due = claim.replicas[owner] { self.claims[number]?.replicas[owner] = max(due, deadline) }
-                if let name = self.standIns[owner], let due = claim.owners[name] {
+                if let name = self.promotedReplicas[owner], let due = claim.owners[name] {
                     self.claims[number]?.owners[name] = max(due, deadline)
                 }
             }

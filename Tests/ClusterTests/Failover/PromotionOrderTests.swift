@@ -4,12 +4,12 @@ import Testing
 @testable import DunlinClusterCore
 
 @Suite("Which replica node promotes its replica")
-struct SuccessionOrderTests {
+struct PromotionOrderTests {
     private let owner = NodeID(name: "owner", epoch: 7)
     private let replicaNodes = ["a", "b", "c"].map { NodeID(name: $0, epoch: 1) }
 
-    private func order(at own: String) -> SuccessionOrder {
-        var order = SuccessionOrder(own: own)
+    private func order(at own: String) -> PromotionOrder {
+        var order = PromotionOrder(own: own)
         order.onReplicaNodes(self.replicaNodes, of: self.owner)
         return order
     }

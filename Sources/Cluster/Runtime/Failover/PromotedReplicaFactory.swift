@@ -3,7 +3,7 @@ import LocalBroker
 import NIOCore
 
 /// Creates promoted replicas.
-protocol StandInMaker: Sendable {
+protocol PromotedReplicaFactory: Sendable {
     /// Runs all tasks of the promoted replicas; nil for the default executor.
     var executor: (any TaskExecutor)? { get }
     /// Nil unless replicas are kept in something other than a directory or memory.
@@ -12,22 +12,22 @@ protocol StandInMaker: Sendable {
     /// - Parameters:
     ///   - replica: the replica of the failed node's storage.
     ///   - willsHeldSeconds: how long wills are postponed; 0 if the node is proven dead.
-    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> StandIn
+    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> PromotedReplica
 }
 
 /// Creates promoted replicas in this process, each with its own thread and link port.
-struct LocalStandInMaker: StandInMaker {
+struct LocalPromotedReplicaFactory: PromotedReplicaFactory {
     /// This process's own node.
     let host: Broker
     let configuration: ClusterConfiguration
     let executor: (any TaskExecutor)? = nil
     let replicaStorage: StoredReplica.StorageFactory? = nil
 
-    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> StandIn {
+    func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> PromotedReplica {
         let host = self.host
         let now = try await host.linkLoop.submit { host.nowMilliseconds }.get()
-        let broker = try await host.makeStandIn(
-            name: StandIn.name(of: replica.head.process, at: self.configuration.name),
+        let broker = try await host.makePromotedReplica(
+            name: PromotedReplica.name(of: replica.head.process, at: self.configuration.name),
             storage: replica.storage,
             nowMilliseconds: now.shifted(by: -replica.head.shift),
             willsHeldSeconds: willsHeldSeconds,
@@ -37,7 +37,7 @@ struct LocalStandInMaker: StandInMaker {
             turn: replica.turn,
             lastContact: replica.lastContact
         )
-        var configuration = StandIn.configuration(of: broker.identity, from: self.configuration)
+        var configuration = PromotedReplica.configuration(of: broker.identity, from: self.configuration)
         configuration.freeDiskBytes = { host.freeDiskBytes }
         do {
             let cluster = try await ClusterService.start(
@@ -45,7 +45,7 @@ struct LocalStandInMaker: StandInMaker {
                 configuration: configuration,
                 sharedRetained: host.retained
             )
-            return StandIn(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
+            return PromotedReplica(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
         } catch {
             await broker.stopAndRelease()
             throw error
@@ -53,7 +53,7 @@ struct LocalStandInMaker: StandInMaker {
     }
 }
 
-extension StandIn {
+extension PromotedReplica {
     /// A promoted replica uses its host's link settings.
     static func configuration(of identity: BrokerIdentity, from host: ClusterConfiguration) -> ClusterConfiguration {
         var configuration = host

@@ -1,5 +1,5 @@
 /// Announces a promoted replica: a broker with the sessions of a failed node, in the process of its replica node.
-package struct StandInNotice: Hashable, Sendable {
+package struct PromotionNotice: Hashable, Sendable {
     /// The failed primary.
     package var owner: NodeID
     /// The promoted replica, which its peers treat as another node.
@@ -23,26 +23,26 @@ package struct StandInNotice: Hashable, Sendable {
     }
 
     /// The failover record that the primary is sent when it returns.
-    package var successor: LinkHello.Successor {
-        LinkHello.Successor(epoch: self.owner.epoch, batch: self.batch, isOld: self.isOld)
+    package var failoverRecord: LinkHello.FailoverRecord {
+        LinkHello.FailoverRecord(epoch: self.owner.epoch, batch: self.batch, isOld: self.isOld)
     }
 }
 
 /// A node's record of a promoted replica.
-package struct KnownStandIn {
-    package let notice: StandInNotice
+package struct KnownPromotion {
+    package let notice: PromotionNotice
     /// The member in whose process it runs.
     package let host: String
     /// It has ended.
     package var isOver = false
     /// Another promoted replica of the same primary, which takes over if this one ends without completing the failover.
-    package var rival: (notice: StandInNotice, host: String)?
+    package var rival: (notice: PromotionNotice, host: String)?
 
     package init(
-        notice: StandInNotice,
+        notice: PromotionNotice,
         host: String,
         isOver: Bool = false,
-        rival: (notice: StandInNotice, host: String)? = nil
+        rival: (notice: PromotionNotice, host: String)? = nil
     ) {
         self.notice = notice
         self.host = host

@@ -4,11 +4,11 @@ import LocalBroker
 import NIOCore
 import Support
 
-/// Promotes this node's replicas of failed nodes, as `SuccessionCore` decides, and announces them to the peers.
+/// Promotes this node's replicas of failed nodes, as `PromotionCore` decides, and announces them to the peers.
 ///
 /// When a primary fails, its clients' sessions survive in a replica (see `ReplicaSet`). The replica node *promotes* that
 /// replica by starting a second broker from it, within its own process, and is then its *host*. The *promoted replica*
-/// (`StandIn`) has a name, a boot epoch and a link port like any node, but takes no part in gossip, and no client
+/// (`PromotedReplica`) has a name, a boot epoch and a link port like any node, but takes no part in gossip, and no client
 /// connects to it. Ordinary migrations move its sessions away. The host *adopts* those that no client claims.
 ///
 /// ```text
@@ -42,20 +42,20 @@ import Support
 ///   less data than the replica, as after a restore from a backup, the replica is promoted instead of replaced.
 /// - The host restarts. The replica is still on its disk, and is promoted again, or detached if the sessions are
 ///   already elsewhere.
-/// - The host fails or cannot promote. With several replicas, the next replica node takes its turn (`SuccessionOrder`).
+/// - The host fails or cannot promote. With several replicas, the next replica node takes its turn (`PromotionOrder`).
 /// - Two replicas are promoted, on different sides of a partition. All nodes choose the same one
 ///   (`FailoverCore.admit`), and the other stops.
 /// - A peer misses the end. The host repeats it on each new link, for its last `endedMax` promoted replicas.
 ///
 /// Owned by the link loop.
-final class Succession {
+final class PromotionShell {
     /// A replica that is promoted, or about to be.
     final class Opened {
         /// The clients that had sessions in it.
         let clients: ClientIndex
         var isOwnerDead: Bool
         var replica: StoredReplica?
-        var standIn: StandIn?
+        var promotedReplica: PromotedReplica?
         /// Its sessions are to be handed over to this node.
         var isAdopting: Bool = false
         /// It has the other nodes' subscription tables, or has waited long enough for them.
@@ -79,10 +79,10 @@ final class Succession {
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
     let hostedReplicas: HostedReplicas
-    let maker: any StandInMaker
-    let settings: SuccessionCore.Settings
-    var core: SuccessionCore
-    var order: SuccessionOrder
+    let maker: any PromotedReplicaFactory
+    let settings: PromotionCore.Settings
+    var core: PromotionCore
+    var order: PromotionOrder
     var opened: [NodeID: Opened] = [:]
     /// The promoted replicas that have ended here. A node that was declared dead at the time has not been told.
     var ended = Deque<(node: NodeID, isDone: Bool)>()
@@ -105,30 +105,30 @@ final class Succession {
         hub: LinkHub,
         failover: FailoverCoordinator,
         hostedReplicas: HostedReplicas,
-        maker: any StandInMaker,
-        settings: SuccessionCore.Settings = SuccessionCore.Settings()
+        maker: any PromotedReplicaFactory,
+        settings: PromotionCore.Settings = PromotionCore.Settings()
     ) {
         self.hub = hub
         self.failover = failover
         self.hostedReplicas = hostedReplicas
         self.maker = maker
         self.settings = settings
-        self.core = SuccessionCore(settings: settings)
-        self.order = SuccessionOrder(own: hub.configuration.name)
+        self.core = PromotionCore(settings: settings)
+        self.order = PromotionOrder(own: hub.configuration.name)
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
         self.timer = hub.timer(every: Self.timerDistance) { bound.value.onTime() }
     }
 
     /// Sorted by primary.
-    var status: [ReplicaStatus.StandIn] {
+    var status: [ReplicaStatus.PromotedReplica] {
         self.opened.compactMap { owner, opened in
-            opened.standIn.map { ReplicaStatus.StandIn(owner: owner.name, sessions: $0.sessionCount) }
+            opened.promotedReplica.map { ReplicaStatus.PromotedReplica(owner: owner.name, sessions: $0.sessionCount) }
         }.sorted { $0.owner < $1.owner }
     }
 
     /// The replicas whose promotion has begun, but which serve no sessions yet.
     var loadingReplicas: [ReplicaStatus.HostedReplica] {
-        self.opened.values.filter { $0.standIn == nil }.compactMap { $0.replica?.status() }.sorted { $0.owner < $1.owner }
+        self.opened.values.filter { $0.promotedReplica == nil }.compactMap { $0.replica?.status() }.sorted { $0.owner < $1.owner }
     }
 
     /// For the simulator, which carries them over to the next process.
@@ -142,7 +142,7 @@ final class Succession {
     // MARK: Members
 
     func onAlive(_ node: NodeID) {
-        guard !self.failover.isStandIn(node.name) else { return }
+        guard !self.failover.isPromotedReplica(node.name) else { return }
         // An adoption has used up that replica, and the member may fail again before it sends a new list.
         if let adopter: String = self.failover.core.adopters[node.name] { self.order.onNoReplica(of: node, at: adopter) }
         var goesOn: Bool = self.goesOn(node.name)
@@ -155,7 +155,7 @@ final class Succession {
             {
                 goesOn = false
                 RecoveryBranch.replicaNewerThanPrimary.mark()
-                self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
+                self.core.onPeerLost(owner, isDead: true, now: self.hub.loop.now)
                 self.core.onClient(of: owner, now: self.hub.loop.now)
             }
         }
@@ -166,17 +166,17 @@ final class Succession {
     /// The operator states that a host will not return.
     func onForgotten(_ name: String) {
         for owner in self.heldReplicas where owner.name == name {
-            self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
+            self.core.onPeerLost(owner, isDead: true, now: self.hub.loop.now)
         }
         self.hostedReplicas.removeUnusable { $0 == name }
         self.decide()
     }
 
     /// - Parameter address: where the node accepted links.
-    func onGone(_ node: NodeID, isDead: Bool, address: SocketAddress) {
-        guard !self.failover.isStandIn(node.name), !self.isStopping else { return }
+    func onPeerLost(_ node: NodeID, isDead: Bool, address: SocketAddress) {
+        guard !self.failover.isPromotedReplica(node.name), !self.isStopping else { return }
         if !isDead { self.seekProof(of: node, at: address) }
-        self.core.onGone(node, isDead: isDead, now: self.hub.loop.now)
+        self.core.onPeerLost(node, isDead: isDead, now: self.hub.loop.now)
         self.decide()
     }
 
@@ -191,7 +191,7 @@ final class Succession {
                 let isBack = self?.hub.peers[node.name]?.epoch == node.epoch
                 guard let self, !isBack, OutgoingLink.isRefusal(error) else { return }
                 self.failover.confirmDeath(of: node)
-                self.core.onGone(node, isDead: true, now: self.hub.loop.now)
+                self.core.onPeerLost(node, isDead: true, now: self.hub.loop.now)
                 self.decide()
             }
         }
@@ -199,9 +199,9 @@ final class Succession {
 
     /// Tells a newly linked peer about this node's replicas, its current and ended promotions, and all known failovers.
     func onLinkUp(_ peer: String) {
-        for (node, isDone) in self.ended { self.send(.standInOver(node, isDone: isDone), to: peer) }
+        for (node, isDone) in self.ended { self.send(.promotionEnded(node, isDone: isDone), to: peer) }
         for opened in self.opened.values {
-            if let notice = opened.standIn?.notice, !opened.isClosing { self.send(.standIn(notice), to: peer) }
+            if let notice = opened.promotedReplica?.notice, !opened.isClosing { self.send(.promotedReplica(notice), to: peer) }
         }
         self.announceReplicaNodes(peer)
         self.announceReplicas(to: peer)
@@ -210,12 +210,12 @@ final class Succession {
         let departed: [AbsentMember] = self.failover.core.earlierDepartures
         if !departed.isEmpty { self.send(.absences(departed), to: peer) }
         // The peer will never learn of a promoted replica that is just ending, so report its failover as complete.
-        var successors = self.failover.core.successors
+        var failoverRecords = self.failover.core.failoverRecords
         for (owner, opened) in self.opened
         where opened.isClosing && opened.isGiven && self.failover.isStoodInFor(owner) {
-            successors[owner.name] = opened.standIn?.notice.successor
+            failoverRecords[owner.name] = opened.promotedReplica?.notice.failoverRecord
         }
-        self.send(.successors(successors), to: peer)
+        self.send(.failoverRecords(failoverRecords), to: peer)
     }
 
     /// Tells all peers which replicas are here if that has changed, and a newly linked one in any case.
@@ -256,10 +256,10 @@ final class Succession {
         for owner in self.order.duties
         where self.core.isAbsent(owner) && self.opened[owner] == nil && !complete.contains(owner) {
             self.order.onNoReplica(of: owner, at: self.hub.configuration.name)
-            if !self.failover.hasSuccessor(owner) { self.sendToAll(.noReplica(owner: owner)) }
+            if !self.failover.hasFailedOver(owner) { self.sendToAll(.noReplica(owner: owner)) }
         }
         self.order.keep { name in
-            self.hub.peers[name] != nil || self.hub.gone[name] != nil || complete.contains { $0.name == name }
+            self.hub.peers[name] != nil || self.hub.absentPeers[name] != nil || complete.contains { $0.name == name }
         }
     }
 
@@ -272,14 +272,14 @@ final class Succession {
     /// while this node was absent.
     func closeOutdated() {
         for (owner, opened) in self.opened {
-            guard let notice = opened.standIn?.notice else { continue }
-            let counted = self.failover.core.standIns[owner]
+            guard let notice = opened.promotedReplica?.notice else { continue }
+            let counted = self.failover.core.promotedReplicas[owner]
             if counted?.notice.node != notice.node || counted?.isOver == true { self.close(owner, isDone: false) }
         }
         for owner in self.hostedReplicas.replicatedPrimaries where self.isRecovered(owner) {
             if self.hostedReplicas.wasPromoted(owner.name) { self.salvage(owner) } else { self.hostedReplicas.discard(owner.name) }
         }
-        self.hostedReplicas.removeUnusable { self.hub.peers[$0] == nil && self.failover.core.successors[$0] != nil }
+        self.hostedReplicas.removeUnusable { self.hub.peers[$0] == nil && self.failover.core.failoverRecords[$0] != nil }
     }
 
     /// Whether a completed failover has recovered every acknowledged message that the replica here has.
@@ -301,7 +301,7 @@ final class Succession {
     private var doubtful: Set<NodeID> {
         let untold = self.failover.untoldMembers
         return self.core.dead.filter { owner in
-            let isNext = self.order.isNext(for: owner) { self.hub.gone[$0.name]?.isSilent == true }
+            let isNext = self.order.isNext(for: owner) { self.hub.absentPeers[$0.name]?.isSilent == true }
             return !isNext
                 || !self.hostedReplicas.wasFollowed(owner.name)
                     && untold.contains { $0 != owner && !self.core.dead.contains($0) }
@@ -317,35 +317,35 @@ final class Succession {
         }
         self.decide()
         self.announceReplicas()
-        for opened in self.opened.values { opened.standIn?.follow(self.view) }
+        for opened in self.opened.values { opened.promotedReplica?.follow(self.view) }
         // An empty replica can stay promoted for long, to forward an unreachable node's backlog. This host may fail
         // meanwhile.
         for (owner, opened) in self.opened where opened.giving != nil && !opened.isClosing {
-            if opened.standIn?.sessionCount == 0 { self.failover.members.onAdopted(owner) }
+            if opened.promotedReplica?.sessionCount == 0 { self.failover.members.onAdopted(owner) }
         }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
         // A corrupt replica is closed, repaired and promoted again.
-        for (owner, opened) in self.opened where opened.standIn != nil && opened.replica?.needsRepair == true {
+        for (owner, opened) in self.opened where opened.promotedReplica != nil && opened.replica?.needsRepair == true {
             self.close(owner, isDone: false)
         }
     }
 
     /// This node and its peers, for a promoted replica. Promoted replicas find each other through their hosts.
-    var view: StandIn.View {
-        var members: Set<StandIn.Member> = []
-        for peer in self.hub.peers.values where !self.failover.isStandIn(peer.name) {
+    var view: PromotedReplica.View {
+        var members: Set<PromotedReplica.Member> = []
+        for peer in self.hub.peers.values where !self.failover.isPromotedReplica(peer.name) {
             let node = NodeID(name: peer.name, epoch: peer.epoch)
-            members.insert(StandIn.Member(node: node, address: peer.outgoing.address))
+            members.insert(PromotedReplica.Member(node: node, address: peer.outgoing.address))
         }
         if let address = self.hub.ownAddress {
             let own = NodeID(name: self.hub.configuration.name, epoch: self.hub.configuration.epoch)
-            members.insert(StandIn.Member(node: own, address: address))
+            members.insert(PromotedReplica.Member(node: own, address: address))
         }
-        let silent = Set(self.hub.gone.filter(\.value.isSilent).keys)
-        return StandIn.View(
+        let silent = Set(self.hub.absentPeers.filter(\.value.isSilent).keys)
+        return PromotedReplica.View(
             members: members,
             silent: silent,
-            successors: self.failover.core.successors,
+            failoverRecords: self.failover.core.failoverRecords,
             open: self.failover.core.promotedReplicaRecords,
             wantsSeveralReplicas: self.failover.wantsSeveralReplicas,
             processOrders: self.failover.core.processOrders,
@@ -368,7 +368,7 @@ final class Succession {
     func onClient(_ clientID: String) -> [NodeID] {
         // A replica may still be needed after another node has promoted its own, in case that node dies.
         let kept = self.hostedReplicas.owners(of: clientID).filter {
-            self.isNewest($0) || self.failover.hasSeveralReplicas($0.name) && !self.failover.hasSuccessor($0)
+            self.isNewest($0) || self.failover.hasSeveralReplicas($0.name) && !self.failover.hasFailedOver($0)
         }
         let client = StableHash.hash(clientID)
         let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
@@ -417,15 +417,15 @@ final class Succession {
     /// The node is stopping, and its promoted replicas with it. Their data stays on disk for the next start.
     ///
     /// - Returns: the promoted replicas that the caller must stop, and the tasks of those that are already ending.
-    func stop() -> (standIns: [StandIn], endings: [Task<Void, Never>]) {
+    func stop() -> (promotedReplicas: [PromotedReplica], endings: [Task<Void, Never>]) {
         self.isStopping = true
         self.timer.take()?.cancel()
         self.awaited.take()?.promise.succeed()
         for opened in self.opened.values { opened.giving?.cancel() }
         let open = self.opened.values.filter { $0.ending == nil }
-        return (open.compactMap(\.standIn), self.opened.values.compactMap(\.ending))
+        return (open.compactMap(\.promotedReplica), self.opened.values.compactMap(\.ending))
     }
 }
 
 @available(*, unavailable)
-extension Succession: Sendable {}
+extension PromotionShell: Sendable {}

@@ -6,7 +6,7 @@ import NIOCore
 import Support
 
 /// The life of a promoted replica: it is started, hands over its sessions, and is stopped.
-extension Succession {
+extension PromotionShell {
     /// The write may be waiting for an absent replica node, or for the disk space that the promoted replica occupies.
     private static let recordTimeMax: TimeAmount = .seconds(2)
 
@@ -15,7 +15,7 @@ extension Succession {
         self.opened[owner] = opened
         // A primary that returns before the promotion has finished must keep its sessions, because nothing else has
         // their routes. No batch is claimed until then, so the two copies are merged.
-        self.failover.core.opening[owner] = LinkHello.Successor(
+        self.failover.core.opening[owner] = LinkHello.FailoverRecord(
             epoch: owner.epoch,
             batch: 0,
             isOld: self.hostedReplicas.isOld(owner.name)
@@ -37,10 +37,10 @@ extension Succession {
             var replica: StoredReplica = replica
             do {
                 if failures > 0 { try await replica.reopen() }
-                let standIn = try await maker.make(replica, willsHeldSeconds: held)
+                let promotedReplica = try await maker.make(replica, willsHeldSeconds: held)
                 bound.eventLoop.execute { [replica] in
                     bound.value.opened[owner]?.replica = replica
-                    bound.value.onOpened(standIn)
+                    bound.value.onOpened(promotedReplica)
                 }
             } catch {
                 await replica.close()
@@ -66,24 +66,24 @@ extension Succession {
         self.promote(replica, willsHeldSeconds: held, failures: failures)
     }
 
-    private func onOpened(_ standIn: StandIn) {
-        let notice = standIn.notice
+    private func onOpened(_ promotedReplica: PromotedReplica) {
+        let notice = promotedReplica.notice
         guard let opened = self.opened[notice.owner], !opened.isClosing, !self.isStopping else {
-            return self.end(standIn, isDone: false)
+            return self.end(promotedReplica, isDone: false)
         }
-        opened.standIn = standIn
+        opened.promotedReplica = promotedReplica
         self.hub.logger.notice(
             "replica promoted; this node now serves the sessions of an unavailable node",
             metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
         )
         if self.failover.hasSeveralReplicas(notice.owner.name) { self.failover.awaitReplication(of: notice.node.name) }
-        standIn.begin(with: self.view)
-        self.sendToAll(.standIn(notice))
-        self.failover.onStandIn(notice, at: self.hub.configuration.name)
+        promotedReplica.begin(with: self.view)
+        self.sendToAll(.promotedReplica(notice))
+        self.failover.onPromotion(notice, at: self.hub.configuration.name)
         self.failover.core.opening[notice.owner] = nil
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        standIn.start(on: self.maker.executor) {
-            await standIn.serve()
+        promotedReplica.start(on: self.maker.executor) {
+            await promotedReplica.serve()
             bound.eventLoop.execute { bound.value.onServing(notice.owner) }
         }
     }
@@ -100,8 +100,8 @@ extension Succession {
     func settle(_ owner: NodeID) {
         guard let opened = self.opened[owner] else { return }
         opened.isOwnerDead = true
-        if let standIn = opened.standIn, opened.isServing, !opened.isClosing {
-            standIn.start(on: self.maker.executor) { await standIn.confirmDeath() }
+        if let promotedReplica = opened.promotedReplica, opened.isServing, !opened.isClosing {
+            promotedReplica.start(on: self.maker.executor) { await promotedReplica.confirmDeath() }
         }
         self.adopt(owner)
     }
@@ -111,16 +111,16 @@ extension Succession {
         opened.isAdopting = true
         // Until it is serving, the promoted replica knows neither the subscribers of its wills nor which sessions have
         // already migrated.
-        guard let standIn = opened.standIn, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
+        guard let promotedReplica = opened.promotedReplica, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let failover = NIOLoopBound(self.failover, eventLoop: self.hub.loop)
-        opened.giving = standIn.start(on: self.maker.executor) {
-            await standIn.giveAll(to: name, failover)
+        opened.giving = promotedReplica.start(on: self.maker.executor) {
+            await promotedReplica.giveAll(to: name, failover)
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
                 bound.value.opened[owner]?.isGiven = true
-                bound.value.failover.onReplicated(standIn.notice.node.name)
+                bound.value.failover.onReplicated(promotedReplica.notice.node.name)
             }
         }
     }
@@ -131,12 +131,12 @@ extension Succession {
         opened.isClosing = true
         opened.giving?.cancel()
         // If the promotion is still running, `onOpened` ends it.
-        guard let standIn = opened.standIn else { return }
-        self.end(standIn, isDone: isDone)
+        guard let promotedReplica = opened.promotedReplica else { return }
+        self.end(promotedReplica, isDone: isDone)
     }
 
-    private func end(_ standIn: StandIn, isDone: Bool) {
-        let notice = standIn.notice
+    private func end(_ promotedReplica: PromotedReplica, isDone: Bool) {
+        let notice = promotedReplica.notice
         // Peers must switch to a returning primary at once. After a completed failover, messages in flight go first.
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
@@ -144,15 +144,15 @@ extension Succession {
         let replica: StoredReplica? = isDone ? nil : self.opened[notice.owner]?.replica
         // The failover of the member's next data directory outranks this one, but has recovered none of its sessions.
         let isAwaited =
-            self.failover.hasSuccessor(notice.owner) && self.failover.members.register.awaitsSessions(of: notice.owner)
+            self.failover.hasFailedOver(notice.owner) && self.failover.members.register.awaitsSessions(of: notice.owner)
         self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
-            let stored: UInt64 = await standIn.stop()
+            let stored: UInt64 = await promotedReplica.stop()
             let isNeeded: Bool = isAwaited || stored > 0 || replica?.head.wasPromoted == true || replica?.needsRepair == true
             let unfinished: StoredReplica? = isNeeded ? replica : nil
-            if deletes, unfinished == nil { standIn.deleteStorage() }
+            if deletes, unfinished == nil { promotedReplica.deleteStorage() }
             bound.eventLoop.execute {
                 bound.value.unsafeMessages += stored
-                guard !isDone else { return bound.value.complete(standIn) }
+                guard !isDone else { return bound.value.complete(promotedReplica) }
                 bound.value.promoteDetached(unfinished, of: notice.owner)
             }
         }
@@ -160,15 +160,15 @@ extension Succession {
 
     /// Records a completed failover, and then deletes its replica. If a crash left neither, the primary could return
     /// with sessions that have ended since.
-    private func complete(_ standIn: StandIn) {
-        let owner: NodeID = standIn.notice.owner
-        self.announceEnd(of: standIn.notice.node, isDone: true)
+    private func complete(_ promotedReplica: PromotedReplica) {
+        let owner: NodeID = promotedReplica.notice.owner
+        self.announceEnd(of: promotedReplica.notice.node, isDone: true)
         var isDeleting: Bool = false
         let delete: () -> Void = { [weak self] in
             guard let self, !self.isStopping, !exchange(&isDeleting, with: true) else { return }
             let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
             self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
-                standIn.deleteStorage()
+                promotedReplica.deleteStorage()
                 bound.eventLoop.execute { bound.value.onClosed(owner) }
             }
         }
@@ -191,9 +191,9 @@ extension Succession {
         guard let replica else { return self.onClosed(owner) }
         self.opened[owner]?.replica = replica
         guard !self.isStopping else { return }
-        let bound: NIOLoopBound<Succession> = NIOLoopBound(self, eventLoop: self.hub.loop)
+        let bound: NIOLoopBound<PromotionShell> = NIOLoopBound(self, eventLoop: self.hub.loop)
         let hasRestarted: Bool = self.hub.peers[owner.name].map { $0.epoch != owner.epoch } ?? false
-        let keepsWills: Bool = hasRestarted && !replica.needsRepair && !self.failover.hasSuccessor(owner)
+        let keepsWills: Bool = hasRestarted && !replica.needsRepair && !self.failover.hasFailedOver(owner)
         self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
             [root = self.hostedReplicas.directory, logger = self.hub.logger] in
             if isOpen { await replica.close() }
@@ -211,8 +211,8 @@ extension Succession {
     private func announceEnd(of node: NodeID, isDone: Bool) {
         self.ended.append((node, isDone))
         if self.ended.count > Self.endedMax { _ = self.ended.popFirst() }
-        self.sendToAll(.standInOver(node, isDone: isDone))
-        self.failover.onStandInOver(node, isDone: isDone)
+        self.sendToAll(.promotionEnded(node, isDone: isDone))
+        self.failover.onPromotionEnded(node, isDone: isDone)
     }
 
     private func onClosed(_ owner: NodeID) {

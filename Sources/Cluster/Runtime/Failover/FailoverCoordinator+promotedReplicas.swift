@@ -14,8 +14,8 @@ extension FailoverCoordinator {
     static let orphanTime = TimeAmount.minutes(1)
 
     /// A member, or this node itself, has promoted its replica of a failed node.
-    func onStandIn(_ notice: StandInNotice, at host: String) {
-        guard !self.hub.isStopping, notice.node.name != self.hub.configuration.name, notice.owner != self.standsInFor
+    func onPromotion(_ notice: PromotionNotice, at host: String) {
+        guard !self.hub.isStopping, notice.node.name != self.hub.configuration.name, notice.owner != self.replacedPrimary
         else {
             return
         }
@@ -27,27 +27,27 @@ extension FailoverCoordinator {
         case .accept: break
         case .replace(let other): self.replace(other)
         case .standBy: return
-        case .outdated: return self.dismissStandIns(at: host)
+        case .outdated: return self.dismissPromotedReplicas(at: host)
         }
         // It was promoted while its host was unreachable from here, and may have handed over sessions already.
         if self.hub.peers[host]?.hasAnnouncedState == false,
-            self.hub.gone[notice.owner.name]?.state.isHandedOver == false
+            self.hub.absentPeers[notice.owner.name]?.state.isHandedOver == false
         {
             RecoveryBranch.promotionMissedInPartition.mark()
-            self.hub.collect(forGone: notice.owner.name)
-            self.backlogs.redirect(self.hub.gone[notice.owner.name]?.sender, of: notice.owner)
+            self.hub.collect(forAbsent: notice.owner.name)
+            self.backlogs.redirect(self.hub.absentPeers[notice.owner.name]?.sender, of: notice.owner)
         }
-        self.core.standIns[notice.owner] = KnownStandIn(notice: notice, host: host)
-        self.meetStandIn(of: notice.owner)
-        self.observer?.standInKnown(notice.node.name, of: notice.owner)
+        self.core.promotedReplicas[notice.owner] = KnownPromotion(notice: notice, host: host)
+        self.connectPromotedReplica(of: notice.owner)
+        self.observer?.replicaPromoted(notice.node.name, of: notice.owner)
     }
 
     /// Tells a member which of its promoted replicas are outdated, as soon as this node's link to it is up. The
     /// member's own link may have been up earlier.
-    func dismissStandIns(at host: String) {
-        guard self.isLinked(host), let nodes = self.core.outdatedStandIns.removeValue(forKey: host) else { return }
+    func dismissPromotedReplicas(at host: String) {
+        guard self.isLinked(host), let nodes = self.core.outdatedPromotedReplicas.removeValue(forKey: host) else { return }
         for node in nodes.sorted() {
-            self.hub.send(control: TakeoverMessage.standInOver(node, isDone: false).encode(), to: host)
+            self.hub.send(control: TakeoverMessage.promotionEnded(node, isDone: false).encode(), to: host)
         }
     }
 
@@ -57,138 +57,138 @@ extension FailoverCoordinator {
     /// A better replica has been promoted. If the primary may be alive, messages are collected for it again, and the
     /// new promoted replica inherits them from there. If both replicas collected, each would keep the messages for the
     /// primary.
-    private func replace(_ standIn: KnownStandIn) {
+    private func replace(_ promotedReplica: KnownPromotion) {
         RecoveryBranch.promotionReplaced.mark()
-        let node = standIn.notice.node
-        if self.hub.gone[standIn.notice.owner.name]?.epoch == standIn.notice.owner.epoch {
-            self.takeBack(from: node.name, for: standIn.notice.owner)
-        } else if !standIn.isOver {
-            self.hub.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
+        let node = promotedReplica.notice.node
+        if self.hub.absentPeers[promotedReplica.notice.owner.name]?.epoch == promotedReplica.notice.owner.epoch {
+            self.takeBack(from: node.name, for: promotedReplica.notice.owner)
+        } else if !promotedReplica.isOver {
+            self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
         } else {
             // Its host has been declared dead, and from now on no news of that host would end the wait for it.
-            self.loseStandIn(node.name)
+            self.losePromotedReplica(node.name)
         }
     }
 
     /// A promoted replica has ended.
     ///
     /// - Parameter isDone: all its sessions are on other nodes. Otherwise its primary has them.
-    func onStandInOver(_ node: NodeID, isDone: Bool) {
-        for (owner, known) in self.core.standIns where known.rival?.notice.node == node {
-            self.core.standIns[owner]?.rival = nil
+    func onPromotionEnded(_ node: NodeID, isDone: Bool) {
+        for (owner, known) in self.core.promotedReplicas where known.rival?.notice.node == node {
+            self.core.promotedReplicas[owner]?.rival = nil
         }
-        guard let known = self.core.standIns.values.first(where: { $0.notice.node == node }) else { return }
+        guard let known = self.core.promotedReplicas.values.first(where: { $0.notice.node == node }) else { return }
         let owner = known.notice.owner
-        self.core.standIns[owner]?.isOver = true
+        self.core.promotedReplicas[owner]?.isOver = true
         if isDone, self.hub.peers[owner.name]?.epoch != owner.epoch {
-            self.core.note(known.notice.successor, of: owner.name, at: known.host)
+            self.core.note(known.notice.failoverRecord, of: owner.name, at: known.host)
             self.records.update()
         }
         let wasLinked: Bool = (self.hub.peers[node.name]?.outgoing.connects ?? 0) > 0
         // No other promoted replica will need the primary's backlog.
         if isDone, self.orphaned[owner]?.outlet == nil { self.orphaned[owner] = nil }
-        if isDone, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, gone.state.isDead,
-            gone.outlet == nil
+        if isDone, let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, absent.state.isDead,
+            absent.outlet == nil
         {
-            self.hub.gone[owner.name] = nil
+            self.hub.absentPeers[owner.name] = nil
         }
         // The host may learn of the primary's return before this node does. No client may then resume a partial
         // session.
-        if !isDone, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, gone.isSilent {
-            self.observer?.standInDismissed(node.name)
+        if !isDone, let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, absent.isSilent {
+            self.observer?.promotedReplicaDismissed(node.name)
         }
-        self.hub.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
+        self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
         // Its host may have been declared dead earlier.
-        self.loseStandIn(node.name)
+        self.losePromotedReplica(node.name)
         if isDone { self.finish(node.name, of: owner, wasLinked: wasLinked) }
-        if self.hub.gone[node.name] == nil { self.core.standIns[owner] = nil }
+        if self.hub.absentPeers[node.name] == nil { self.core.promotedReplicas[owner] = nil }
         if isDone { self.observer?.sessionsMoved(from: owner) } else { self.turnToRival(of: known) }
     }
 
     /// A promoted replica has handed over all sessions. The last changes of its table may not have arrived, and
     /// messages for share groups must not wait for it.
     private func finish(_ name: String, of owner: NodeID, wasLinked: Bool) {
-        self.hub.collect(forGone: name)
-        guard var sender = self.hub.gone[name]?.sender else { return }
+        self.hub.collect(forAbsent: name)
+        guard var sender = self.hub.absentPeers[name]?.sender else { return }
         if !wasLinked { self.backlogs.redirect(sender, of: owner) }
         let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
-        self.hub.gone[name]?.sender = sender
-        self.hub.gone[name]?.routes = []
-        if self.hub.gone[name]?.owner == owner, self.hub.gone[owner.name]?.epoch == owner.epoch,
-            self.hub.gone[owner.name]?.isSilent == true
+        self.hub.absentPeers[name]?.sender = sender
+        self.hub.absentPeers[name]?.routes = []
+        if self.hub.absentPeers[name]?.owner == owner, self.hub.absentPeers[owner.name]?.epoch == owner.epoch,
+            self.hub.absentPeers[owner.name]?.isSilent == true
         {
             self.takeBack(from: name, for: owner)
             self.hub.past.sender.add(sender.counters)
             self.backlogs.makeRedundant(owner.name)
         } else {
             // The sessions have these messages at their new nodes, so the end of the backlog loses nothing.
-            self.hub.gone[name]?.state.onRedirected()
-            if let outlet = self.hub.gone[name]?.outlet.take() { self.hub.detach(outlet) }
+            self.hub.absentPeers[name]?.state.onRedirected()
+            if let outlet = self.hub.absentPeers[name]?.outlet.take() { self.hub.detach(outlet) }
         }
         if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
     }
 
     /// Makes this node's publishers wait, for a bounded time, until the sessions of its own promoted replica are on
     /// nodes that replicate them.
-    func awaitReplication(of standIn: String) {
-        self.hub.withheldAcknowledgements.insert(standIn)
-        self.hub.loop.assumeIsolated().scheduleTask(in: Self.standInPatience) { [weak self] in
-            self?.onReplicated(standIn)
+    func awaitReplication(of promotedReplica: String) {
+        self.hub.withheldAcknowledgements.insert(promotedReplica)
+        self.hub.loop.assumeIsolated().scheduleTask(in: Self.promotedReplicaTimeout) { [weak self] in
+            self?.onReplicated(promotedReplica)
         }
     }
 
-    func onReplicated(_ standIn: String) {
-        if self.hub.withheldAcknowledgements.remove(standIn) != nil {
-            self.hub.peers[standIn]?.outgoing.reportProgress()
+    func onReplicated(_ promotedReplica: String) {
+        if self.hub.withheldAcknowledgements.remove(promotedReplica) != nil {
+            self.hub.peers[promotedReplica]?.outgoing.reportProgress()
         }
     }
 
     /// Promoted replicas end together with their host's process.
-    func endStandIns(at host: String, hasLeft: Bool) {
-        for standIn in self.core.standIns.values.filter({ $0.host == host }).sorted(by: {
+    func endPromotedReplicas(at host: String, hasLeft: Bool) {
+        for promotedReplica in self.core.promotedReplicas.values.filter({ $0.host == host }).sorted(by: {
             $0.notice.node < $1.notice.node
         }) {
-            self.core.standIns[standIn.notice.owner]?.isOver = true
-            self.hub.memberGone(name: standIn.notice.node.name, epoch: standIn.notice.node.epoch, hasLeft: hasLeft)
-            self.turnToRival(of: standIn)
+            self.core.promotedReplicas[promotedReplica.notice.owner]?.isOver = true
+            self.hub.memberDeparted(name: promotedReplica.notice.node.name, epoch: promotedReplica.notice.node.epoch, hasLeft: hasLeft)
+            self.turnToRival(of: promotedReplica)
         }
     }
 
     /// A host that was declared dead is now proven dead.
-    func loseStandIns(at host: String) {
-        for standIn in self.core.standIns.values where standIn.host == host && standIn.isOver {
-            self.loseStandIn(standIn.notice.node.name)
+    func losePromotedReplicas(at host: String) {
+        for promotedReplica in self.core.promotedReplicas.values where promotedReplica.host == host && promotedReplica.isOver {
+            self.losePromotedReplica(promotedReplica.notice.node.name)
         }
     }
 
     /// No more messages will come from a promoted replica.
-    func loseStandIn(_ name: String) {
-        self.hub.gone[name]?.state.onProvenDead()
+    func losePromotedReplica(_ name: String) {
+        self.hub.absentPeers[name]?.state.onProvenDead()
         self.hub.observer?.memberLost(name)
     }
 
-    func turnToRival(of standIn: KnownStandIn) {
-        self.core.standIns[standIn.notice.owner]?.rival = nil
-        guard let (notice, host) = standIn.rival, self.hub.peers[host] != nil else { return }
-        self.onStandIn(notice, at: host)
+    func turnToRival(of promotedReplica: KnownPromotion) {
+        self.core.promotedReplicas[promotedReplica.notice.owner]?.rival = nil
+        guard let (notice, host) = promotedReplica.rival, self.hub.peers[host] != nil else { return }
+        self.onPromotion(notice, at: host)
     }
 
     /// A peer has reported its completed failovers, which this node may have missed.
-    func onSuccessors(_ successors: [String: LinkHello.Successor], from peer: String) {
-        for (name, var successor) in successors where self.hub.peers[name]?.epoch != successor.epoch {
-            if self.absentAtReunion.contains(name) { successor.isOld = true }
-            let owner: NodeID = NodeID(name: name, epoch: successor.epoch)
+    func onFailoverRecords(_ failoverRecords: [String: LinkHello.FailoverRecord], from peer: String) {
+        for (name, var failoverRecord) in failoverRecords where self.hub.peers[name]?.epoch != failoverRecord.epoch {
+            if self.absentAtReunion.contains(name) { failoverRecord.isOld = true }
+            let owner: NodeID = NodeID(name: name, epoch: failoverRecord.epoch)
             if name == self.hub.configuration.name {
                 self.broker?.onAdopted(
-                    epoch: successor.epoch,
-                    batch: successor.batch,
+                    epoch: failoverRecord.epoch,
+                    batch: failoverRecord.batch,
                     isOnlyPartner: self.records.isPair
                 )
             }
-            if let member: LinkPeer = self.hub.peers[name], member.outgoing.isLively, member.epoch < successor.epoch {
-                self.core.processOrders[name, default: ProcessOrder()].onEarlierProcess(successor.epoch)
+            if let member: LinkPeer = self.hub.peers[name], member.outgoing.isLively, member.epoch < failoverRecord.epoch {
+                self.core.processOrders[name, default: ProcessOrder()].onEarlierProcess(failoverRecord.epoch)
             }
-            guard self.core.note(successor, of: name), self.core.standIns[owner] == nil else { continue }
+            guard self.core.note(failoverRecord, of: name), self.core.promotedReplicas[owner] == nil else { continue }
             // The member has restarted, and will not deliver what was queued for its former sessions.
             self.backlogs.redirect(self.orphaned[owner]?.sender, of: owner, isOrphaned: true)
             if let link = self.hub.peers[name]?.outgoing, link.connects == 0 {
@@ -214,19 +214,19 @@ extension FailoverCoordinator {
     ///
     /// - Parameter batch: the last batch in this node's replica.
     func isOpenElsewhere(_ owner: NodeID, since batch: UInt64) -> Bool {
-        guard let known = self.core.standIns[owner], !known.isOver else { return false }
+        guard let known = self.core.promotedReplicas[owner], !known.isOver else { return false }
         return known.host != self.hub.configuration.name && known.notice.batch >= batch
     }
 
-    func isStandIn(_ name: String) -> Bool { self.core.standIns.values.contains { $0.notice.node.name == name } }
+    func isPromotedReplica(_ name: String) -> Bool { self.core.promotedReplicas.values.contains { $0.notice.node.name == name } }
 
     /// Whether this process has a running promoted replica.
-    func isStoodInFor(_ owner: NodeID) -> Bool { self.core.standIns[owner].map { !$0.isOver } ?? false }
+    func isStoodInFor(_ owner: NodeID) -> Bool { self.core.promotedReplicas[owner].map { !$0.isOver } ?? false }
 
     /// Whether a promoted replica takes over the messages for this process. An old one may lack sessions that are on
     /// the member's disk, so the member keeps its backlog, and the replica is merely another peer.
     func inheritsBacklog(of process: NodeID) -> Bool {
-        self.core.standIns[process].map { !$0.isOver && !$0.notice.isOld } ?? false
+        self.core.promotedReplicas[process].map { !$0.isOver && !$0.notice.isOld } ?? false
     }
 
     /// Whether a member that has returned has not accepted this node's link yet. Its former sessions may be in a
@@ -238,14 +238,14 @@ extension FailoverCoordinator {
     /// The member restarted before this node learned of its promoted replica. The backlog of its previous process
     /// belongs to that replica.
     private func reclaim(for owner: NodeID) {
-        guard let known = self.core.standIns[owner], let peer = self.hub.peers[owner.name], peer.epoch > owner.epoch,
+        guard let known = self.core.promotedReplicas[owner], let peer = self.hub.peers[owner.name], peer.epoch > owner.epoch,
             self.inheritsBacklog(of: owner), peer.outgoing.connects == 0, self.hub.peers[known.notice.node.name] == nil,
-            self.hub.gone[known.notice.node.name]?.owner != owner, self.orphaned[owner] == nil
+            self.hub.absentPeers[known.notice.node.name]?.owner != owner, self.orphaned[owner] == nil
         else { return }
         self.hub.forget(peer)
         RecoveryBranch.primaryRestartsBeforePromotionIsKnown.mark()
-        self.hub.gone[owner.name]?.epoch = owner.epoch
-        let controls: [ByteBuffer] = self.hub.gone[owner.name]?.sender?.lastingControls ?? []
+        self.hub.absentPeers[owner.name]?.epoch = owner.epoch
+        let controls: [ByteBuffer] = self.hub.absentPeers[owner.name]?.sender?.lastingControls ?? []
         self.hub.memberAlive(name: owner.name, epoch: peer.epoch, address: peer.outgoing.address)
         // The new process may have requested a marker over its own link, and ignores this node's messages until it
         // arrives.
@@ -254,14 +254,14 @@ extension FailoverCoordinator {
 
     /// A member has restarted without its sessions. Sets the backlog of its previous process aside for a promoted
     /// replica.
-    func orphan(_ peer: GonePeer, of name: String) {
+    func orphan(_ peer: AbsentPeer, of name: String) {
         var peer = peer
         peer.until = self.hub.loop.now + Self.orphanTime
         let owner = NodeID(name: name, epoch: peer.epoch)
-        peer.outlet?.name = StandIn.name(of: owner, at: self.hub.configuration.name)
+        peer.outlet?.name = PromotedReplica.name(of: owner, at: self.hub.configuration.name)
         peer.outlet?.onPending = { [weak self] in self?.collect(forOrphan: owner) }
         self.orphaned[owner] = peer
-        self.meetStandIn(of: owner)
+        self.connectPromotedReplica(of: owner)
     }
 
     private func collect(forOrphan owner: NodeID) {
@@ -277,39 +277,39 @@ extension FailoverCoordinator {
     }
 
     /// Whether an unreachable member may be alive, and so may have messages for the sessions of dead nodes.
-    var hasSilentMembers: Bool { self.hub.gone.values.contains(where: \.isSilent) }
+    var hasSilentMembers: Bool { self.hub.absentPeers.values.contains(where: \.isSilent) }
 
     /// The members that may have a promoted or newer replica and have not reported it, because they are unreachable or
     /// have only just returned.
     var untoldMembers: [NodeID] {
-        self.hub.gone.filter(\.value.isSilent).map { NodeID(name: $0, epoch: $1.epoch) } + self.untoldPeers
+        self.hub.absentPeers.filter(\.value.isSilent).map { NodeID(name: $0, epoch: $1.epoch) } + self.untoldPeers
     }
 
     /// Those of them that are peers.
     var untoldPeers: [NodeID] {
         self.hub.peers.values.filter { peer in
-            !peer.hasAnnouncedState && !self.isStandIn(peer.name)
+            !peer.hasAnnouncedState && !self.isPromotedReplica(peer.name)
         }.map { NodeID(name: $0.name, epoch: $0.epoch) }
     }
 
     /// Makes the promoted replica a peer, unless its primary is one.
-    func meetStandIn(of owner: NodeID) {
+    func connectPromotedReplica(of owner: NodeID) {
         self.reclaim(for: owner)
-        guard let known = self.core.standIns[owner], !known.isOver, self.hub.peers[owner.name]?.epoch != owner.epoch,
+        guard let known = self.core.promotedReplicas[owner], !known.isOver, self.hub.peers[owner.name]?.epoch != owner.epoch,
             let address = self.address(of: known)
         else { return }
         let node = known.notice.node
         // The promoted replica is already known if its host has restarted.
-        if self.hub.peers[node.name] == nil, self.hub.gone[node.name]?.owner != owner {
-            self.hub.gone[node.name] = self.inherit(from: owner, as: node, isOwnerDead: known.notice.isOwnerDead)
+        if self.hub.peers[node.name] == nil, self.hub.absentPeers[node.name]?.owner != owner {
+            self.hub.absentPeers[node.name] = self.inherit(from: owner, as: node, isOwnerDead: known.notice.isOwnerDead)
         }
         self.hub.memberAlive(name: node.name, epoch: node.epoch, address: address)
-        for route in self.hub.gone[owner.name]?.routes ?? [] {
+        for route in self.hub.absentPeers[owner.name]?.routes ?? [] {
             self.hub.peers[node.name]?.ownerInterests[route.filter] = route.interest
         }
     }
 
-    private func address(of known: KnownStandIn) -> SocketAddress? {
+    private func address(of known: KnownPromotion) -> SocketAddress? {
         let host =
             known.host == self.hub.configuration.name
             ? self.hub.ownAddress : self.hub.peers[known.host]?.outgoing.address
@@ -319,42 +319,42 @@ extension FailoverCoordinator {
     }
 
     /// Returns the state that a promoted replica inherits from its absent primary.
-    private func inherit(from owner: NodeID, as node: NodeID, isOwnerDead: Bool) -> GonePeer? {
+    private func inherit(from owner: NodeID, as node: NodeID, isOwnerDead: Bool) -> AbsentPeer? {
         self.collect(forOrphan: owner)
         if let orphan = self.orphaned.removeValue(forKey: owner) { return self.passOn(orphan, of: owner, to: node) }
         // A later process may have died before it had the sessions.
-        guard let epoch = self.hub.gone[owner.name]?.epoch, epoch >= owner.epoch else { return nil }
-        self.hub.collect(forGone: owner.name)
+        guard let epoch = self.hub.absentPeers[owner.name]?.epoch, epoch >= owner.epoch else { return nil }
+        self.hub.collect(forAbsent: owner.name)
         self.backlogs.countUnsafe()
         if isOwnerDead { self.confirmDeath(of: owner) }
         guard self.inheritsBacklog(of: NodeID(name: owner.name, epoch: epoch)) else {
-            self.hub.gone[owner.name]?.outlet?.awaitedUntil = self.hub.loop.now
+            self.hub.absentPeers[owner.name]?.outlet?.awaitedUntil = self.hub.loop.now
             RecoveryBranch.oldReplicaLeavesBacklog.mark()
-            self.backlogs.redirect(self.hub.gone[owner.name]?.sender, of: owner)
+            self.backlogs.redirect(self.hub.absentPeers[owner.name]?.sender, of: owner)
             return nil
         }
         // The primary needs the backlog too if it is alive, and so does the next replica if this one fails.
         let isKept = !isOwnerDead || self.hasSeveralReplicas(owner.name)
         if isKept { self.hub.expect(owner.name) }
-        guard let gone = self.hub.gone[owner.name] else { return nil }
-        if isKept { self.hub.gone[owner.name]?.outlet = nil } else { self.hub.gone[owner.name] = nil }
-        self.hub.gone[owner.name]?.state.onInherited()
-        return self.passOn(gone, of: owner, to: node)
+        guard let absent = self.hub.absentPeers[owner.name] else { return nil }
+        if isKept { self.hub.absentPeers[owner.name]?.outlet = nil } else { self.hub.absentPeers[owner.name] = nil }
+        self.hub.absentPeers[owner.name]?.state.onInherited()
+        return self.passOn(absent, of: owner, to: node)
     }
 
-    private func passOn(_ gone: GonePeer, of owner: NodeID, to node: NodeID) -> GonePeer {
-        gone.outlet?.name = node.name
-        return GonePeer(
+    private func passOn(_ absent: AbsentPeer, of owner: NodeID, to node: NodeID) -> AbsentPeer {
+        absent.outlet?.name = node.name
+        return AbsentPeer(
             epoch: 0,
             receiver: LinkReceiver(),
             table: PeerTable(),
-            routes: gone.routes,
+            routes: absent.routes,
             hasOldRoutes: true,
-            sender: gone.sender,
-            outlet: gone.outlet,
-            takenBefore: gone.takenBefore,
+            sender: absent.sender,
+            outlet: absent.outlet,
+            takenBefore: absent.takenBefore,
             owner: owner,
-            until: self.hub.loop.now + self.hub.configuration.goneGrace
+            until: self.hub.loop.now + self.hub.configuration.absenceGrace
         )
     }
 
@@ -362,41 +362,41 @@ extension FailoverCoordinator {
     /// session that was migrating there when the primary became unreachable.
     ///
     /// - Parameter known: the promoted replica's own routes.
-    func additionalRoutes(of standIn: LinkPeer, besides known: [TableChange]) -> [TableChange] {
-        guard let owner = standIn.outgoing.owner, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch,
-            !gone.state.isDead
+    func additionalRoutes(of promotedReplica: LinkPeer, besides known: [TableChange]) -> [TableChange] {
+        guard let owner = promotedReplica.outgoing.owner, let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch,
+            !absent.state.isDead
         else { return [] }
         let filters = Set(known.map(\.filter))
-        return (gone.routes.filter { !$0.isShared } + gone.unreplicatedShares).filter { !filters.contains($0.filter) }
+        return (absent.routes.filter { !$0.isShared } + absent.unreplicatedShares).filter { !filters.contains($0.filter) }
     }
 
     /// Keeps the routes of sessions that leave a promoted replica, so that its primary's backlog has no gaps.
-    func applicableChanges(_ changes: [TableChange], of standIn: LinkPeer) -> [TableChange] {
-        guard let owner = standIn.outgoing.owner,
-            self.hub.gone[owner.name]?.epoch == owner.epoch,
-            self.hub.gone[owner.name]?.state.isDead == false
+    func applicableChanges(_ changes: [TableChange], of promotedReplica: LinkPeer) -> [TableChange] {
+        guard let owner = promotedReplica.outgoing.owner,
+            self.hub.absentPeers[owner.name]?.epoch == owner.epoch,
+            self.hub.absentPeers[owner.name]?.state.isDead == false
         else { return changes }
-        let groups: Set<[UInt8]> = self.hub.gone[owner.name]?.replicatedGroups ?? []
-        self.hub.gone[owner.name]?.replicatedGroups = groups.union(changes.lazy.filter(\.isShared).map(\.filter))
+        let groups: Set<[UInt8]> = self.hub.absentPeers[owner.name]?.replicatedGroups ?? []
+        self.hub.absentPeers[owner.name]?.replicatedGroups = groups.union(changes.lazy.filter(\.isShared).map(\.filter))
         return changes.filter { change in
-            change.isShared || (change.interest ?? 0) >= (standIn.ownerInterests[change.filter] ?? 0)
+            change.isShared || (change.interest ?? 0) >= (promotedReplica.ownerInterests[change.filter] ?? 0)
         }
     }
 
     /// The primary is alive after all, so messages are collected for it again.
-    func dismissStandIn(of owner: NodeID) {
-        if !self.isStandIn(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
-        if self.core.successors[owner.name]?.epoch == owner.epoch {
+    func dismissPromotedReplica(of owner: NodeID) {
+        if !self.isPromotedReplica(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
+        if self.core.failoverRecords[owner.name]?.epoch == owner.epoch {
             self.outbox?.returningMember = owner
-            self.core.successors[owner.name] = nil
+            self.core.failoverRecords[owner.name] = nil
             self.absentAtReunion = Set(
-                self.records.absent.filter { !self.hasSuccessor(NodeID(name: $0, epoch: $1.epoch)) }.keys
+                self.records.absent.filter { !self.hasFailedOver(NodeID(name: $0, epoch: $1.epoch)) }.keys
             )
         }
         self.absentAtReunion.remove(owner.name)
-        guard let node = self.core.standIns[owner]?.notice.node else { return }
-        self.observer?.standInDismissed(node.name)
-        if self.hub.gone[owner.name]?.epoch == owner.epoch, self.hub.gone[owner.name]?.routes.isEmpty == false {
+        guard let node = self.core.promotedReplicas[owner]?.notice.node else { return }
+        self.observer?.promotedReplicaDismissed(node.name)
+        if self.hub.absentPeers[owner.name]?.epoch == owner.epoch, self.hub.absentPeers[owner.name]?.routes.isEmpty == false {
             self.takeBack(from: node.name, for: owner)
             self.withdrawShares(from: node.name)
         } else {
@@ -405,32 +405,32 @@ extension FailoverCoordinator {
     }
 
     /// An old replica has a backlog of its own. It will not return, so jobs must not wait there.
-    private func withdrawShares(from standIn: String) {
-        self.hub.collect(forGone: standIn)
-        guard let gone: GonePeer = self.hub.gone[standIn], var sender: LinkSender = gone.sender else { return }
+    private func withdrawShares(from promotedReplica: String) {
+        self.hub.collect(forAbsent: promotedReplica)
+        guard let absent: AbsentPeer = self.hub.absentPeers[promotedReplica], var sender: LinkSender = absent.sender else { return }
         let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
-        let routes: [TableChange] = gone.routes.filter { !$0.isShared }
-        self.hub.gone[standIn]?.sender = sender
-        self.hub.gone[standIn]?.routes = routes
-        if let outlet: PeerOutlet = gone.outlet { self.hub.host.replaceRoutes(routes, of: outlet) }
+        let routes: [TableChange] = absent.routes.filter { !$0.isShared }
+        self.hub.absentPeers[promotedReplica]?.sender = sender
+        self.hub.absentPeers[promotedReplica]?.routes = routes
+        if let outlet: PeerOutlet = absent.outlet { self.hub.host.replaceRoutes(routes, of: outlet) }
         if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
     }
 
     /// This node has no routes of the returning member, as when it started during the outage. Until the member's table
     /// arrives, those of its promoted replica select the messages for it.
-    private func inheritRoutes(from standIn: String, for owner: NodeID) {
-        if let peer = self.hub.peers[standIn] { self.hub.forget(peer) }
-        self.hub.collect(forGone: standIn)
-        guard let former = self.hub.gone[standIn] else { return }
+    private func inheritRoutes(from promotedReplica: String, for owner: NodeID) {
+        if let peer = self.hub.peers[promotedReplica] { self.hub.forget(peer) }
+        self.hub.collect(forAbsent: promotedReplica)
+        guard let former = self.hub.absentPeers[promotedReplica] else { return }
         if former.owner == nil {
             RecoveryBranch.primaryInheritsReplicaRoutes.mark()
-            self.hub.gone[standIn]?.owner = owner
-            if self.hub.gone[owner.name]?.epoch != owner.epoch { self.hub.gone[owner.name]?.receiver = LinkReceiver() }
+            self.hub.absentPeers[promotedReplica]?.owner = owner
+            if self.hub.absentPeers[owner.name]?.epoch != owner.epoch { self.hub.absentPeers[owner.name]?.receiver = LinkReceiver() }
             self.hub.expect(owner.name)
-            self.hub.gone[owner.name]?.epoch = owner.epoch
+            self.hub.absentPeers[owner.name]?.epoch = owner.epoch
             for records in former.sender?.heldRecords ?? [] { self.hub.keep(records, for: owner) }
-            if let unused = self.hub.gone[owner.name]?.outlet.take() { self.hub.detach(unused) }
-            let taken: UInt64 = self.hub.gone[owner.name]?.sender?.taken ?? 0
+            if let unused = self.hub.absentPeers[owner.name]?.outlet.take() { self.hub.detach(unused) }
+            let taken: UInt64 = self.hub.absentPeers[owner.name]?.sender?.taken ?? 0
             if let lane: OutboxLane = former.outlet?.lane {
                 lane.member = owner
                 lane.rewind(to: taken)
@@ -438,37 +438,37 @@ extension FailoverCoordinator {
                 former.outlet?.renumber(unconfirmed: taken)
             }
         }
-        self.takeBack(from: standIn, for: owner)
+        self.takeBack(from: promotedReplica, for: owner)
         guard former.outlet != nil else { return }
-        self.hub.gone[owner.name]?.routes = former.routes
-        self.hub.gone[owner.name]?.hasOldRoutes = true
+        self.hub.absentPeers[owner.name]?.routes = former.routes
+        self.hub.absentPeers[owner.name]?.hasOldRoutes = true
     }
 
     /// Collects messages for the primary again, instead of its promoted replica.
-    private func takeBack(from standIn: String, for owner: NodeID) {
+    private func takeBack(from promotedReplica: String, for owner: NodeID) {
         var outlet: PeerOutlet?
-        if let peer = self.hub.peers[standIn] {
-            guard self.hub.gone[owner.name]?.outlet == nil else {
+        if let peer = self.hub.peers[promotedReplica] {
+            guard self.hub.absentPeers[owner.name]?.outlet == nil else {
                 // It has not inherited the member's outlet.
-                return self.hub.memberGone(name: standIn, epoch: peer.epoch, hasLeft: true)
+                return self.hub.memberDeparted(name: promotedReplica, epoch: peer.epoch, hasLeft: true)
             }
             outlet = self.hub.surrender(peer)
-        } else if self.hub.gone[standIn]?.owner == owner {
-            self.hub.collect(forGone: standIn)
-            outlet = self.hub.gone.removeValue(forKey: standIn)?.outlet
-            self.hub.observer?.memberLost(standIn)
+        } else if self.hub.absentPeers[promotedReplica]?.owner == owner {
+            self.hub.collect(forAbsent: promotedReplica)
+            outlet = self.hub.absentPeers.removeValue(forKey: promotedReplica)?.outlet
+            self.hub.observer?.memberLost(promotedReplica)
         }
         guard let outlet else { return }
         outlet.name = owner.name
-        guard let taken = self.hub.gone[owner.name]?.sender?.taken, self.hub.gone[owner.name]?.epoch == owner.epoch
+        guard let taken = self.hub.absentPeers[owner.name]?.sender?.taken, self.hub.absentPeers[owner.name]?.epoch == owner.epoch
         else {
             return self.hub.detach(outlet)
         }
-        self.hub.gone[owner.name]?.outlet = outlet
-        self.hub.gone[owner.name]?.state.onReclaimed()
+        self.hub.absentPeers[owner.name]?.outlet = outlet
+        self.hub.absentPeers[owner.name]?.state.onReclaimed()
         // The outlet and the sender have counted the same messages since the outlet was created.
-        self.hub.gone[owner.name]?.takenBefore = taken - min(taken, outlet.appended)
+        self.hub.absentPeers[owner.name]?.takenBefore = taken - min(taken, outlet.appended)
         // Drop the QoS 0 messages that were collected for the promoted replica, because they are not delivered late.
-        self.hub.gone[owner.name]?.sender?.onPeerAway()
+        self.hub.absentPeers[owner.name]?.sender?.onPeerAway()
     }
 }

@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// Decides when this node promotes a replica. `Succession` describes the whole failover.
+/// Decides when this node promotes a replica. `PromotionShell` describes the whole failover.
 ///
 /// The replica of a primary that is proven dead is promoted at once, unless another node may have a newer one. A
 /// primary that is merely unreachable may still serve its clients behind a network partition. In these two uncertain
@@ -8,12 +8,12 @@ package import NIOCore
 /// adopted provisionally.
 ///
 /// A value without I/O or clock.
-package struct SuccessionCore: Sendable {
+package struct PromotionCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long a replica found at startup waits for its primary, unless one of its clients connects.
         package var silenceMax = TimeAmount.minutes(5)
         /// After this long an absence, a primary counts as dead, because other nodes no longer keep a backlog for it.
-        package var goneMax = TimeAmount.minutes(30)
+        package var absenceMax = TimeAmount.minutes(30)
 
         /// How long provisional adoption postpones session expiry, and at most the wills that have no delay of their
         /// own.
@@ -96,7 +96,7 @@ package struct SuccessionCore: Sendable {
     }
 
     /// A node has failed or left, or an absent one is proven dead.
-    package mutating func onGone(_ node: NodeID, isDead: Bool, now: NIODeadline) {
+    package mutating func onPeerLost(_ node: NodeID, isDead: Bool, now: NIODeadline) {
         if self.members[node.name] == node.epoch { self.members[node.name] = nil }
         let before = self.absences[node]
         self.absences[node] = Absence(
@@ -125,7 +125,7 @@ package struct SuccessionCore: Sendable {
     ///     immediate promotion.
     package mutating func decide(replicas: [NodeID], doubtful: Set<NodeID> = [], now: NIODeadline) -> [Instruction] {
         self.clients = self.clients.filter { now - $0.value < Self.clientTime }
-        for (owner, absence) in self.absences where now - absence.since > self.settings.goneMax * 2 {
+        for (owner, absence) in self.absences where now - absence.since > self.settings.absenceMax * 2 {
             if self.opened[owner] == nil, !replicas.contains(owner) { self.absences[owner] = nil }
         }
         var instructions: [Instruction] = []
@@ -146,7 +146,7 @@ package struct SuccessionCore: Sendable {
         for owner in replicas.sorted() where self.opened[owner] == nil {
             // The replica was found at startup. Its primary is absent, but may still appear.
             if self.absences[owner] == nil, self.members[owner.name] == nil {
-                self.onGone(owner, isDead: false, now: now)
+                self.onPeerLost(owner, isDead: false, now: now)
                 self.absences[owner]?.isPresumed = true
             }
             guard let absence = self.absences[owner] else { continue }
@@ -161,7 +161,7 @@ package struct SuccessionCore: Sendable {
     }
 
     private func isDead(_ absence: Absence, _ now: NIODeadline, isDoubtful: Bool) -> Bool {
-        absence.isDead && !isDoubtful || now - absence.since >= self.settings.goneMax
+        absence.isDead && !isDoubtful || now - absence.since >= self.settings.absenceMax
     }
 
     /// Holds after `decide`.

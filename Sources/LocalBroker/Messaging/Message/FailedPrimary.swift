@@ -1,5 +1,5 @@
 /// The failed primary of a session, and the data that identifies its client's retransmitted QoS 2 messages.
-struct FormerNode: Hashable, Sendable {
+struct FailedPrimary: Hashable, Sendable {
     struct Message: Hashable, Sendable {
         var packetID: UInt16
         /// See `MessageOrigin.Earlier.batch`.
