@@ -8,8 +8,8 @@ import Testing
 @Suite("Messages in batches")
 struct MessageBatchesTests {
     private static func item(_ number: Int, _ qos: QoS) -> MessageFeed.Item {
-        let arrival = qos == .atMostOnce ? nil : Arrival(number: UInt64(number), packetID: 1, qos: qos)
-        return MessageFeed.Item(message: Message("\(number)", ByteBuffer(), qos: qos), arrival: arrival)
+        let incoming = qos == .atMostOnce ? nil : IncomingMessage(number: UInt64(number), packetID: 1, qos: qos)
+        return MessageFeed.Item(message: Message("\(number)", ByteBuffer(), qos: qos), incoming: incoming)
     }
 
     @Test(

@@ -20,7 +20,7 @@ struct PayloadPageTests {
                 let isAdded = page.add(bytes, of: received.count)
                 #expect(isAdded)
             }
-            received.append(MessageFeed.Item(message: Message("t", ByteBuffer()), arrival: nil))
+            received.append(MessageFeed.Item(message: Message("t", ByteBuffer()), incoming: nil))
         }
         page.giveOut(to: &received)
         for (number, item) in received.all.enumerated() {
@@ -35,7 +35,7 @@ struct PayloadPageTests {
         var page = PayloadPage()
         _ = [1, 2, 3 as UInt8].withUnsafeBufferPointer { page.add(UnsafeRawBufferPointer($0), of: 0) }
         var received = MessageBatches()
-        received.append(MessageFeed.Item(message: Message("t", ByteBuffer()), arrival: nil))
+        received.append(MessageFeed.Item(message: Message("t", ByteBuffer()), incoming: nil))
         page.giveOut(to: &received)
         #expect(received[0].message.payload.storageCapacity <= 64)
     }

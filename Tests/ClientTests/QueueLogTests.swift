@@ -63,7 +63,7 @@ struct QueueLogTests {
 
         /// - Returns: false if the process was killed.
         private mutating func write() -> Bool {
-            self.queue.remember(self.client.arrivals.finished.takeChanges())
+            self.queue.remember(self.client.incomingMessages.finished.takeChanges())
             guard let batch = self.queue.takeBatch(clockOffset: 0) else { return true }
             guard self.disk.write(batch) else { return false }
             self.read += self.finished
@@ -110,7 +110,7 @@ struct QueueLogTests {
                 _ = try self.client.read(answers.readableBytesSpan, from: 0, maximumPacketSize: .max, &self.queue)
                 for received in self.client.received.items.all {
                     self.finished.append(received.message.text)
-                    if let arrival = received.arrival { self.client.finish(arrival) }
+                    if let incoming = received.incoming { self.client.finish(incoming) }
                 }
                 self.client.received.removeAll()
             }

@@ -27,7 +27,7 @@ struct SessionTests {
         /// The payloads that were given to readers.
         var read: [String] = []
         /// The messages that readers have not finished. A reader finishes a message when the next one arrives.
-        private var unfinished: [Arrival] = []
+        private var unfinished: [IncomingMessage] = []
         let outcomes = Outcomes()
 
         init(sends messages: [Message], receives others: [Publish], breaksAfter bytes: Int?) {
@@ -89,13 +89,13 @@ struct SessionTests {
             for received in self.client.received.items.all {
                 self.read.append(received.message.text)
                 self.finishAll()
-                if let arrival = received.arrival { self.unfinished.append(arrival) }
+                if let incoming = received.incoming { self.unfinished.append(incoming) }
             }
             self.client.received.removeAll()
         }
 
         private mutating func finishAll() {
-            for arrival in self.unfinished { self.client.finish(arrival) }
+            for incoming in self.unfinished { self.client.finish(incoming) }
             self.unfinished = []
         }
     }

@@ -51,7 +51,7 @@ struct DocumentationTests {
             .tableDelta(firstSequence: 2, changes: [TableChange(filter: group, interest: 1, members: 2)]),
             .publish(RecordBatch(count: 1, sequenced: 1, records: records)),
             .control(
-                TakeoverMessage.claim(
+                MigrationMessage.claim(
                     .init(
                         number: 1,
                         epoch: 0x0000_0193_0000_0000,

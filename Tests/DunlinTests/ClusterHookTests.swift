@@ -58,7 +58,7 @@ struct ClusterHookTests {
         }
 
         /// Breaks the connection and resumes the session on another node.
-        mutating func move(to node: ClusterNode) async throws {
+        mutating func migrate(to node: ClusterNode) async throws {
             try await self.client.abort()
             let (client, isPresent) = try await Self.connect(self.name, at: node)
             #expect(isPresent, "\(self.name) has lost its session")
@@ -79,7 +79,7 @@ struct ClusterHookTests {
     }
 
     @Test("accepted messages arrive in order during migrations, even if hooks throw, hang or lose their client")
-    func moving() async throws {
+    func migration() async throws {
         let brokers = Brokers()
         var nodes: [ClusterNode] = []
         for name in ["a", "b", "c"] {
@@ -104,7 +104,7 @@ struct ClusterHookTests {
                 #expect(message.properties.userProperties == [UserProperty("from", "publisher")])
                 if number > seen.last ?? 0 { seen.append(number) } else { #expect(seen.contains(number)) }
                 try await subscriber.client.send(.ack(Ack(.pubAck, packetID: message.packetID)))
-                if seen.count % 50 == 0 { try await subscriber.move(to: nodes[seen.count / 50 % 3]) }
+                if seen.count % 50 == 0 { try await subscriber.migrate(to: nodes[seen.count / 50 % 3]) }
             }
             return seen
         }
@@ -116,7 +116,7 @@ struct ClusterHookTests {
             try await publisher.client.send(message)
             if number % 30 == 0 {
                 // The publisher migrates while the hook may still be running for this message.
-                try await publisher.move(to: nodes[number / 30 % 3])
+                try await publisher.migrate(to: nodes[number / 30 % 3])
                 try await publisher.client.send(
                     .message("judged/moving", "\(number)", .atLeastOnce, dup: true, id: id)
                 )

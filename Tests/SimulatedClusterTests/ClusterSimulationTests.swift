@@ -62,7 +62,7 @@ struct ClusterSimulationTests {
         _ seed: UInt64,
         _ weather: ClusterSimulation.Weather,
         secondDeathAfter packets: Int? = nil,
-        movesAtDeath: Bool = false,
+        migratesAtDeath: Bool = false,
         script: ClusterSimulation.Script? = nil
     ) throws -> String {
         guard !Self.isTracing else { return "" }
@@ -70,7 +70,7 @@ struct ClusterSimulationTests {
             seed: seed,
             weather: weather,
             secondDeathAfter: packets,
-            movesAtDeath: movesAtDeath,
+            migratesAtDeath: migratesAtDeath,
             script: script,
             isTelling: true
         )
@@ -133,12 +133,12 @@ struct ClusterSimulationTests {
     }
 
     @Test("sessions that move while a node dies get the wills of its clients, before their next messages")
-    func movesAtDeath() throws {
+    func migratesAtDeath() throws {
         for seed in Self.seeds {
-            let simulation = try ClusterSimulation(seed: seed, weather: .crashes, movesAtDeath: true)
+            let simulation = try ClusterSimulation(seed: seed, weather: .crashes, migratesAtDeath: true)
             guard let wrong = Self.run(simulation, profile: "movesAtDeath") else { continue }
             Issue.record(
-                "DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(try Self.story(seed, .crashes, movesAtDeath: true))"
+                "DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(try Self.story(seed, .crashes, migratesAtDeath: true))"
             )
             break
         }

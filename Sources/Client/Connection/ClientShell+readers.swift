@@ -49,8 +49,8 @@ extension ClientShell {
         for item in feed.abandon() {
             if keeps {
                 self.strays.append(Stray(item: item))
-            } else if let arrival = item.arrival {
-                self.session.finish(arrival)
+            } else if let incoming = item.incoming {
+                self.session.finish(incoming)
             }
         }
     }
@@ -101,7 +101,7 @@ extension ClientShell {
                     lines[index].items.append(item)
                 }
                 guard readers.isEmpty else { continue }
-                if item.arrival == nil {
+                if item.incoming == nil {
                     unclaimed.append(item)
                 } else {
                     self.strays.append(Stray(item: item, deadline: .now() + Stray.patience))
@@ -118,16 +118,16 @@ extension ClientShell {
     }
 
     private func give(_ items: inout MessageBatches, to feed: MessageFeed) {
-        for arrival in feed.append(&items) { self.session.finish(arrival) }
+        for incoming in feed.append(&items) { self.session.finish(incoming) }
     }
 
     /// Drops the QoS 1 strays of earlier connections, which a resumed session redelivers. QoS 2 strays are kept,
     /// because their redeliveries are discarded as duplicates.
     func dropRepeatedStrays(hasSession: Bool) {
-        let first = self.session.arrivals.first
+        let first = self.session.incomingMessages.first
         self.strays.removeAll { stray in
-            guard hasSession, let arrival = stray.item.arrival else { return false }
-            return arrival.qos == .atLeastOnce && arrival.number < first
+            guard hasSession, let incoming = stray.item.incoming else { return false }
+            return incoming.qos == .atLeastOnce && incoming.number < first
         }
     }
 
@@ -142,7 +142,7 @@ extension ClientShell {
             for stray in ended { items.append(stray.item) }
             return self.give(&items, to: self.unclaimed)
         }
-        for stray in ended { if let arrival = stray.item.arrival { self.session.finish(arrival) } }
+        for stray in ended { if let incoming = stray.item.incoming { self.session.finish(incoming) } }
         self.configuration.logger.warning(
             "dropped session messages that no subscription is reading; subscribe to their topics or read 'unclaimed'",
             metadata: ["count": "\(ended.count)", "topic": "\(ended[0].item.message.topic)"]

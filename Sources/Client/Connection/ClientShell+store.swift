@@ -42,7 +42,7 @@ extension ClientShell {
             return
         }
         guard !store.isWriting else { return }
-        self.queue.remember(self.session.arrivals.finished.takeChanges())
+        self.queue.remember(self.session.incomingMessages.finished.takeChanges())
         let output = self.takeOutput()
         guard let batch = self.queue.takeBatch(clockOffset: WallClock.offset) else {
             if let output { self.connection?.write(output) }
@@ -62,7 +62,7 @@ extension ClientShell {
         for waiter in self.unstored { waiter(false) }
         self.unstored = []
         guard let store else { return self.eventLoop.makeSucceededVoidFuture() }
-        self.queue.remember(self.session.arrivals.finished.takeChanges())
+        self.queue.remember(self.session.incomingMessages.finished.takeChanges())
         self.store = nil
         return store.close(self.queue.takeBatch(clockOffset: WallClock.offset))
     }

@@ -7,7 +7,7 @@ import Protocol
 final class ClientShell {
     /// Reading pauses while this many messages await acknowledgement. With MQTT 5, Receive Maximum normally applies
     /// first.
-    private static let arrivalsMax = 10_000
+    private static let incomingMessagesMax = 10_000
 
     let configuration: MQTTClientConfiguration
     let eventLoop: any EventLoop
@@ -77,8 +77,8 @@ final class ClientShell {
         switch consume wish {
         case .send(let message): self.take([message])
         case .sendAll(let messages): self.take(messages)
-        case .finish(let arrival, let reason, let answer):
-            let isKnown = self.session.finish(arrival, reason: reason)
+        case .finish(let incoming, let reason, let answer):
+            let isKnown = self.session.finish(incoming, reason: reason)
             if let answer { self.whenStored { answer(isKnown && $0) } }
         case .call(let body): body(self)
         }
@@ -108,7 +108,7 @@ final class ClientShell {
         }
         self.flush()
         let isHeld = self.feeds.values.contains { $0.options.holdsConnection && $0.isHolding }
-        self.connection?.setReading(!isHeld && self.session.arrivals.count < Self.arrivalsMax)
+        self.connection?.setReading(!isHeld && self.session.incomingMessages.count < Self.incomingMessagesMax)
         self.statistics.update { statistics in
             statistics.messagesSent = self.session.sentCount
             statistics.messagesReceived = self.session.receivedCount
@@ -165,7 +165,7 @@ final class ClientShell {
         if self.hasBeenConnected {
             self.dropRepeatedStrays(hasSession: hasSession)
             for feed in [self.unclaimed] + self.feeds.values {
-                feed.onConnected(hasSession: hasSession, first: self.session.arrivals.first)
+                feed.onConnected(hasSession: hasSession, first: self.session.incomingMessages.first)
             }
         }
         self.hasBeenConnected = true

@@ -8,7 +8,7 @@ final class Mailbox: Sendable {
         case send(OutgoingMessage)
         case sendAll([OutgoingMessage])
         /// A reader has finished a message. The closure is told whether the server will get the acknowledgement.
-        case finish(Arrival, ReasonCode, (@Sendable (Bool) -> Void)?)
+        case finish(IncomingMessage, ReasonCode, (@Sendable (Bool) -> Void)?)
         case call(@Sendable (ClientShell) -> Void)
     }
 

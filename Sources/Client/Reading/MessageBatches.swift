@@ -17,7 +17,7 @@ struct MessageBatches {
 
     mutating func append(_ item: consuming Item) {
         self.count += 1
-        if item.arrival == nil { self.countQoS0 += 1 }
+        if item.incoming == nil { self.countQoS0 += 1 }
         if self.lastCount == Self.batchCount || self.batches.isEmpty {
             var batch = MessageLine<Item>()
             // If one batch has filled up, the next probably will too.
@@ -46,7 +46,7 @@ struct MessageBatches {
     mutating func popFirst() -> Item? {
         guard !self.batches.isEmpty, let item = self.batches[0].popFirst() else { return nil }
         self.count -= 1
-        if item.arrival == nil { self.countQoS0 -= 1 }
+        if item.incoming == nil { self.countQoS0 -= 1 }
         if self.batches[0].isEmpty { self.batches.removeFirst() }
         return item
     }
@@ -67,13 +67,13 @@ struct MessageBatches {
 
     /// Drops the oldest QoS 0 message.
     mutating func dropOldestQoS0() {
-        if let first = self.batches.first, first[0].arrival == nil {
+        if let first = self.batches.first, first[0].incoming == nil {
             _ = self.popFirst()
         } else {
             var isFound = false
             self.removeAll { item in
-                defer { isFound = isFound || item.arrival == nil }
-                return !isFound && item.arrival == nil
+                defer { isFound = isFound || item.incoming == nil }
+                return !isFound && item.incoming == nil
             }
         }
     }

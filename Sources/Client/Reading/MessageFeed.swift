@@ -6,7 +6,7 @@ import Synchronization
 final class MessageFeed: Sendable {
     struct Item {
         var message: Message
-        var arrival: Arrival?
+        var incoming: IncomingMessage?
     }
 
     fileprivate struct State {
@@ -56,9 +56,9 @@ final class MessageFeed: Sendable {
     /// Takes all items.
     ///
     /// - Returns: the messages that are to be acknowledged immediately.
-    func append(_ items: inout MessageBatches) -> [Arrival] {
+    func append(_ items: inout MessageBatches) -> [IncomingMessage] {
         let isAnswered = self.options.acknowledging == .onArrival && items.countQoS0 < items.count
-        let finished = isAnswered ? items.all.compactMap(\.arrival) : []
+        let finished = isAnswered ? items.all.compactMap(\.incoming) : []
         let countMax = max(1, self.options.bufferCount)
         let waiting = self.state.withLock { state in
             state.items.append(&items)
@@ -85,7 +85,7 @@ final class MessageFeed: Sendable {
                 // The server redelivers QoS 1 messages. QoS 2 messages are kept, because the session discards their
                 // redeliveries.
                 state.items.removeAll { item in
-                    item.arrival.map { $0.qos == .atLeastOnce && $0.number < first } ?? false
+                    item.incoming.map { $0.qos == .atLeastOnce && $0.number < first } ?? false
                 }
             } else {
                 state.followsGap = true
@@ -101,7 +101,7 @@ final class MessageFeed: Sendable {
             let unfinished = (state.current.map { [$0] } ?? []) + state.items.all
             state.items.removeAll()
             state.current = nil
-            return self.options.acknowledging == .onArrival ? [] : unfinished.filter { $0.arrival != nil }
+            return self.options.acknowledging == .onArrival ? [] : unfinished.filter { $0.incoming != nil }
         }
     }
 
@@ -118,18 +118,18 @@ final class MessageFeed: Sendable {
 
     /// The reader is done with the message that it has.
     func finishCurrent() {
-        guard let arrival = self.state.withLock({ $0.current.take()?.arrival }) else { return }
-        _ = self.client.post(.finish(arrival, .success, nil))
+        guard let incoming = self.state.withLock({ $0.current.take()?.incoming }) else { return }
+        _ = self.client.post(.finish(incoming, .success, nil))
     }
 
     /// Takes several messages if all buffered ones have QoS 0, and otherwise one.
     ///
     /// - Returns: the feed's result if it is empty and has ended.
     func take(into ready: inout ReadyMessages) -> Result<Void, MQTTError>? {
-        var finished: Arrival?
+        var finished: IncomingMessage?
         let (end, goesOn) = self.state.withLock { state -> (Result<Void, MQTTError>?, Bool) in
             // Requesting the next message finishes the previous one.
-            finished = state.current.take()?.arrival
+            finished = state.current.take()?.incoming
             guard !state.items.isEmpty else { return (state.end, false) }
             ready.followsGap = state.followsGap
             state.followsGap = false
@@ -137,10 +137,10 @@ final class MessageFeed: Sendable {
             if takesMany, MessageBatches.batchCount <= 1 + self.options.bufferCount / 4 {
                 ready.items = state.items.popBatch()
             } else {
-                var rest = takesMany ? 1 + self.options.bufferCount / 4 : 1
-                while rest > 0, let item = state.items.popFirst() {
-                    rest -= 1
-                    if item.arrival != nil, self.options.acknowledging == .afterProcessing { state.current = item }
+                var remaining = takesMany ? 1 + self.options.bufferCount / 4 : 1
+                while remaining > 0, let item = state.items.popFirst() {
+                    remaining -= 1
+                    if item.incoming != nil, self.options.acknowledging == .afterProcessing { state.current = item }
                     ready.items.append(item)
                 }
             }

@@ -61,7 +61,7 @@ extension ClientSession {
         _ queue: inout some OutgoingQueue
     ) throws(ProtocolError) {
         if ack.kind == .pubRel {
-            let isKnown = self.arrivals.release(packetID: ack.packetID)
+            let isKnown = self.incomingMessages.release(packetID: ack.packetID)
             let reason: ReasonCode = isKnown ? .success : .packetIdentifierNotFound
             ShortPackets.write(
                 .pubComp,
@@ -117,16 +117,16 @@ extension ClientSession {
             all.subscriptionIdentifiers = []
             properties = all
         }
-        var arrival: Arrival?
+        var incoming: IncomingMessage?
         if view.qos != .atMostOnce {
             // A message without subscribers goes to the reader of unclaimed messages.
-            arrival = self.arrivals.add(packetID: view.packetID, qos: view.qos, readers: max(1, readers.count))
-            if arrival == nil { return }
+            incoming = self.incomingMessages.add(packetID: view.packetID, qos: view.qos, readers: max(1, readers.count))
+            if incoming == nil { return }
         }
         let payload = bytes.extracting(view.payload).withUnsafeBytes { self.keep($0) }
         var message = Message(route.topic, payload, qos: view.qos, retain: view.retain)
         if let properties { message.properties = properties }
-        self.received.append(MessageFeed.Item(message: message, arrival: arrival), for: readers)
+        self.received.append(MessageFeed.Item(message: message, incoming: incoming), for: readers)
         self.received.followsLastRoute = readers.count == route.readers.count
     }
 
@@ -140,7 +140,7 @@ extension ClientSession {
         else { return false }
         let payload = bytes.extracting(view.payload).withUnsafeBytes { self.keep($0) }
         let message = Message(topic, payload, retain: view.retain)
-        self.received.appendToLast(MessageFeed.Item(message: message, arrival: nil))
+        self.received.appendToLast(MessageFeed.Item(message: message, incoming: nil))
         return true
     }
 
@@ -192,14 +192,14 @@ extension ClientSession {
     ///
     /// - Returns: false if its connection is gone and the server will send it again.
     @discardableResult
-    mutating func finish(_ arrival: Arrival, reason: ReasonCode = .success) -> Bool {
-        self.arrivals.finish(arrival, reason: reason)
+    mutating func finish(_ incoming: IncomingMessage, reason: ReasonCode = .success) -> Bool {
+        self.incomingMessages.finish(incoming, reason: reason)
     }
 
     /// Sends the acknowledgements that are due.
     mutating func sendAnswers() {
         guard let agreement else { return }
-        while let answer = self.arrivals.nextAnswer() {
+        while let answer = self.incomingMessages.nextAnswer() {
             ShortPackets.write(
                 answer.kind,
                 packetID: answer.packetID,

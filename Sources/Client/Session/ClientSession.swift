@@ -54,7 +54,7 @@ struct ClientSession {
     var agreement: Agreement?
     var inFlight = InFlightMessages()
     var subscriptions = SubscriptionTable()
-    var arrivals = Arrivals()
+    var incomingMessages = IncomingMessages()
     var aliases = TopicAliases(maximum: 0)
     /// The packet identifiers of unacknowledged SUBSCRIBE and UNSUBSCRIBE packets.
     var requests: Set<UInt16> = []
@@ -71,7 +71,7 @@ struct ClientSession {
     /// Restores the state that an earlier process stored. Must be called before the first connection.
     mutating func restore(_ contents: QueueContents) {
         self.inFlight.restore(contents.inFlight)
-        self.arrivals.finished = FinishedIdentifiers(contents.finished, keepsChanges: true)
+        self.incomingMessages.finished = FinishedIdentifiers(contents.finished, keepsChanges: true)
     }
 
     // MARK: Connections
@@ -82,7 +82,7 @@ struct ClientSession {
         self.aliases = TopicAliases(maximum: agreement.topicAliasMaximum)
         self.subscriptions.onConnected(hasSession: hasSession)
         if !hasSession {
-            self.arrivals.onSessionLost()
+            self.incomingMessages.onSessionLost()
             self.inFlight.onSessionLost()
         }
         self.sendRequests()
@@ -94,7 +94,7 @@ struct ClientSession {
         self.others = []
         self.requests = []
         self.inFlight.onDisconnected()
-        self.arrivals.onDisconnected()
+        self.incomingMessages.onDisconnected()
     }
 
     // MARK: Requests

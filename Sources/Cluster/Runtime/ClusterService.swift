@@ -38,7 +38,7 @@ package final class ClusterService: Sendable {
         let failover: FailoverCoordinator
         let requests: PeerRequests
         /// Set by `makeLinks`.
-        var takeover: TakeoverShell?
+        var migrations: MigrationShell?
         /// Nil without replicas.
         var replication: ReplicationShell?
         var promotions: PromotionShell?
@@ -197,11 +197,11 @@ package final class ClusterService: Sendable {
         failover.firstWords = configuration.lastBootEpoch.map { FirstWords(bootEpoch: $0) }
         let links = NIOLoopBound(Links(host: host, hub: hub, failover: failover, requests: requests), eventLoop: loop)
         let routes = RouteObserver(loop: loop, links: links)
-        var settings = TakeoverCore.Settings()
+        var settings = MigrationCore.Settings()
         settings.ownerTimeout = configuration.verdictTimeout
         settings.paging = configuration.paging
         settings.takesBack = configuration.replicas.withoutReplica == .degrade
-        let takeover = TakeoverShell(
+        let migrations = MigrationShell(
             name: configuration.name,
             broker: broker,
             hub: hub,
@@ -210,19 +210,19 @@ package final class ClusterService: Sendable {
             settings: settings,
             routes: routes
         )
-        takeover.freeDiskBytes = configuration.freeDiskBytes
-        links.value.takeover = takeover
-        hub.observer = takeover
-        failover.observer = takeover
+        migrations.freeDiskBytes = configuration.freeDiskBytes
+        links.value.migrations = migrations
+        hub.observer = migrations
+        failover.observer = migrations
         failover.broker = broker
         failover.onStart(of: broker)
         host.outbox = failover.outbox
-        failover.isForwarding = { [weak takeover] in takeover?.isForwarding ?? false }
-        failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
-        failover.isAdopting = { [weak takeover] in takeover?.isAdopting ?? false }
+        failover.isForwarding = { [weak migrations] in migrations?.isForwarding ?? false }
+        failover.isMerging = { [weak migrations] in migrations?.isMerging ?? false }
+        failover.isAdopting = { [weak migrations] in migrations?.isAdopting ?? false }
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))
-            broker.setSessionClaims(ClaimForwarder(loop: loop, shell: NIOLoopBound(takeover, eventLoop: loop)))
+            broker.setSessionClaims(ClaimForwarder(loop: loop, shell: NIOLoopBound(migrations, eventLoop: loop)))
         }
         return links
     }
@@ -331,7 +331,7 @@ package final class ClusterService: Sendable {
                 var status = status
                 status.outbox = state.value.failover.outbox?.status ?? []
                 status.replicas = state.value.replicaStatus
-                let received: Int = state.value.takeover?.pagingLog.receivedBytes ?? 0
+                let received: Int = state.value.migrations?.pagingLog.receivedBytes ?? 0
                 status.adoptions = state.value.failover.promotions?.adoptions(receivedBytes: received) ?? []
                 return status
             }

@@ -337,7 +337,7 @@ struct Instance: Sendable {
     mutating func store(_ peer: Peer) {
         let known = self.peers.updateValue(peer, forKey: peer.name)
         self.uncount(known)
-        if known?.isActive != peer.isActive || known?.address != peer.address { self.onMoved(peer) }
+        if known?.isActive != peer.isActive || known?.address != peer.address { self.onPresenceChanged(peer) }
         if known?.state == .dead, peer.state == .left { self.acquaintancesChanges += 1 }
         if known?.state != peer.state || known?.address != peer.address { self.updateStopped(peer) }
         if known?.state == .alive, peer.state != .alive { self.watchSeeds() }
@@ -347,7 +347,7 @@ struct Instance: Sendable {
     }
 
     /// Handles a member that has joined, departed or changed its address.
-    private mutating func onMoved(_ peer: Peer) {
+    private mutating func onPresenceChanged(_ peer: Peer) {
         self.acquaintancesChanges += 1
         if peer.isActive {
             self.absentees.remove(peer.name, or: peer.address)

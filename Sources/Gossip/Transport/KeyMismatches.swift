@@ -8,7 +8,7 @@ internal import NIOCore
 struct KeyMismatches: Sendable {
     private struct Mismatch: Sendable {
         var lastSeen: NIODeadline
-        let isNewcomer: Bool
+        let isNewAddress: Bool
     }
 
     /// Longer than the interval between two attempts to reach a seed or a dead member.
@@ -30,8 +30,8 @@ struct KeyMismatches: Sendable {
     mutating func onMismatchedResponse(from address: NodeAddress, now: NIODeadline) {
         self.mismatches = self.mismatches.filter { now - $0.value.lastSeen < Self.lifetime }
         guard self.mismatches[address] != nil || self.mismatches.count < Self.addressesMax else { return }
-        let isNewcomer: Bool = self.onceUnreachable.contains(address) || now - self.startedAt > Self.discoveryTime
-        self.mismatches[address, default: Mismatch(lastSeen: now, isNewcomer: isNewcomer)].lastSeen = now
+        let isNewAddress: Bool = self.onceUnreachable.contains(address) || now - self.startedAt > Self.discoveryTime
+        self.mismatches[address, default: Mismatch(lastSeen: now, isNewAddress: isNewAddress)].lastSeen = now
     }
 
     mutating func onMismatchedRequest() {
@@ -55,7 +55,7 @@ struct KeyMismatches: Sendable {
         let ipv4Count: Int = current.keys.count(where: { $0.isIPv4 })
         if max(ipv4Count, current.count - ipv4Count) > 1 { return true }
         // A newcomer that never contacts this node, such as a seed without a join list, will not yield.
-        let otherYields: Bool = self.wasContacted && current.values.allSatisfy { $0.isNewcomer }
+        let otherYields: Bool = self.wasContacted && current.values.allSatisfy { $0.isNewAddress }
         return !hasJoined && !otherYields
     }
 }

@@ -70,7 +70,7 @@ extension BridgeLink {
 
     /// Nil while the session is migrating or being merged.
     private var settledQueue: BridgeQueue? {
-        guard let session, session.phase == .present, session.crossing == nil, session.sink == nil, !session.isUniting
+        guard let session, session.phase == .present, session.cutover == nil, session.sink == nil, !session.isMerging
         else { return nil }
         return self.queue
     }

@@ -41,7 +41,7 @@ extension Broker {
             // This fails only if the loop has shut down.
             let part: [BridgeSessionStatus]? = try? await shard.eventLoop.submit { shard.value.bridgeStatuses() }.get()
             for status in part ?? [] { Self.add(status, to: &sessions) }
-            for status in shared.bridgeHandOvers.withLock({ Array($0.values) }) { Self.add(status, to: &sessions) }
+            for status in shared.bridgeTransfers.withLock({ Array($0.values) }) { Self.add(status, to: &sessions) }
         }
         return sessions.values.sorted { $0.key < $1.key }
     }
@@ -76,7 +76,7 @@ extension Shard {
     }
 
     fileprivate func bridgeStatuses() -> [BridgeSessionStatus] {
-        self.sessions.bridges.filter { $0.crossing?.isLeft != true }.compactMap { self.bridgeStatus(of: $0) }
+        self.sessions.bridges.filter { $0.cutover?.isLeft != true }.compactMap { self.bridgeStatus(of: $0) }
     }
 
     private func bridgeStatus(of session: Session) -> BridgeSessionStatus? {
@@ -93,9 +93,9 @@ extension Shard {
     }
 
     /// Keeps a bridge's queue in the status while it is in a mailbox, where it would otherwise appear to be empty.
-    func noteBridgeHandOver(of session: Session, isPending: Bool) {
+    func noteBridgeTransfer(of session: Session, isPending: Bool) {
         guard let status = self.bridgeStatus(of: session) else { return }
-        self.shared.bridgeHandOvers.withLock { $0[status.key] = isPending ? status : nil }
+        self.shared.bridgeTransfers.withLock { $0[status.key] = isPending ? status : nil }
     }
 
     fileprivate func publishBridgeState(_ isConnected: Bool, to topic: String) {

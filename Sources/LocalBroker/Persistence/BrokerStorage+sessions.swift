@@ -23,7 +23,7 @@ extension BrokerStorage {
             self.isOutbox = session.clientID.text.hasPrefix(StoredOutbox.clientPrefix)
         }
 
-        var isRemnant: Bool { self.session.state.provisional?.isRemnant == true }
+        var isResidualQueue: Bool { self.session.state.provisional?.isResidualQueue == true }
     }
 
     /// Assigns every stored session to a shard. When this returns, their routes are in effect.
@@ -142,22 +142,22 @@ extension BrokerStorage {
         var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         shared.directory.reserveCapacity(sessions.count)
-        var remnants: [[LoadedSession]] = Array(repeating: [], count: shards.count)
+        var residualQueues: [[LoadedSession]] = Array(repeating: [], count: shards.count)
         // If a client has two sessions, the later one wins: the end of the earlier one was not stored in time. Residual
         // queues come last, and add their messages to the session that has won.
         let ordered: [(key: UInt64, value: Loading)] = sessions.sorted { $0.key > $1.key }
-        for (number, loading) in ordered.filter({ !$0.value.isRemnant }) + ordered.filter({ $0.value.isRemnant }) {
+        for (number, loading) in ordered.filter({ !$0.value.isResidualQueue }) + ordered.filter({ $0.value.isResidualQueue }) {
             var session = loading.session
             let existing: SessionDirectory.Owner? = shared.directory.owner(of: session.clientID)
-            if loading.isRemnant { Self.noteRemnant(session, shared) }
-            if loading.isRemnant, let existing {
-                remnants[existing.shard].append(session)
+            if loading.isResidualQueue { Self.noteResidualQueue(session, shared) }
+            if loading.isResidualQueue, let existing {
+                residualQueues[existing.shard].append(session)
                 marks[ProvisionalSession.settingName(ofSession: number)] = nil
                 continue
             }
             // Neither the client nor the original session has had a residual queue's messages.
-            let known: OutboundLog = loading.isRemnant ? OutboundLog() : session.state.log
-            if !loading.wasProvisional || loading.isRemnant {
+            let known: OutboundLog = loading.isResidualQueue ? OutboundLog() : session.state.log
+            if !loading.wasProvisional || loading.isResidualQueue {
                 // A replica that was promoted before has also queued messages that its primary never had.
                 let wasPromoted: Bool = promotion != nil && self.lastBootEpoch != 0
                 session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? OutboundLog() : known)
@@ -219,9 +219,9 @@ extension BrokerStorage {
         let lacksWills: Bool = lastWill == 0
         shared.wills.awaitsRoutes.store(true, ordering: .relaxed)
         // A will that is due must not be published before the routes of all shards exist.
-        for (shard, folded) in zip(shards, remnants) {
+        for (shard, folded) in zip(shards, residualQueues) {
             try await shard.eventLoop.submit {
-                for remnant in folded.reversed() { shard.value.migration.fold(remnant) }
+                for residualQueue in folded.reversed() { shard.value.migration.fold(residualQueue) }
                 for session in shard.value.sessions.values {
                     session.mayLackWill = session.origin == .loadedConnected && lacksWills
                     shard.value.scheduleTimer(of: session)
@@ -240,11 +240,11 @@ extension BrokerStorage {
         return adoptedCount
     }
 
-    /// Turns a member's session that has expired since the last process into `LeftoverJobs`.
+    /// Turns a member's session that has expired since the last process into `OrphanedJobs`.
     private func keepJobs(of ended: Stored.Session, nowMilliseconds: UInt64, wallLead: Int64) -> Loading {
         let stored = Stored.Session(
             number: ended.number,
-            clientID: LeftoverJobs.clientID(for: ClientID(text: ended.clientID), storedAs: ended.number).text,
+            clientID: OrphanedJobs.clientID(for: ClientID(text: ended.clientID), storedAs: ended.number).text,
             userName: nil,
             expirySeconds: .max,
             disconnectedAt: max(1, nowMilliseconds)
@@ -253,12 +253,12 @@ extension BrokerStorage {
         return Loading(LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead))
     }
 
-    private static func noteRemnant(_ remnant: LoadedSession, _ shared: BrokerShared) {
-        let clientID: String = remnant.clientID.text
-        shared.reconciliation.loadedRemnants.withLock { _ = $0.insert(clientID) }
+    private static func noteResidualQueue(_ residualQueue: LoadedSession, _ shared: BrokerShared) {
+        let clientID: String = residualQueue.clientID.text
+        shared.reconciliation.loadedResidualQueues.withLock { _ = $0.insert(clientID) }
         shared.configuration.logger.debug(
             "session remnant loaded",
-            metadata: ["client": "\(clientID.logged)", "count": "\(remnant.state.log.waitingCount)"]
+            metadata: ["client": "\(clientID.logged)", "count": "\(residualQueue.state.log.waitingCount)"]
         )
     }
 
@@ -336,7 +336,7 @@ extension BrokerStorage {
             last = max(last, delivery.message)
             if owner(of: delivery)?.isOutbox == true { return false }
             // A residual queue's messages may have to move to another session.
-            if owner(of: delivery)?.isRemnant == true { return true }
+            if owner(of: delivery)?.isResidualQueue == true { return true }
             let hasRoom: Bool = loadedCount < Self.loadedCountMax && loadedBytes < Self.loadedBytesMax
             let memory = hasRoom ? self.queueMemoryBytes : 0
             guard owner(of: delivery)?.session.takes(delivery, memory: memory) == true else { return false }

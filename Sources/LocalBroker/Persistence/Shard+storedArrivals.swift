@@ -8,7 +8,7 @@ extension Shard {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.histories.update(session)
         let isNew: Bool = exchange(&session.isNumberedOnArrival, with: false)
-        if session.isUnstored { self.storeMoved(session, isNew: isNew) }
+        if session.isUnstored { self.storeMigrated(session, isNew: isNew) }
         var log = session.state.log
         session.state.log = OutboundLog()
         log.numberUnstored {
@@ -22,7 +22,7 @@ extension Shard {
     }
 
     /// Stores the state of a session that has migrated here, except for its waiting messages.
-    private func storeMoved(_ session: Session, isNew: Bool) {
+    private func storeMigrated(_ session: Session, isNew: Bool) {
         session.isUnstored = false
         var owed: [FilterKey: RetainedCursor] = [:]
         for index in session.state.retained.indices {
@@ -42,7 +42,7 @@ extension Shard {
         self.storeConfirmation(of: session)
         var log = session.state.log
         session.state.log = OutboundLog()
-        log.numberMoved {
+        log.numberMigrated {
             isNew ? self.numberArrival($0, behind: $1) : self.nextMessage(behind: $1)
         } _: { entry, record in
             self.storeArrival(entry, record: record, of: session)

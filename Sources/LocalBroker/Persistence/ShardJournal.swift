@@ -268,7 +268,7 @@ extension Shard {
 
     /// Submits the collected changes, but only once all messages have reached their receivers. A message's deliveries
     /// and its receipt must be stored atomically.
-    func handInJournal() {
+    func submitJournal() {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
         while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
         while let session = self.journal.dirtyFingerprints.popLast() {
@@ -365,7 +365,7 @@ extension Shard {
     /// Ensures that a session's changes on the shard that it moves to are stored after those made here.
     func leaveStored(_ session: Session, to target: Int) {
         guard session.state.storedNumber != 0 else { return }
-        self.reconciler.histories.onHandOver(of: session)
+        self.reconciler.histories.onTransfer(of: session)
         guard target != self.index else { return }
         self.journal.urgency = .immediate
         let group = self.addGroup(parts: 2, source: self.index)

@@ -127,10 +127,10 @@ extension Broker {
 
     /// Calls `done` when each shard has made one attempt to store its changes.
     private func askShards(_ done: @escaping @Sendable () -> Void) {
-        let rest = Countdown(self.shards.count)
+        let remaining = Countdown(self.shards.count)
         for shard in self.shards {
             shard.eventLoop.execute {
-                shard.value.afterStorage(ifNeeded: true) { if rest.isLast() { done() } }
+                shard.value.afterStorage(ifNeeded: true) { if remaining.isLast() { done() } }
             }
         }
     }
@@ -142,11 +142,11 @@ extension Broker {
 }
 
 private final class Countdown: Sendable {
-    private let rest: Atomic<Int>
+    private let remaining: Atomic<Int>
 
     init(_ count: Int) {
-        self.rest = Atomic(count)
+        self.remaining = Atomic(count)
     }
 
-    func isLast() -> Bool { self.rest.subtract(1, ordering: .acquiringAndReleasing).newValue == 0 }
+    func isLast() -> Bool { self.remaining.subtract(1, ordering: .acquiringAndReleasing).newValue == 0 }
 }

@@ -51,15 +51,15 @@ struct ClusterConditionTests {
     @Test("absences have a fixed encoding, and truncated or oversized lists are rejected")
     func encoding() throws {
         let member = AbsentMember(name: "a", ageSeconds: 258, hasLeft: true)
-        let message = TakeoverMessage.absences([member])
+        let message = MigrationMessage.absences([member])
         let bytes: [UInt8] = [26, 1, 1, 0x61, 0, 0, 1, 2, 1]
-        let decoded: TakeoverMessage = try TakeoverMessage.decode(ByteBuffer(bytes: bytes))
+        let decoded: MigrationMessage = try MigrationMessage.decode(ByteBuffer(bytes: bytes))
         #expect(decoded == message)
         #expect(message.encode() == ByteBuffer(bytes: bytes))
-        var invalid: [ByteBuffer] = [TakeoverMessage.absences(Array(repeating: member, count: 1_001)).encode()]
+        var invalid: [ByteBuffer] = [MigrationMessage.absences(Array(repeating: member, count: 1_001)).encode()]
         for length in 0..<bytes.count { invalid.append(ByteBuffer(bytes: bytes[..<length])) }
         for body in invalid {
-            let result: TakeoverMessage? = try? TakeoverMessage.decode(body)
+            let result: MigrationMessage? = try? MigrationMessage.decode(body)
             #expect(result == nil)
         }
     }

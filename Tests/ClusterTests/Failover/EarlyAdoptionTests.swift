@@ -137,7 +137,7 @@ struct EarlyAdoptionTests {
 
     @Test("the control messages of link version 3 have the documented bytes")
     func controlMessages() throws {
-        let claim = TakeoverMessage.Claim(
+        let claim = MigrationMessage.Claim(
             number: 1,
             epoch: 2,
             discards: false,
@@ -145,7 +145,7 @@ struct EarlyAdoptionTests {
             userName: nil,
             isTransfer: true
         )
-        let cases: [(TakeoverMessage, [UInt8])] = [
+        let cases: [(MigrationMessage, [UInt8])] = [
             (.claim(claim), [1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 4, 1, 0x63]),
             (.heldReplicas([]), [24, 0, 0]),
             (.heldReplicas([self.primary]), [24, 0, 1, 0, 0, 0, 0, 0, 0, 0, 7, 1, 0x61]),
@@ -153,13 +153,13 @@ struct EarlyAdoptionTests {
         ]
         for (message, bytes) in cases {
             let body = ByteBuffer(bytes: bytes)
-            let decoded: TakeoverMessage = try TakeoverMessage.decode(body)
+            let decoded: MigrationMessage = try MigrationMessage.decode(body)
             #expect(decoded == message)
             #expect(message.encode() == body)
             // The broker validates the list of ended sessions.
             if case .ended = message { continue }
             for length in 0..<bytes.count {
-                let truncated: TakeoverMessage? = try? TakeoverMessage.decode(ByteBuffer(bytes: bytes[..<length]))
+                let truncated: MigrationMessage? = try? MigrationMessage.decode(ByteBuffer(bytes: bytes[..<length]))
                 #expect(truncated == nil)
             }
         }

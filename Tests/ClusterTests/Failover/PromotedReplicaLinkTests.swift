@@ -208,7 +208,7 @@ struct PromotedReplicaLinkTests {
             hub.failover.onPromotion(notice, at: "c")
         }
         try await node.meet("c", at: host.address)
-        let dismissal = String(buffer: TakeoverMessage.promotionEnded(notice.node, isDone: false).encode())
+        let dismissal = String(buffer: MigrationMessage.promotionEnded(notice.node, isDone: false).encode())
         #expect(try await host.wait { seen, _ in seen.controls == ["\(dismissal) after 0"] })
         #expect(
             try await node.waitForHub { $0.failover.core.outdatedPromotedReplicas.isEmpty && $0.peers.keys.sorted() == ["c"] }

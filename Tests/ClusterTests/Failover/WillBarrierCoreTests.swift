@@ -18,8 +18,8 @@ struct WillBarrierCoreTests {
         self.core.advance(wills: wills, peers: peers, areDelivered: areDelivered, now: self.now)
     }
 
-    private mutating func answer(_ number: UInt64, from peers: String..., wasStraggler: Bool = false) {
-        for peer in peers { #expect(self.core.onAnswer(number, wasStraggler: wasStraggler, from: peer) == true) }
+    private mutating func answer(_ number: UInt64, from peers: String..., wasLaggingPeer: Bool = false) {
+        for peer in peers { #expect(self.core.onAnswer(number, wasLagging: wasLaggingPeer, from: peer) == true) }
     }
 
     @Test("the barrier is sent once the peers have the wills, and passes when all have responded")
@@ -33,12 +33,12 @@ struct WillBarrierCoreTests {
     }
 
     @Test("the barrier is repeated if a session received wills from the source of its migration")
-    mutating func straggler() {
+    mutating func laggingPeer() {
         self.advance()
-        self.answer(1, from: "a", wasStraggler: true)
+        self.answer(1, from: "a", wasLaggingPeer: true)
         self.answer(1, from: "b")
         #expect(self.advance() == .init(number: 2, peers: ["a", "b"]) && self.core.passed == 0)
-        #expect(self.core.onAnswer(1, wasStraggler: false, from: "a") == false)
+        #expect(self.core.onAnswer(1, wasLagging: false, from: "a") == false)
         self.answer(2, from: "a", "b")
         #expect(self.advance() == nil && self.core.passed == 2)
     }
@@ -68,10 +68,10 @@ struct WillBarrierCoreTests {
     }
 
     @Test("a client that has received its session and migrates again does not wait for other clients' wills")
-    func movesOn() {
+    func migratesAgain() {
         var core = WillBarrierCore()
-        let claim = TakeoverMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)
-        let held = TakeoverCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer())
+        let claim = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)
+        let held = MigrationCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer())
         core.onAnswered(claim, .notAuthorized)
         #expect(core.delays(claim, .none))
         core.onAnswered(claim, held)

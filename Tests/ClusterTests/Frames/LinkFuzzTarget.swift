@@ -15,7 +15,7 @@ struct LinkFuzzTarget: FuzzTarget {
 
     static func seeds() -> [[UInt8]] {
         var frames: [LinkFrame] = GoldenFrames.all.map(\.0)
-        for (message, _) in TakeoverMessageTests.all { frames.append(.control(message.encode())) }
+        for (message, _) in MigrationMessageTests.all { frames.append(.control(message.encode())) }
         var random = RandomChanges(seed: 1)
         for _ in 0..<20 {
             let changes = (0..<3).map { _ in random.change() }
@@ -82,8 +82,8 @@ struct LinkFuzzTarget: FuzzTarget {
     }
 
     private static func check(control body: ByteBuffer) throws {
-        guard let message = try? TakeoverMessage.decode(body) else { return }
-        try Self.require(TakeoverMessage.decode(message.encode()) == message, "a round trip changes \(message)")
+        guard let message = try? MigrationMessage.decode(body) else { return }
+        try Self.require(MigrationMessage.decode(message.encode()) == message, "a round trip changes \(message)")
     }
 
     private static func check(changes body: ByteBuffer) throws {

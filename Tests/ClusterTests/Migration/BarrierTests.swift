@@ -10,71 +10,71 @@ import Testing
 struct BarrierTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
     private let x = NodeID(name: "x", epoch: 7)
-    private var core = TakeoverCore(name: "b", epoch: 0)
+    private var core = MigrationCore(name: "b", epoch: 0)
 
     init() {
         for peer in ["a", "x"] { _ = self.core.onKnown(peer, epoch: 7, now: self.now) }
         _ = self.core.onLinkUp("a", now: self.now)
     }
 
-    private mutating func receive(_ message: TakeoverMessage, from peer: String) -> [TakeoverCore.Action] {
+    private mutating func receive(_ message: MigrationMessage, from peer: String) -> [MigrationCore.Action] {
         _ = self.core.onMessage(message, from: peer, now: self.now)
         return self.core.passBarriers()
     }
 
-    private mutating func beginMove(of clientID: String = "s", from oldOwner: String = "a") -> UInt64 {
+    private mutating func beginMigration(of clientID: String = "s", from oldOwner: String = "a") -> UInt64 {
         let number = self.core.onConnect(clientID: clientID, userName: nil, discards: false, epoch: 9, now: self.now)
             .number
         _ = self.receive(
-            .subscriptions(claim: number, epoch: 3, isLast: true, stragglers: [], ByteBuffer()),
+            .subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer()),
             from: oldOwner
         )
         _ = self.core.onInstalled(number, oldOwner: oldOwner, tableSequence: 4, now: self.now)
         return number
     }
 
-    private mutating func endMove(_ number: UInt64, stragglers: [NodeID]) -> [TakeoverCore.Action] {
+    private mutating func endMigration(_ number: UInt64, laggingPeers: [NodeID]) -> [MigrationCore.Action] {
         let key = ClaimKey(newOwner: "b", number: number)
         _ = self.core.onQuiesced(key, oldOwner: "a", now: self.now)
-        for peer in stragglers.isEmpty ? ["a", "x"] : ["a"] {
+        for peer in laggingPeers.isEmpty ? ["a", "x"] : ["a"] {
             _ = self.receive(.marker(key, oldOwner: "a"), from: peer)
         }
-        _ = self.receive(.state(claim: number, isLast: true, stragglers: stragglers, ByteBuffer()), from: "a")
+        _ = self.receive(.state(claim: number, isLast: true, laggingPeers: laggingPeers, ByteBuffer()), from: "a")
         _ = self.core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
         return self.core.passBarriers()
     }
 
     @Test("a barrier waits for migrations in progress, but not for later ones")
-    mutating func move() {
-        let number = self.beginMove()
+    mutating func migration() {
+        let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
-        _ = self.beginMove(of: "t")
-        #expect(self.endMove(number, stragglers: []) == [.send(.barrierPassed(1, wasStraggler: false), to: "x")])
+        _ = self.beginMigration(of: "t")
+        #expect(self.endMigration(number, laggingPeers: []) == [.send(.barrierPassed(1, wasLaggingPeer: false), to: "x")])
         #expect(self.core.passBarriers().isEmpty)
     }
 
     @Test("a barrier waits for the source to forward the promoted replica's backlog, and reports that")
-    mutating func rest() {
-        let number = self.beginMove()
+    mutating func residual() {
+        let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
-        #expect(self.endMove(number, stragglers: [self.x]).isEmpty)
-        let rest = TakeoverMessage.rest(claim: number, straggler: self.x, isMarked: false, isLast: true, ByteBuffer())
-        #expect(self.receive(rest, from: "a") == [.send(.barrierPassed(1, wasStraggler: true), to: "x")])
+        #expect(self.endMigration(number, laggingPeers: [self.x]).isEmpty)
+        let residual = MigrationMessage.residual(claim: number, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer())
+        #expect(self.receive(residual, from: "a") == [.send(.barrierPassed(1, wasLaggingPeer: true), to: "x")])
     }
 
     @Test("a barrier does not wait for the promoted replica's own sessions, which are waiting for it")
     mutating func ownSessions() {
         _ = self.core.onLinkUp("x", now: self.now)
-        _ = self.beginMove(from: "x")
+        _ = self.beginMigration(from: "x")
         _ = self.core.onConnect(clientID: "t", userName: nil, discards: false, epoch: 9, now: self.now)
-        #expect(self.receive(.barrier(1), from: "x") == [.send(.barrierPassed(1, wasStraggler: false), to: "x")])
+        #expect(self.receive(.barrier(1), from: "x") == [.send(.barrierPassed(1, wasLaggingPeer: false), to: "x")])
     }
 
     @Test("a promoted replica that is gone gets no response to its barrier")
     mutating func absentPeer() {
-        let number = self.beginMove()
+        let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
         _ = self.core.onPeerAbsent("x", now: self.now) + self.core.onLost("x", now: self.now)
-        #expect(self.endMove(number, stragglers: []).isEmpty)
+        #expect(self.endMigration(number, laggingPeers: []).isEmpty)
     }
 }

@@ -10,13 +10,13 @@ struct ClaimBatchTests {
 
     private func at(_ milliseconds: Int64) -> NIODeadline { .uptimeNanoseconds(1) + .milliseconds(milliseconds) }
 
-    private func claim(_ number: UInt64, _ clientID: String = "c") -> TakeoverMessage.Claim {
-        TakeoverMessage.Claim(number: number, epoch: 7, discards: true, clientID: clientID, userName: nil)
+    private func claim(_ number: UInt64, _ clientID: String = "c") -> MigrationMessage.Claim {
+        MigrationMessage.Claim(number: number, epoch: 7, discards: true, clientID: clientID, userName: nil)
     }
 
     @Test("links recognize batches of claims and of their responses")
     func kinds() {
-        let messages: [TakeoverMessage] = [.claims([self.claim(1)]), .noSessions(claims: [1]), .claim(self.claim(1))]
+        let messages: [MigrationMessage] = [.claims([self.claim(1)]), .noSessions(claims: [1]), .claim(self.claim(1))]
         let areBatches = messages.map { RecordBatch(control: $0.encode()).isClaimBatch }
         #expect(areBatches == [true, true, false])
     }
@@ -75,17 +75,17 @@ struct ClaimBatchTests {
     @Test("batches have a fixed encoding, and truncated ones are rejected")
     func encoding() throws {
         let fields = "00 00 00 00 00 00 00 07 01 01 63"
-        let samples: [(TakeoverMessage, String)] = [
+        let samples: [(MigrationMessage, String)] = [
             (.claims([self.claim(5), self.claim(6)]), "1e 02 05 \(fields) 01 \(fields)"),
             (.noSessions(claims: [5, 7, 6]), "28 03 05 02 ff ff ff ff ff ff ff ff ff 01"),
         ]
         for (message, text) in samples {
             let body = ByteBuffer(hexadecimal: text)
             #expect(message.encode() == body)
-            #expect(try TakeoverMessage.decode(body) == message)
+            #expect(try MigrationMessage.decode(body) == message)
             for length in 0..<body.readableBytes {
                 let part = ByteBuffer(bytes: body.readableBytesView.prefix(length))
-                #expect(throws: LinkError.self) { try TakeoverMessage.decode(part) }
+                #expect(throws: LinkError.self) { try MigrationMessage.decode(part) }
             }
         }
     }
@@ -94,7 +94,7 @@ struct ClaimBatchTests {
     func answers(others: Int) {
         let now = self.at(0)
         let peers = ["b", "c", "d", "e", "f"]
-        var core = TakeoverCore(name: "a", epoch: 1)
+        var core = MigrationCore(name: "a", epoch: 1)
         for peer in peers { _ = core.onKnown(peer, epoch: 1, now: now) + core.onLinkUp(peer, now: now) }
         let numbers = (["x"] + (0..<others).map { String($0) }).map {
             core.onConnect(clientID: $0, userName: nil, discards: false, epoch: 1, now: now).number
@@ -123,8 +123,8 @@ struct ClaimBatchTests {
     @Test("a batch that was sent is not outstanding, but is resent after a reconnect")
     func outstanding() {
         var sender = LinkSender(stream: 1)
-        sender.enqueue(control: TakeoverMessage.flush(1).encode())
-        sender.enqueue(control: TakeoverMessage.noSessions(claims: [1]).encode())
+        sender.enqueue(control: MigrationMessage.flush(1).encode())
+        sender.enqueue(control: MigrationMessage.noSessions(claims: [1]).encode())
         while sender.next() != nil {}
         #expect(sender.outstandingMessages == 1)
         sender.onDisconnected()

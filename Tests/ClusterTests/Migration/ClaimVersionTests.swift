@@ -6,15 +6,15 @@ import Testing
 struct ClaimVersionTests {
     @Test("only version 4 carries a deletion stamp", arguments: [0, Int64.max])
     func deletionStamp(stamp: Int64) throws {
-        let plain = TakeoverMessage.Claim(number: 1, epoch: 2, discards: false, clientID: "c", userName: "u")
+        let plain = MigrationMessage.Claim(number: 1, epoch: 2, discards: false, clientID: "c", userName: "u")
         var stamped = plain
         stamped.deletionStamp = stamp
-        let pairs: [(TakeoverMessage, TakeoverMessage)] = [
+        let pairs: [(MigrationMessage, MigrationMessage)] = [
             (.claim(stamped), .claim(plain)), (.claims([stamped, plain]), .claims([plain, plain])),
         ]
         for (new, old) in pairs {
-            #expect(try TakeoverMessage.decode(new.encode()) == new)
-            #expect(try TakeoverMessage.forVersion3(new.encode()) == old.encode())
+            #expect(try MigrationMessage.decode(new.encode()) == new)
+            #expect(try MigrationMessage.forVersion3(new.encode()) == old.encode())
         }
     }
 }

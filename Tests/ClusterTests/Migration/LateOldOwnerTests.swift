@@ -10,15 +10,15 @@ struct LateOldOwnerTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
     /// Node `b` claims a session from `a` and `c`.
-    private func claiming() -> (core: TakeoverCore, number: UInt64) {
-        var core = TakeoverCore(name: "b", epoch: 0)
+    private func claiming() -> (core: MigrationCore, number: UInt64) {
+        var core = MigrationCore(name: "b", epoch: 0)
         for peer in ["a", "c"] { _ = core.onLinkUp(peer, now: self.now) }
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         return (core, number)
     }
 
-    private func subscriptions(of number: UInt64) -> TakeoverMessage {
-        .subscriptions(claim: number, epoch: 3, isLast: true, stragglers: [], ByteBuffer(integer: UInt32(0)))
+    private func subscriptions(of number: UInt64) -> MigrationMessage {
+        .subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer(integer: UInt32(0)))
     }
 
     @Test("a source that responds too late keeps its session, which is then compared with the new one")
@@ -70,9 +70,9 @@ struct LateOldOwnerTests {
 
     @Test("a source that considered the destination dead withdraws the session, and the claim is interrupted")
     func oneSided() throws {
-        var oldOwner = TakeoverCore(name: "a", epoch: 0)
+        var oldOwner = MigrationCore(name: "a", epoch: 0)
         _ = oldOwner.onLinkUp("b", now: self.now)
-        let claim = TakeoverMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
+        let claim = MigrationMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
         _ = oldOwner.onMessage(.claim(claim), from: "b", now: self.now)
         let key = ClaimKey(newOwner: "b", number: 1)
         _ = oldOwner.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
@@ -116,7 +116,7 @@ struct LateOldOwnerTests {
         arguments: [true, false]
     )
     func replica(wasThere: Bool) {
-        var core = TakeoverCore(name: "b", epoch: 0)
+        var core = MigrationCore(name: "b", epoch: 0)
         for peer in ["a", "c"] {
             _ = core.onKnown(peer, epoch: 7, now: self.now)
             _ = core.onLinkUp(peer, now: self.now)
@@ -134,7 +134,7 @@ struct LateOldOwnerTests {
 
     @Test("a session is accepted from a returning node that responds before its link is up again")
     func answersAfterAll() {
-        var core = TakeoverCore(name: "b", epoch: 0)
+        var core = MigrationCore(name: "b", epoch: 0)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onLinkUp("a", now: self.now)
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
@@ -161,29 +161,29 @@ struct LateOldOwnerTests {
 
     @Test("a source that receives a claim again restarts the migration")
     func asksAgain() {
-        var core = TakeoverCore(name: "a", epoch: 0)
+        var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
         let key = ClaimKey(newOwner: "b", number: 1)
-        let claim = TakeoverMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
+        let claim = MigrationMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
         for _ in 0..<2 {
             // The second claim cancels the first attempt.
             let actions = core.onMessage(.claim(claim), from: "b", now: self.now)
             #expect(actions.last == .fence(key, claim))
-            let held = TakeoverCore.Fenced.held(epoch: 3, subscriptions: ByteBuffer())
+            let held = MigrationCore.Fenced.held(epoch: 3, subscriptions: ByteBuffer())
             #expect(core.onFenced(key, held, now: self.now).count == 1)
         }
-        #expect(core.departures.count == 1)
+        #expect(core.outgoing.count == 1)
     }
 
     @Test("a source does not withdraw a claim that was repeated before the link came back")
     func asksAgainEarly() {
-        var core = TakeoverCore(name: "a", epoch: 0)
+        var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let key = ClaimKey(newOwner: "b", number: 1)
-        let claim = TakeoverMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
-        let held = TakeoverCore.Fenced.held(epoch: 3, subscriptions: ByteBuffer())
-        let answer = TakeoverCore.Action.send(.answer(claim: 1, .none, epoch: 1), to: "b")
+        let claim = MigrationMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
+        let held = MigrationCore.Fenced.held(epoch: 3, subscriptions: ByteBuffer())
+        let answer = MigrationCore.Action.send(.answer(claim: 1, .none, epoch: 1), to: "b")
         for isAsked in [false, true] {
             _ = core.onMessage(.claim(claim), from: "b", now: self.now)
             _ = core.onFenced(key, held, now: self.now)
@@ -196,10 +196,10 @@ struct LateOldOwnerTests {
 
     @Test("a queued claim from a node that was declared dead gets a response when that node returns")
     func unanswered() {
-        var core = TakeoverCore(name: "a", epoch: 0)
+        var core = MigrationCore(name: "a", epoch: 0)
         for peer in ["b", "c"] { _ = core.onLinkUp(peer, now: self.now) }
         for (number, peer) in [(1, "c"), (2, "b")] as [(UInt64, String)] {
-            let claim = TakeoverMessage.Claim(
+            let claim = MigrationMessage.Claim(
                 number: number,
                 epoch: number,
                 discards: false,
@@ -222,10 +222,10 @@ struct LateOldOwnerTests {
 
     @Test("a retried claim does not disconnect a client that has connected since")
     func retry() {
-        var core = TakeoverCore(name: "b", epoch: 0)
+        var core = MigrationCore(name: "b", epoch: 0)
         _ = core.onLinkUp("a", now: self.now)
         let key = ClaimKey(newOwner: "a", number: 1)
-        let claim = TakeoverMessage.Claim(number: 1, epoch: 8, discards: false, clientID: "s", userName: nil)
+        let claim = MigrationMessage.Claim(number: 1, epoch: 8, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "a", now: self.now)
         // The client is about to be connected here: its own claim comes a moment later.
         #expect(core.onFenced(key, .claiming, now: self.now) == [.retry(claim, from: "a")])
@@ -235,7 +235,7 @@ struct LateOldOwnerTests {
             core.onRetry(claim, from: "a", now: self.now) == [.send(.answer(claim: 1, .refused, epoch: 9), to: "a")]
         )
         // A claim for a later connection elsewhere does disconnect the client.
-        let later = TakeoverMessage.Claim(number: 2, epoch: 10, discards: false, clientID: "s", userName: nil)
+        let later = MigrationMessage.Claim(number: 2, epoch: 10, discards: false, clientID: "s", userName: nil)
         #expect(
             core.onRetry(later, from: "a", now: self.now) == [.fence(ClaimKey(newOwner: "a", number: 2), later)]
         )

@@ -9,8 +9,8 @@ import Testing
 struct OfferTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    private func core(linked peers: [String]) -> TakeoverCore {
-        var core = TakeoverCore(name: "a", epoch: 0)
+    private func core(linked peers: [String]) -> MigrationCore {
+        var core = MigrationCore(name: "a", epoch: 0)
         for peer in peers { _ = core.onLinkUp(peer, now: self.now) }
         return core
     }
@@ -19,7 +19,7 @@ struct OfferTests {
         (0..<count).map { OfferedSession(clientID: "s\($0)", userName: nil, epoch: UInt64($0 + 1)) }
     }
 
-    private func offered(_ actions: [TakeoverCore.Action]) -> [String: [String]] {
+    private func offered(_ actions: [MigrationCore.Action]) -> [String: [String]] {
         var offered: [String: [String]] = [:]
         for case .send(.offer(let sessions), let peer) in actions {
             offered[peer, default: []] += sessions.map(\.clientID)
@@ -32,10 +32,10 @@ struct OfferTests {
         _ client: String,
         number: UInt64,
         by peer: String,
-        from core: inout TakeoverCore
-    ) -> [TakeoverCore.Action] {
+        from core: inout MigrationCore
+    ) -> [MigrationCore.Action] {
         self.send(client, number: number, to: peer, from: &core)
-            + core.onMessage(.taken(claim: number, stragglers: []), from: peer, now: self.now)
+            + core.onMessage(.taken(claim: number, laggingPeers: []), from: peer, now: self.now)
     }
 
     /// The peer claims a session, and has not stored it yet.
@@ -43,10 +43,10 @@ struct OfferTests {
         _ client: String,
         number: UInt64,
         to peer: String,
-        from core: inout TakeoverCore
-    ) -> [TakeoverCore.Action] {
+        from core: inout MigrationCore
+    ) -> [MigrationCore.Action] {
         let key = ClaimKey(newOwner: peer, number: number)
-        let claim = TakeoverMessage.Claim(number: number, epoch: 1, discards: false, clientID: client, userName: nil)
+        let claim = MigrationMessage.Claim(number: number, epoch: 1, discards: false, clientID: client, userName: nil)
         var actions = core.onMessage(.claim(claim), from: peer, now: self.now)
         actions += core.onFenced(key, .held(epoch: 1, subscriptions: ByteBuffer()), now: self.now)
         actions += core.onMessage(.cut(claim: number, oldOwner: "a", tableSequence: 0), from: peer, now: self.now)
@@ -61,10 +61,10 @@ struct OfferTests {
     @discardableResult
     private func connect(
         _ client: String,
-        finding fenced: TakeoverCore.Fenced,
-        at core: inout TakeoverCore
-    ) -> [TakeoverCore.Action] {
-        let claim = TakeoverMessage.Claim(number: 999, epoch: 999, discards: false, clientID: client, userName: nil)
+        finding fenced: MigrationCore.Fenced,
+        at core: inout MigrationCore
+    ) -> [MigrationCore.Action] {
+        let claim = MigrationMessage.Claim(number: 999, epoch: 999, discards: false, clientID: client, userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         return core.onFenced(ClaimKey(newOwner: "b", number: 999), fenced, now: self.now)
     }
@@ -93,7 +93,7 @@ struct OfferTests {
         }
         #expect(self.offered(self.send("s60", number: 60, to: "b", from: &core)) == ["b": ["s64"]])
         // No further client has connected.
-        _ = core.onMessage(.taken(claim: 60, stragglers: []), from: "b", now: self.now + .milliseconds(20))
+        _ = core.onMessage(.taken(claim: 60, laggingPeers: []), from: "b", now: self.now + .milliseconds(20))
         #expect(core.offers?.open.count == 64)
     }
 
@@ -107,9 +107,9 @@ struct OfferTests {
 
     @Test(
         "a session that its client has claimed or discarded is not offered, unless the claim was unauthorized",
-        arguments: [TakeoverCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer()), .none, .notAuthorized]
+        arguments: [MigrationCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer()), .none, .notAuthorized]
     )
-    func withdrawn(fenced: TakeoverCore.Fenced) {
+    func withdrawn(fenced: MigrationCore.Fenced) {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(66), to: ["b"], now: self.now)
         self.connect("s64", finding: fenced, at: &core)
@@ -123,7 +123,7 @@ struct OfferTests {
         _ = core.onKnown("c", epoch: 7, now: self.now)
         _ = core.offer(self.sessions(1), to: ["c"], now: self.now)
         _ = self.take("s0", number: 1, by: "c", from: &core)
-        let hint = TakeoverCore.Action.send(.givenAway(claim: 999, owner: NodeID(name: "c", epoch: 7)), to: "b")
+        let hint = MigrationCore.Action.send(.givenAway(claim: 999, owner: NodeID(name: "c", epoch: 7)), to: "b")
         #expect(self.connect("s0", finding: .none, at: &core).first == hint)
         // The hint is given only once. Otherwise b would retry forever if the session has ended at c.
         #expect(!self.connect("s0", finding: .none, at: &core).contains(hint))
@@ -138,7 +138,7 @@ struct OfferTests {
         _ = oldOwner.onKnown("c", epoch: 7, now: self.now)
         _ = oldOwner.offer(self.sessions(1), to: ["c"], now: self.now)
 
-        var claimant = TakeoverCore(name: "b", epoch: 0)
+        var claimant = MigrationCore(name: "b", epoch: 0)
         for peer in ["a", "c"] { _ = claimant.onLinkUp(peer, now: self.now) }
         _ = claimant.onKnown("c", epoch: 7, now: self.now)
         let claim = claimant.onConnect(clientID: "s0", userName: nil, discards: false, epoch: 9, now: self.now)
@@ -146,12 +146,12 @@ struct OfferTests {
 
         _ = self.send("s0", number: 1, to: "c", from: &oldOwner)
         for case .send(let message, "a") in claim.actions { _ = oldOwner.onMessage(message, from: "b", now: self.now) }
-        var replies = oldOwner.onMessage(.taken(claim: 1, stragglers: []), from: "c", now: self.now)
+        var replies = oldOwner.onMessage(.taken(claim: 1, laggingPeers: []), from: "c", now: self.now)
         if oldOwnerAnswers {
             replies += oldOwner.onFenced(ClaimKey(newOwner: "b", number: claim.number), .none, now: self.now)
         }
 
-        var actions: [TakeoverCore.Action] = []
+        var actions: [MigrationCore.Action] = []
         for case .send(let message, "b") in replies { actions += claimant.onMessage(message, from: "a", now: self.now) }
         actions += claimant.onPeerAbsent("a", now: self.now)
         #expect(actions.contains(.finish(claim.number, oldOwners: [], .interrupted)))
@@ -195,7 +195,7 @@ struct OfferTests {
         for (index, client) in (offered["b"] ?? []).enumerated() {
             now = now + core.settings.offerTimeout - .milliseconds(1)
             #expect(core.onTime(now).allSatisfy { $0 != .offersOver })
-            let claim = TakeoverMessage.Claim(
+            let claim = MigrationMessage.Claim(
                 number: UInt64(index + 1),
                 epoch: 1,
                 discards: false,
@@ -223,7 +223,7 @@ struct OfferTests {
     func underWay() throws {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(1), to: ["b"], now: self.now)
-        let claim = TakeoverMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s0", userName: nil)
+        let claim = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s0", userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(
             ClaimKey(newOwner: "b", number: 1),

@@ -11,8 +11,8 @@ struct PromotionWaitTests {
     private let owner = NodeID(name: "a", epoch: 7)
 
     /// A node that is linked to `a`, which has the session, and to `b`, which has a replica of it.
-    private func core() -> TakeoverCore {
-        var core = TakeoverCore(name: "c", epoch: 0)
+    private func core() -> MigrationCore {
+        var core = MigrationCore(name: "c", epoch: 0)
         for peer in ["a", "b"] {
             _ = core.onKnown(peer, epoch: 7, now: self.now)
             _ = core.onLinkUp(peer, now: self.now)
@@ -20,16 +20,16 @@ struct PromotionWaitTests {
         return core
     }
 
-    private func connect(_ core: inout TakeoverCore, replicas: [NodeID] = []) -> UInt64 {
+    private func connect(_ core: inout MigrationCore, replicas: [NodeID] = []) -> UInt64 {
         core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, replicas: replicas, now: self.now).number
     }
 
-    private func finishes(_ actions: [TakeoverCore.Action], _ number: UInt64) -> Bool {
+    private func finishes(_ actions: [MigrationCore.Action], _ number: UInt64) -> Bool {
         actions.contains(.finish(number, oldOwners: [], nil))
     }
 
     /// A node that has just declared both the session's primary and its replica node dead.
-    private func cutOff() -> TakeoverCore {
+    private func cutOff() -> MigrationCore {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
         for peer in ["a", "b"] { _ = core.onPeerAbsent(peer, hasReplicas: true, now: self.now) }
@@ -104,7 +104,7 @@ struct PromotionWaitTests {
         _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         let number = self.connect(&core)
-        let none = TakeoverMessage.answer(claim: number, .none, epoch: 0)
+        let none = MigrationMessage.answer(claim: number, .none, epoch: 0)
         _ = core.onMessage(none, from: "b", now: self.now)
         _ = core.onMessage(.replica(claim: number, owner: NodeID(name: "b", epoch: 7)), from: "a~7", now: self.now)
         #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, oldOwners: [], .interrupted))
@@ -163,9 +163,9 @@ struct PromotionWaitTests {
 
     @Test("a client that connects to the replica node also waits for the promoted replica")
     func local() {
-        var core = TakeoverCore(name: "b", epoch: 0)
+        var core = MigrationCore(name: "b", epoch: 0)
         let number = self.connect(&core, replicas: [self.owner])
-        #expect(core.movingCount == 1)
+        #expect(core.migratingCount == 1)
         _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         #expect(
@@ -190,7 +190,7 @@ struct PromotionWaitTests {
             if case .send(.claim, let peer) = action { peer } else { nil }
         }
         #expect(asked == ["a"])
-        let answer = TakeoverMessage.answer(claim: number, .none, epoch: 0)
+        let answer = MigrationMessage.answer(claim: number, .none, epoch: 0)
         #expect(self.finishes(core.onMessage(answer, from: "a", now: self.now), number))
     }
 
@@ -198,11 +198,11 @@ struct PromotionWaitTests {
     func beginsAgain() {
         var core = self.core()
         let number = self.connect(&core)
-        let subscriptions = TakeoverMessage.subscriptions(
+        let subscriptions = MigrationMessage.subscriptions(
             claim: number,
             epoch: 5,
             isLast: true,
-            stragglers: [],
+            laggingPeers: [],
             .init()
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
@@ -219,7 +219,7 @@ struct PromotionWaitTests {
 
     @Test("a client does not wait for a replica of the node that it has connected to")
     func own() {
-        var core = TakeoverCore(name: "a", epoch: 0)
+        var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let number = self.connect(&core)
@@ -254,11 +254,11 @@ struct PromotionWaitTests {
     }
 
     @Test("a session that has migrated back to a node is not ended in that node's replica")
-    func movedBack() {
+    func migratedBack() {
         var core = self.core()
-        core.moves.note(OfferedSession(clientID: "s", userName: nil, epoch: 3), from: self.owner, now: self.now)
+        core.recentMigrations.note(OfferedSession(clientID: "s", userName: nil, epoch: 3), from: self.owner, now: self.now)
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 4)]), from: "a", now: self.now)
-        #expect(core.moves.sessions(from: self.owner).isEmpty)
+        #expect(core.recentMigrations.sessions(from: self.owner).isEmpty)
     }
 
     @Test("a claim restarts if the promoted replica hands over its sessions before the claim reaches it")
@@ -266,7 +266,7 @@ struct PromotionWaitTests {
         var core = self.cutOff()
         let number = self.connect(&core)
         #expect(
-            core.onSessionsMoved(from: self.owner, now: self.now).last == .finish(number, oldOwners: [], .interrupted)
+            core.onSessionsMigrated(from: self.owner, now: self.now).last == .finish(number, oldOwners: [], .interrupted)
         )
     }
 }

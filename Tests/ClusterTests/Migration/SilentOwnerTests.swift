@@ -8,13 +8,13 @@ import Testing
 @Suite("Unresponsive nodes that may have a session")
 struct SilentOwnerTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
-    private let timeout = TakeoverCore.Settings().ownerTimeout
+    private let timeout = MigrationCore.Settings().ownerTimeout
 
     private func after(_ milliseconds: Int64) -> NIODeadline { self.start + .milliseconds(milliseconds) }
 
     /// Node `b`, which is linked to `a` and `c` and knows that the clients "s" and "u" were last at `a`.
-    private func node() -> TakeoverCore {
-        var core = TakeoverCore(name: "b", epoch: 0)
+    private func node() -> MigrationCore {
+        var core = MigrationCore(name: "b", epoch: 0)
         for peer in ["a", "c"] {
             _ = core.onKnown(peer, epoch: 1, now: self.start)
             _ = core.onLinkUp(peer, now: self.start)
@@ -24,8 +24,8 @@ struct SilentOwnerTests {
     }
 
     /// A client that has no session here connects to a peer.
-    private func visit(_ client: String, _ peer: String, epoch: UInt64, core: inout TakeoverCore) {
-        let claim = TakeoverMessage.Claim(number: epoch, epoch: epoch, discards: false, clientID: client, userName: nil)
+    private func visit(_ client: String, _ peer: String, epoch: UInt64, core: inout MigrationCore) {
+        let claim = MigrationMessage.Claim(number: epoch, epoch: epoch, discards: false, clientID: client, userName: nil)
         let key = ClaimKey(newOwner: peer, number: epoch)
         #expect(core.onMessage(.claim(claim), from: peer, now: self.start).last == .fence(key, claim))
         _ = core.onFenced(key, .none, now: self.start)
@@ -35,7 +35,7 @@ struct SilentOwnerTests {
     private func connect(
         _ client: String = "s",
         discards: Bool = false,
-        to core: inout TakeoverCore,
+        to core: inout MigrationCore,
         at now: NIODeadline
     ) -> UInt64 {
         let (number, actions) = core.onConnect(
@@ -61,11 +61,11 @@ struct SilentOwnerTests {
         #expect(core.onTime(self.after(1_500)).isEmpty)
         let subscriptions = ByteBuffer(integer: UInt32(0))
         for claim in [number, other] {
-            let message = TakeoverMessage.subscriptions(
+            let message = MigrationMessage.subscriptions(
                 claim: claim,
                 epoch: 5,
                 isLast: true,
-                stragglers: [],
+                laggingPeers: [],
                 subscriptions
             )
             let actions = core.onMessage(message, from: "a", now: self.after(4_000))
@@ -121,7 +121,7 @@ struct SilentOwnerTests {
         let now = self.after(3_000)
         #expect(core.onConnect(clientID: "t", userName: nil, discards: false, epoch: 9, now: now).actions.count == 1)
         let (number, actions) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: now)
-        let claim = TakeoverMessage.Claim(number: number, epoch: 9, discards: false, clientID: "s", userName: nil)
+        let claim = MigrationMessage.Claim(number: number, epoch: 9, discards: false, clientID: "s", userName: nil)
         #expect(actions == [.send(.claim(claim), to: "a"), .send(.claim(claim), to: "c")])
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: now)
         // When the link is back, the node announces a session that has already been claimed from it.
@@ -138,11 +138,11 @@ struct SilentOwnerTests {
         self.visit("s", "c", epoch: 7, core: &core)
         #expect(core.directory.owners(of: "s") == .init(last: "c", epoch: 7, previous: "a"))
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.start)
-        let found = TakeoverMessage.subscriptions(
+        let found = MigrationMessage.subscriptions(
             claim: number,
             epoch: 7,
             isLast: true,
-            stragglers: [],
+            laggingPeers: [],
             ByteBuffer(integer: UInt32(0))
         )
         _ = core.onMessage(found, from: "c", now: self.start)
@@ -153,7 +153,7 @@ struct SilentOwnerTests {
     @Test("the new location of a session that was handed over is announced to the other nodes")
     func offered() {
         var core = self.node()
-        let (number, actions) = core.onUnion(
+        let (number, actions) = core.onMerge(
             clientID: "o",
             userName: nil,
             epoch: 3,
@@ -164,7 +164,7 @@ struct SilentOwnerTests {
         #expect(actions.count == 1)
         let subscriptions = ByteBuffer(integer: UInt32(0))
         _ = core.onMessage(
-            .subscriptions(claim: number, epoch: 3, isLast: true, stragglers: [], subscriptions),
+            .subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], subscriptions),
             from: "a",
             now: self.start
         )
@@ -195,9 +195,9 @@ struct SilentOwnerTests {
         directory.note("other", at: "a", epoch: 3)
         for seed in UInt64(1)...8 {
             for client in live { directory.note(client, at: "a", epoch: 1) }
-            let message = TakeoverMessage.census(ClientCensus(of: live.map(StableHash.hash(_:)), seed: seed))
-            #expect(try TakeoverMessage.forVersion3(message.encode()) == RecordBatch.voidControl)
-            guard case .census(let census) = try TakeoverMessage.decode(message.encode()) else {
+            let message = MigrationMessage.census(ClientCensus(of: live.map(StableHash.hash(_:)), seed: seed))
+            #expect(try MigrationMessage.forVersion3(message.encode()) == RecordBatch.voidControl)
+            guard case .census(let census) = try MigrationMessage.decode(message.encode()) else {
                 throw CancellationError()
             }
             directory.prune("a", by: census)
@@ -206,7 +206,7 @@ struct SilentOwnerTests {
         #expect(directory.owners(of: "ended 0") == .init(last: "b", epoch: 2, previous: nil))
         #expect(directory.owners(of: "other") == .init(last: "b", epoch: 3, previous: nil))
         #expect(directory.count == live.count + 2)
-        #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(bytes: [41, 1])) }
+        #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(bytes: [41, 1])) }
     }
 
     @Test("the location table keeps a client's last two nodes, whatever the order of reports, and is bounded")

@@ -123,7 +123,7 @@ struct ReplicaSimulation {
         switch self.random.number(0...11) {
         case 0...1: if writes, self.owner.mayStore { self.write() }
         case 2: self.read()
-        case 3...4: try self.hand()
+        case 3...4: try self.submit()
         case 5...6: for _ in 0..<count { try self.deliverToNode(name) }
         case 7...8: for _ in 0..<count { try self.deliverToOwner(name) }
         case 9...10: for _ in 0..<count { self.apply(name) }
@@ -153,7 +153,7 @@ struct ReplicaSimulation {
         self.handed.append(.page(ReplicaPage(values, isLast: isLast), generation: generation))
     }
 
-    private mutating func hand() throws {
+    private mutating func submit() throws {
         guard !self.handed.isEmpty else { return }
         switch self.handed.removeFirst() {
         case .stored(let batch, let changes):

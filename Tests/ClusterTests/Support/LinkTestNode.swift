@@ -230,7 +230,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     func replicaPromoted(_ name: String, of owner: NodeID) {}
 
-    func sessionsMoved(from owner: NodeID) {}
+    func sessionsMigrated(from owner: NodeID) {}
 
     func promotedReplicaDismissed(_ name: String) {
         self.seen.withLock { $0.dismissed.append(name) }

@@ -23,7 +23,7 @@ struct KeyMismatchesTests {
     }
 
     @Test("a node yields to a seed that started later, unless the seed tries to join it")
-    func newcomer() throws {
+    func newAddress() throws {
         let seed = try self.address("10.0.0.1")
         var mismatches = KeyMismatches(now: self.start)
         mismatches.onUnreachable(seed)

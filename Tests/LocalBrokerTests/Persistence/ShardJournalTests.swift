@@ -33,7 +33,7 @@ struct ShardJournalTests {
                     self.released.append(position.sequence)
                 }
             }
-            self.shard.handInJournal()
+            self.shard.submitJournal()
         }
 
         func acknowledge(by name: String) throws {
@@ -42,7 +42,7 @@ struct ShardJournalTests {
             let message = session.state.log.finishFirst(packetID)
             self.shard.storeFinished(try #require(message), of: session)
             self.shard.answerDelivered()
-            self.shard.handInJournal()
+            self.shard.submitJournal()
         }
     }
 
@@ -86,7 +86,7 @@ struct ShardJournalTests {
                 fast.roundTrip.beginSample(of: 1, now: .distantPast)
                 fast.roundTrip.endSample(now: .distantPast)
                 // Changes from a tick that is still running must not affect the test.
-                driver.shard.handInJournal()
+                driver.shard.submitJournal()
                 try body(driver)
             }.get()
             if let expected {

@@ -146,7 +146,7 @@ struct StorageReplicationTests {
         bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
         bench.submit(1)
         bench.writer.finish()
-        let isOver = CrossingTests.Flag()
+        let isOver = CutoverTests.Flag()
         let task = Task {
             await bench.work()
             isOver.set()

@@ -154,19 +154,19 @@ struct StoredReceiptTests {
     }
 
     @Test("a session is captured for migration only after peers have confirmed its QoS 2 messages")
-    func movedSession() async throws {
+    func migratedSession() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
             try await peer.subscribe("t", isKept: true)
             let publisher = try await broker.connect("p", keeps: true)
             try await publisher.send(.message("t", "x", .exactlyOnce, id: 1))
             #expect(try await eventually { try await peer.records().count == 1 })
-            let crossing = CrossingTests()
-            let departure = try #require(try await crossing.fence("p", at: broker))
-            let flag = CrossingTests.Flag()
+            let cutover = CutoverTests()
+            let outgoing = try #require(try await cutover.fence("p", at: broker))
+            let flag = CutoverTests.Flag()
             async let image = {
                 defer { flag.set() }
-                return try await departure.capture()
+                return try await outgoing.capture()
             }()
             try await broker.connect("o").expectNothing()
             #expect(!flag.isSet)
@@ -182,7 +182,7 @@ struct StoredReceiptTests {
         for id in 1...3 as ClosedRange<UInt16> { _ = state.received.insert(id) }
         _ = state.unconfirmed.insert(2)
         let image = SessionImage.encode(state, nowMilliseconds: 5)
-        let moved = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)
-        #expect(moved?.received.all == [1, 3])
+        let migrated = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)
+        #expect(migrated?.received.all == [1, 3])
     }
 }

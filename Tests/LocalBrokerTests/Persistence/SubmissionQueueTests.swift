@@ -37,7 +37,7 @@ struct SubmissionQueueTests {
     }
 
     @Test("a session's changes at its new shard follow those at its old one", arguments: [0, 1])
-    func handOver(source: Int) {
+    func shardTransfer(source: Int) {
         var queue = SubmissionQueue(shards: 2)
         let group = StorageGroup(number: 1, parts: 2, source: source)
         #expect(queue.add(self.submission(2, group), from: 1 - source).isEmpty)

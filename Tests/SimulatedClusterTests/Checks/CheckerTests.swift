@@ -75,14 +75,14 @@ struct CheckerTests {
     }
 
     @Test("a retransmission may overtake earlier messages only through another process", arguments: [false, true])
-    func retransmission(hasMoved: Bool) throws {
+    func retransmission(hasMigrated: Bool) throws {
         let simulation = try self.simulation()
         let now = simulation.time.now
-        simulation.ledger.clients[1].visits.append(.init(node: hasMoved ? 2 : 1, epoch: hasMoved ? 2 : 1, time: now))
+        simulation.ledger.clients[1].visits.append(.init(node: hasMigrated ? 2 : 1, epoch: hasMigrated ? 2 : 1, time: now))
         simulation.ledger.onResent(1, at: now)
         self.receive(1, in: simulation)
         simulation.checkOrder(self.receive(0, in: simulation), of: 0)
-        #expect(simulation.findings.isEmpty == hasMoved)
+        #expect(simulation.findings.isEmpty == hasMigrated)
     }
 
     @Test("only a shared subscription's QoS 0 message may overtake a will", arguments: [false, true], [false, true])

@@ -76,7 +76,7 @@ struct ClusterLedger {
         /// Where it has connected to, and when.
         var visits: [Visit] = []
         /// When it was disconnected.
-        var departures: [UInt64] = []
+        var disconnectTimes: [UInt64] = []
         var received: [Receipt] = []
         /// When it received deletions of retained messages, which have no payload to identify them. By topic.
         var deletions: [String: [UInt64]] = [:]
@@ -234,7 +234,7 @@ struct ClusterLedger {
     func lastLeft(_ client: Int) -> UInt64 {
         let record = self.clients[client]
         guard let last = record.visits.dropLast().lastIndex(where: \.isConnected) else { return record.visits[0].time }
-        return min(record.visits[last + 1].time, record.departures.first { $0 > record.visits[last].time } ?? .max)
+        return min(record.visits[last + 1].time, record.disconnectTimes.first { $0 > record.visits[last].time } ?? .max)
     }
 
     /// When the client last received a message with this packet identifier.
@@ -247,7 +247,7 @@ struct ClusterLedger {
     }
 
     func hasStayedConnected(_ client: Int) -> Bool {
-        self.clients[client].visits.count == 1 && self.clients[client].departures.isEmpty
+        self.clients[client].visits.count == 1 && self.clients[client].disconnectTimes.isEmpty
     }
 
     func words(_ number: Int) -> String {

@@ -131,7 +131,7 @@ extension ClusterSimulation {
         }
         if record.visits[receipt.visit + 1].time < settledAt { return true }
         if self.ledger.deaths[epoch, default: .max] < settledAt { return true }
-        if record.departures.contains(where: { $0 >= receipt.time && $0 < settledAt }) { return true }
+        if record.disconnectTimes.contains(where: { $0 >= receipt.time && $0 < settledAt }) { return true }
         return self.faults.pauses.contains { $0.epoch == epoch && $0.start < settledAt && $0.end > receipt.time }
     }
 
@@ -216,7 +216,7 @@ extension ClusterLedger {
         let message = self.messages[number]
         return message.qos == .exactlyOnce && self.areDeathsCertain && self.isReplicated(since: message.sentAt)
             && !self.isShared(message.topic, by: client)
-            && self.opened.contains(message.epoch) && !self.hasMoved(client, since: message)
+            && self.opened.contains(message.epoch) && !self.hasMigrated(client, since: message)
             && self.isSentAgainOnce(message)
     }
 
@@ -231,7 +231,7 @@ extension ClusterLedger {
 
     /// Whether a client has changed nodes since a message was sent, except once because its own node died with that of the
     /// message's publisher. What a session had is known at its node only.
-    private func hasMoved(_ client: Int, since message: Message) -> Bool {
+    private func hasMigrated(_ client: Int, since message: Message) -> Bool {
         let visits = self.clients[client].visits
         let home = visits.last { $0.time <= message.sentAt && $0.isConnected }?.epoch
         let later = Set(visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch))

@@ -40,7 +40,7 @@ extension ClusterSimulation {
         let record = self.ledger.clients[client]
         if receipt.qos == .exactlyOnce, receipt.releasedAt == nil { return true }
         let period = receipt.time...(receipt.time + Self.recentTime)
-        let events = record.departures + record.visits.map(\.time) + self.ledger.windows.all.map(\.start)
+        let events = record.disconnectTimes + record.visits.map(\.time) + self.ledger.windows.all.map(\.start)
         if events.contains(where: period.contains) { return true }
         let node = record.visits[receipt.visit].node
         return self.nodes[node].drive.hadFault(from: period.lowerBound, to: period.upperBound)

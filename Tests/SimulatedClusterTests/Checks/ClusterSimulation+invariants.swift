@@ -28,9 +28,9 @@ extension ClusterSimulation {
 }
 
 private final class InvariantChecker {
-    private let bytes = UnsafeMutableRawPointer.allocate(byteCount: MemoryLayout<TakeoverCore>.size, alignment: 8)
+    private let bytes = UnsafeMutableRawPointer.allocate(byteCount: MemoryLayout<MigrationCore>.size, alignment: 8)
     /// The core that `bytes` was copied from. It shares its collections, so changing one changes the original's bytes.
-    private var checked: TakeoverCore?
+    private var checked: MigrationCore?
     private var recheckAt: UInt64 = 0
 
     deinit { self.bytes.deallocate() }
@@ -50,7 +50,7 @@ private final class InvariantChecker {
                 }
             }
         }
-        if let shell = links.takeover {
+        if let shell = links.migrations {
             if let violation = self.violation(in: shell) { return violation }
             if let violation = shell.batcher.violatedInvariant { return violation }
         }
@@ -63,9 +63,9 @@ private final class InvariantChecker {
     }
 
     /// This is the slowest check, so it is skipped while the core is unchanged and none of its deadlines is due.
-    private func violation(in shell: TakeoverShell) -> String? {
+    private func violation(in shell: MigrationShell) -> String? {
         let now = shell.loop.now
-        let size = MemoryLayout<TakeoverCore>.size
+        let size = MemoryLayout<MigrationCore>.size
         let isUnchanged = withUnsafePointer(to: &shell.core) { core in
             if now.uptimeNanoseconds < self.recheckAt, memcmp(core, self.bytes, size) == 0 { return true }
             self.bytes.copyMemory(from: core, byteCount: size)

@@ -114,7 +114,7 @@ extension ClusterLedger {
         // A message that a member has not acknowledged goes to another member later.
         let members = self.subscriptions.filter { $0.group != nil && $0.matches(message.topic) }.map(\.client)
         let isShared = members.contains(client)
-        let hasLeft = members.contains { !self.clients[$0].departures.isEmpty || self.clients[$0].visits.count > 1 }
+        let hasLeft = members.contains { !self.clients[$0].disconnectTimes.isEmpty || self.clients[$0].visits.count > 1 }
         guard wasThere, isFirst, !isShared || (!hasLeft && self.areNodesSound) else { return nil }
         return self.clients[client].received.first { receipt in
             let other = self.messages[receipt.message]

@@ -42,11 +42,11 @@ extension ClusterSimulation {
     /// A healthy pair frees everything that it kept because of earlier faults.
     func checkBaseline() {
         let deadline = self.time.now + 600 * FaultHistory.second
-        while self.broken == nil, self.time.now < deadline, !self.leftovers.isEmpty { self.run(milliseconds: 5_000) }
-        if !self.leftovers.isEmpty { self.breaks("after a quiet period, \(self.leftovers.joined(separator: "; "))") }
+        while self.broken == nil, self.time.now < deadline, !self.unreleasedState.isEmpty { self.run(milliseconds: 5_000) }
+        if !self.unreleasedState.isEmpty { self.breaks("after a quiet period, \(self.unreleasedState.joined(separator: "; "))") }
     }
 
-    private var leftovers: [String] {
+    private var unreleasedState: [String] {
         self.nodes.flatMap { node -> [String] in
             guard let process = node.process else { return ["\(node.name) is down"] }
             let sessions = process.sessions.filter { $0.state.history != nil || $0.state.ledger != nil }

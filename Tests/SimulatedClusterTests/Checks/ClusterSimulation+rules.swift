@@ -150,7 +150,7 @@ extension ClusterSimulation {
     }
 
     /// Nothing waits, nothing is kept.
-    func judgeRest() {
+    func checkQuiescence() {
         for node in self.nodes {
             guard let process = node.process else { continue }
             let left = process.hub.statistics.filter { $0.queuedMessages > 0 || !$0.isInSync }.map(\.peer)
@@ -166,8 +166,8 @@ extension ClusterSimulation {
             if process.shard.shared.directory.count > 0 {
                 self.breaks("\(node.name) still has clients in its directory")
             }
-            if process.links.takeover?.remnants.isEmpty == false { self.breaks("\(node.name) still has remnants") }
-            if !(process.links.takeover?.isIdle ?? false) { self.breaks("\(node.name) still moves sessions") }
+            if process.links.migrations?.residualQueues.isEmpty == false { self.breaks("\(node.name) still has remnants") }
+            if !(process.links.migrations?.isIdle ?? false) { self.breaks("\(node.name) still moves sessions") }
             if let outbox = process.failover.outbox, !outbox.queue.segments.isEmpty {
                 self.breaks(
                     "\(node.name) still has \(outbox.queue.segments.map(\.progress)) in its outbox, with gaps \(outbox.members.gaps)"

@@ -115,7 +115,7 @@ extension ClusterSimulation {
     private func isQuiet(_ number: Int, _ members: [ClusterLedger.Subscription]) -> Bool {
         let message = self.ledger.messages[number]
         return !Set(members.map(\.client) + [message.publisher]).contains { client in
-            self.ledger.clients[client].departures.contains { $0 > message.sentAt }
+            self.ledger.clients[client].disconnectTimes.contains { $0 > message.sentAt }
                 || self.ledger.clients[client].visits.contains { $0.time > message.sentAt }
         }
     }

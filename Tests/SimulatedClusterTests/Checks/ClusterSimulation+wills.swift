@@ -75,7 +75,7 @@ extension ClusterSimulation {
                 }
             }
             let hasDied = self.ledger.deaths[self.ledger.messages[will.message].epoch] != nil
-            guard self.weather == .links || self.movesAtDeath && hasDied else { continue }
+            guard self.weather == .links || self.migratesAtDeath && hasDied else { continue }
             switch self.fate(of: will, endedAt) {
             case .either: break
             case .never:

@@ -91,7 +91,7 @@ extension ClusterLedger {
     }
 
     /// Whether the client has changed nodes around a fault that left its previous node running or without a replica.
-    func mayHaveMovedInPartition(_ client: Int, since: UInt64) -> Bool {
+    func mayHaveMigratedInPartition(_ client: Int, since: UInt64) -> Bool {
         guard self.hasReplicas, !self.areDeathsCertain else { return false }
         return self.windows.overlapping(from: since).contains {
             $0.kind != .replicatedExit && self.homes(of: client, since: $0.start).count > 1
@@ -99,6 +99,6 @@ extension ClusterLedger {
     }
 
     func mayHaveTwoSessions(_ client: Int, since: UInt64) -> Bool {
-        self.isSplit(client, since: since) || self.mayHaveMovedInPartition(client, since: since)
+        self.isSplit(client, since: since) || self.mayHaveMigratedInPartition(client, since: since)
     }
 }

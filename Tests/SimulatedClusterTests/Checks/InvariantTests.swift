@@ -11,10 +11,10 @@ struct InvariantTests {
         let simulation = try ClusterSimulation(seed: 2, weather: .links, script: .healthyPair, shards: 1)
         var reported: String?
         simulation.time.plan(inMilliseconds: 2_500) { [unowned simulation] in
-            guard let process = simulation.nodes[0].process, let shell = process.links.takeover else { return }
-            let message = TakeoverMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)
-            let claim = TakeoverCore.Claim(message: message, isNew: true, awaited: [], deadline: .distantFuture)
-            process.loop.execute { simulation.nodes[0].process?.links.takeover?.core.claims.insert(claim) }
+            guard let process = simulation.nodes[0].process, let shell = process.links.migrations else { return }
+            let message = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)
+            let claim = MigrationCore.Claim(message: message, isNew: true, awaited: [], deadline: .distantFuture)
+            process.loop.execute { simulation.nodes[0].process?.links.migrations?.core.claims.insert(claim) }
             simulation.time.plan(at: simulation.time.now) {
                 reported = simulation.broken
                 _ = shell.core.claims.remove(claim)

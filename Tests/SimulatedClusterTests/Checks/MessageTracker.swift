@@ -28,7 +28,7 @@ final class MessageTracker {
         for session in shard.sessions.values {
             let name = "\(session.clientID.text) (\(session.phase))"
             if self.isIn(session.state.log) { places.append("the queue of \(name)") }
-            if let crossing = session.crossing, self.isIn(crossing.copies) { places.append("the crossing of \(name)") }
+            if let cutover = session.cutover, self.isIn(cutover.copies) { places.append("the crossing of \(name)") }
             if session.delayedWill?.payload == Array(self.number.utf8) { places.append("the will of \(name)") }
         }
         return places

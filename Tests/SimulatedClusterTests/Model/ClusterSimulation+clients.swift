@@ -43,7 +43,7 @@ extension ClusterSimulation {
 
     /// How long nodes may take to learn of each other's sessions after they have found each other.
     static let acquaintance: UInt64 = 2_500_000_000
-    private static let answerTimeout = UInt64(TakeoverCore.Settings().answerTimeout.nanoseconds)
+    private static let answerTimeout = UInt64(MigrationCore.Settings().answerTimeout.nanoseconds)
 
     func onConnected(_ client: VirtualClient, isPresent: Bool, forgotten: [Int]) {
         self.sampleSeparations()
@@ -58,7 +58,7 @@ extension ClusterSimulation {
         let ledgerClient = self.ledger.clients[client.index]
         let from = client.node?.name ?? "?"
         self.tell("\(client.name) is connected to \(from), session present: \(isPresent)")
-        if self.movesAtDeath { self.plan(in: 0...0) { [unowned self] in self.revokeWill(of: client) } }
+        if self.migratesAtDeath { self.plan(in: 0...0) { [unowned self] in self.revokeWill(of: client) } }
         if client.reportsPresence { self.planBirth(of: client) }
         if isPresent, client.expectsNewSession { self.breaks("\(client.name) finds an ended session at \(from)") }
         if !isPresent {
@@ -119,7 +119,7 @@ extension ClusterSimulation {
     }
 
     func onDisconnected(_ client: VirtualClient) {
-        self.ledger.clients[client.index].departures.append(self.time.now)
+        self.ledger.clients[client.index].disconnectTimes.append(self.time.now)
         guard !self.isEnding else { return }
         self.plan(in: 1...500) { [unowned self] in self.reconnect(client) }
     }
@@ -286,7 +286,7 @@ extension ClusterSimulation {
 
     private func crashSometimes(_ node: VirtualNode, percent: Int) {
         guard self.isBusy, self.weather == .crashes || self.weather == .all, self.living.count > 1,
-            self.secondDeathAfter == nil, !self.movesAtDeath,
+            self.secondDeathAfter == nil, !self.migratesAtDeath,
             self.chance(percent)
         else { return }
         self.time.plan(inMilliseconds: 0) { [unowned self] in self.crash(node) }

@@ -23,7 +23,7 @@ extension ClusterSimulation {
     /// No node exceeds its window, or keeps a transfer whose claim has ended.
     func checkPageWindows() {
         for node in self.living {
-            guard let core = node.process?.links.takeover?.core, !core.puller.isEmpty else { continue }
+            guard let core = node.process?.links.migrations?.core, !core.puller.isEmpty else { continue }
             let sources: [String] = core.claims.values.compactMap(\.paging.source).sorted()
             if sources.isEmpty { self.breaks("\(node.name) pulls pages without a claim") }
             for source in sources where core.puller.outstandingPulls(from: source) > PagePuller.pullsPerSourceMax {
@@ -38,7 +38,7 @@ extension ClusterSimulation {
             failure == .sourceTimeout || failure == .storageTimeout,
             let pages = metadata["pages"], "\(pages)" != "0",
             let idle = metadata["idle_ms"], let milliseconds = Int64("\(idle)"),
-            TimeAmount.milliseconds(milliseconds) < TakeoverCore.Settings().partTimeout
+            TimeAmount.milliseconds(milliseconds) < MigrationCore.Settings().partTimeout
         else { return }
         self.breaks("a paged transfer to \(node) timed out \(milliseconds) ms after its last page")
     }

@@ -42,7 +42,7 @@ final class ClusterSimulation: @unchecked Sendable {
     /// In place of the weather's faults one node is killed, and its first backup after so many packets between the others.
     let secondDeathAfter: Int?
     /// In place of the weather's faults one node is killed, just as the clients of all others change nodes.
-    let movesAtDeath: Bool
+    let migratesAtDeath: Bool
     /// What happens in place of all that is left to chance.
     let script: Script?
     /// Nil except in the `pair` profile.
@@ -104,7 +104,7 @@ final class ClusterSimulation: @unchecked Sendable {
         seed: UInt64,
         weather: Weather,
         secondDeathAfter: Int? = nil,
-        movesAtDeath: Bool = false,
+        migratesAtDeath: Bool = false,
         script: Script? = nil,
         shards: Int? = nil,
         isTelling: Bool = false
@@ -117,7 +117,7 @@ final class ClusterSimulation: @unchecked Sendable {
             isScripted: script != nil
         )
         self.script = script
-        self.movesAtDeath = movesAtDeath
+        self.migratesAtDeath = migratesAtDeath
         self.secondDeathAfter = secondDeathAfter
         self.seed = seed
         self.weather = weather
@@ -145,15 +145,15 @@ final class ClusterSimulation: @unchecked Sendable {
             self.makeClients()
             return
         }
-        let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0 || movesAtDeath
+        let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0 || migratesAtDeath
         var count = [2, 2, 3, 3, 3, 4, 5, 7][Int.random(in: 0..<8, using: &self.generator)]
-        if secondDeathAfter != nil || movesAtDeath { count = 3 + count % 2 }
+        if secondDeathAfter != nil || migratesAtDeath { count = 3 + count % 2 }
         let wanted = seed % 9 == 0 ? 3 : seed % 3 == 0 ? 2 : 1
         self.replicas = secondDeathAfter != nil ? 2 : hasReplicas ? min(wanted, count - 1) : 0
         let isStoring = self.chance(50)
         for index in 0..<count {
             let hasDisk =
-                isStoring && self.chance(secondDeathAfter != nil || movesAtDeath ? 100 : self.hasReplicas ? 95 : 85)
+                isStoring && self.chance(secondDeathAfter != nil || migratesAtDeath ? 100 : self.hasReplicas ? 95 : 85)
             self.nodes.append(VirtualNode(index: index, hasDisk: hasDisk, simulation: self))
         }
         self.makeClients()
@@ -163,13 +163,13 @@ final class ClusterSimulation: @unchecked Sendable {
         let topics = ["t/0", "t/1", "w/a/x", "w/b/x", "w/a/y", "s/0", "s/1"]
         let isSharing = self.chance(40)
         for index in 0..<Int.random(in: 2...(self.pair == nil ? Self.subscriberMax : 2), using: &self.generator) {
-            let isKept = self.chance(60) || self.movesAtDeath
+            let isKept = self.chance(60) || self.migratesAtDeath
             self.clients.append(VirtualClient(index: index, isKept: isKept, simulation: self))
             var filters = self.chance(50) ? ["t/0"] : ["t/0", "t/1"]
             if self.chance(50) { filters.append(self.pick(["w/+/x", "w/#", "w/a/+", "w/a/x"])) }
             if self.chance(60), !isSharing { filters.append(self.pick(["$share/g/s/#", "$share/h/s/0"])) }
             if self.chance(30) { filters.append("r/#") }
-            if self.chance(50) || self.movesAtDeath { filters.append("\(Self.willTopic)#") }
+            if self.chance(50) || self.migratesAtDeath { filters.append("\(Self.willTopic)#") }
             self.wishes.append(
                 filters.map { ($0, self.pick([.atMostOnce, .atLeastOnce, .exactlyOnce, .exactlyOnce])) }
             )
@@ -191,8 +191,8 @@ final class ClusterSimulation: @unchecked Sendable {
             self.publishing.append(plan)
         }
         for client in self.clients where self.chance(50) { client.willDelaySeconds = self.pick([0, 0, 1, 2]) }
-        for client in self.clients where self.movesAtDeath { client.willDelaySeconds = 0 }
-        for client in self.clients where client.willDelaySeconds != nil && !self.movesAtDeath {
+        for client in self.clients where self.migratesAtDeath { client.willDelaySeconds = 0 }
+        for client in self.clients where client.willDelaySeconds != nil && !self.migratesAtDeath {
             client.reportsPresence = self.hasAccurateClocks || client.index.isMultiple(of: 2)
         }
         for client in self.clients { client.pubAckDelayMilliseconds = self.pick([0, 0, 1, 5, 15, 50]) }

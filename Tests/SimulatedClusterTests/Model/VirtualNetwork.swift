@@ -60,10 +60,10 @@ final class VirtualWay {
             self.held.append(item)
             return
         }
-        self.hand(item)
+        self.deliver(item)
     }
 
-    private func hand(_ item: VirtualChannel.Arrival) {
+    private func deliver(_ item: VirtualChannel.Arrival) {
         guard let target = self.target else { return }
         if case .end = item { self.connection.onWayEnded() }
         self.network.time.plan(at: self.network.time.now, on: target.loop) { target.onArrival(item) }
@@ -78,7 +78,7 @@ final class VirtualWay {
             guard !self.isBroken, !self.network.isCut(self.from, self.to) else { return }
             let held = self.held
             self.held = []
-            for item in held { self.hand(item) }
+            for item in held { self.deliver(item) }
         }
     }
 

@@ -354,7 +354,7 @@ final class VirtualNode: @unchecked Sendable {
             process.failover.finishFirstWords()
             process.hub.finishFirstSync(false)
             process.executor.end()
-            process.links.takeover = nil
+            process.links.migrations = nil
             process.links.host.onFirstPeer = nil
         }
     }

@@ -102,7 +102,7 @@ extension ClusterSimulation {
         self.finalCheck = { [unowned self] in
             let receipts = self.ledger.clients[watcher.index].received.count { wills.contains($0.message) }
             if receipts != wills.count { self.breaks("\(wills.count) wills arrive \(receipts) times") }
-            for device in devices where self.ledger.clients[device.index].departures.count != 1 {
+            for device in devices where self.ledger.clients[device.index].disconnectTimes.count != 1 {
                 self.breaks("\(device.name) was not disconnected exactly once")
             }
         }

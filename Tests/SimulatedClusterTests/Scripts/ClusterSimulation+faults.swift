@@ -10,7 +10,7 @@ extension ClusterSimulation {
         if let packets = self.secondDeathAfter {
             return self.plan(in: 1_000...2_000) { [unowned self] in self.killNodeAndReplicaNode(after: packets) }
         }
-        guard !self.movesAtDeath else { return self.plan(in: 1_000...2_000) { [unowned self] in self.killAndMove() } }
+        guard !self.migratesAtDeath else { return self.plan(in: 1_000...2_000) { [unowned self] in self.killAndMigrate() } }
         self.planClocks(milliseconds: milliseconds)
         for _ in 0..<Int.random(in: 0...8, using: &self.generator) {
             self.plan(in: 0...milliseconds) { [unowned self] in self.breakLink() }
@@ -137,7 +137,7 @@ extension ClusterSimulation {
     }
 
     /// Kills a node, and its clients go elsewhere. The sessions at the others are on their way when its stand-in appears.
-    private func killAndMove() {
+    private func killAndMigrate() {
         let dying = self.pick(self.living)
         let isTold = self.chance(70)
         if !isTold { self.hasSilentLinks = true }
@@ -148,19 +148,19 @@ extension ClusterSimulation {
                 if home === dying { client.drop() }
                 self.connect(client, to: self.pick(self.living.filter { $0 !== home }), closingFirst: true)
                 guard home !== dying, !isTold || self.chance(50) else { return }
-                self.moveOn(client, until: self.time.now + (isTold ? 500_000_000 : 4_000_000_000))
+                self.keepMigrating(client, until: self.time.now + (isTold ? 500_000_000 : 4_000_000_000))
             }
         }
     }
 
     /// The client changes nodes again soon after each time that it is connected.
-    private func moveOn(_ client: VirtualClient, until end: UInt64) {
+    private func keepMigrating(_ client: VirtualClient, until end: UInt64) {
         self.plan(in: 0...100) { [unowned self] in
             guard self.time.now < end, self.isBusy else { return }
             if client.isOnline {
                 self.connect(client, to: self.pick(self.living.filter { $0 !== client.node }), closingFirst: true)
             }
-            self.moveOn(client, until: end)
+            self.keepMigrating(client, until: end)
         }
     }
 

@@ -23,16 +23,16 @@ extension ClusterSimulation {
             }
         }
 
-        let newcomer = self.addClient(isKept: true)
-        newcomer.awayUntil = returning.awayUntil
-        let clients = [newcomer, returning, visitor]
+        let newClient = self.addClient(isKept: true)
+        newClient.awayUntil = returning.awayUntil
+        let clients = [newClient, returning, visitor]
         self.freeze(roles.third) {
             for client in clients { self.connect(client, to: roles.owner, closingFirst: true) }
             self.expectDuringFreeze("all clients are connected") { clients.allSatisfy(\.isOnline) }
             // The frozen node finds this CONNECT and the claim that bypassed it at the same time.
-            self.move(newcomer, to: roles.third)
+            self.move(newClient, to: roles.third)
         }
-        self.move(newcomer, to: roles.owner)
+        self.move(newClient, to: roles.owner)
 
         // A migration needs the frozen node's marker.
         self.freeze(roles.third) {

@@ -17,7 +17,7 @@ extension ClusterSimulation {
         self.hasSilentLinks = true
         let roaming = self.clients.filter { _ in self.chance(70) }
         _ = self.connectOutageClients(host: self.pick(self.nodes))
-        for client in roaming { self.keepMoving(client, until: .max) }
+        for client in roaming { self.keepRoaming(client, until: .max) }
         for _ in 0..<Int.random(in: 1...3, using: &self.generator) {
             self.runFor(300...1_500)
             self.waitForRedundancy()

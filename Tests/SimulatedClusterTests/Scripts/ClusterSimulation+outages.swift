@@ -40,7 +40,7 @@ extension ClusterSimulation {
         guard self.broken == nil else { return }
 
         self.beginOutage(of: host, ending, backup: backup)
-        for client in roaming { self.keepMoving(client, until: .max) }
+        for client in roaming { self.keepRoaming(client, until: .max) }
         for _ in 0..<Int.random(in: 0...4, using: &self.generator) {
             self.plan(in: 0...15_000) { [unowned self] in self.breakLink() }
         }

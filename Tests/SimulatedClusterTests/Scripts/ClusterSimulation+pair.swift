@@ -32,7 +32,7 @@ extension ClusterSimulation {
     func playPair(_ settings: PairSettings) {
         let site = self.connectSite()
         let floodAt = settings.queuePolicy == .unlimited ? nil : self.pick(Array(0..<settings.faultCount))
-        let restAt = self.pick(Array(settings.faultCount / 2..<settings.faultCount))
+        let quietAt = self.pick(Array(settings.faultCount / 2..<settings.faultCount))
         var isHealthy = true
         for step in 0..<settings.faultCount where self.broken == nil {
             for client in site.sleepers where self.chance(50) { self.keepOffline(client) }
@@ -48,12 +48,12 @@ extension ClusterSimulation {
             self.inject(self.pick(PairFault.allCases + [.outage, .sickDisk, .sickDisk]), site, isHealthy: isHealthy)
             self.work(site, for: 0...2_000)
             // Sometimes the next fault interrupts the recovery.
-            isHealthy = !isHealthy || step == floodAt || step == restAt || self.chance(80)
+            isHealthy = !isHealthy || step == floodAt || step == quietAt || self.chance(80)
             guard isHealthy || step == settings.faultCount - 1 else { continue }
             self.checkRecovery(sensors: site.sensors) {
                 if step == floodAt { self.excuseDrops(from: firstMessage, for: site.historian) }
             }
-            if step == restAt { self.rest() }
+            if step == quietAt { self.runQuietly() }
         }
     }
 
@@ -137,7 +137,7 @@ extension ClusterSimulation {
         self.runFor(2_000...2_000)
     }
 
-    private func rest() {
+    private func runQuietly() {
         self.skipTime()
         self.checkBaseline()
     }

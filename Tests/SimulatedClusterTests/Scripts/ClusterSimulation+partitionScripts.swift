@@ -115,7 +115,7 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 2_000)
         self.healPartition()
         self.wait("the provisional session is sent", stepMilliseconds: 0.02) {
-            roles.replicaNode.process?.links.takeover?.core.departures.values.contains { $0.isSent } == true
+            roles.replicaNode.process?.links.migrations?.core.outgoing.values.contains { $0.isSent } == true
         }
         self.end(roles.owner, isTold: true)
         self.start(roles.owner)

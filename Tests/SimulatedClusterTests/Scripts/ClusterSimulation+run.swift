@@ -56,7 +56,7 @@ extension ClusterSimulation {
         }
         self.addWillSubscriber()
         self.run(milliseconds: 1_000)
-        for node in self.nodes.prefix(3) where !self.movesAtDeath { self.addDoomedDevice(at: node) }
+        for node in self.nodes.prefix(3) where !self.migratesAtDeath { self.addDoomedDevice(at: node) }
         let seconds = Double(Int.random(in: 4...12, using: &self.generator))
         self.planWork(until: self.time.now + UInt64(seconds * 1e9))
         self.planExtraWork()
@@ -103,7 +103,7 @@ extension ClusterSimulation {
         for client in self.regularClients where client.isKept {
             let sessions = self.living.compactMap { $0.process?.session(of: client.clientID) }
                 .filter { $0.state.provisional == nil }
-            if sessions.count(where: { $0.phase == .present && $0.crossing == nil }) > 1 { self.split(client) }
+            if sessions.count(where: { $0.phase == .present && $0.cutover == nil }) > 1 { self.split(client) }
         }
     }
 
@@ -131,7 +131,7 @@ extension ClusterSimulation {
         for client in self.clients where !self.publishing[client.index].isEmpty {
             self.keepPublishing(client, until: end)
         }
-        for client in self.clients where self.chance(70) && !self.movesAtDeath { self.keepMoving(client, until: end) }
+        for client in self.clients where self.chance(70) && !self.migratesAtDeath { self.keepRoaming(client, until: end) }
     }
 
     func keepPublishing(_ client: VirtualClient, until end: UInt64) {
@@ -149,12 +149,12 @@ extension ClusterSimulation {
         self.publish(client, topic: topic, qos: qos, retain: retain, isEmpty: retain && self.chance(25))
     }
 
-    func keepMoving(_ client: VirtualClient, until end: UInt64) {
+    func keepRoaming(_ client: VirtualClient, until end: UInt64) {
         guard !client.neverReturns else { return }
         self.plan(in: self.chance(25) ? 0...20 : 200...4_000) { [unowned self] in
             guard self.time.now < end, self.isBusy else { return }
             self.roam(client)
-            self.keepMoving(client, until: end)
+            self.keepRoaming(client, until: end)
         }
     }
 
@@ -265,7 +265,7 @@ extension ClusterSimulation {
         where self.living.contains(where: { $0.process?.hub.statistics.contains { $0.queuedMessages > 0 } == true }) {
             self.run(milliseconds: 100)
         }
-        self.judgeRest()
+        self.checkQuiescence()
     }
 
     /// A last connection of each client discards its session.

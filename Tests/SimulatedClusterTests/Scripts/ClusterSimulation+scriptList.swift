@@ -18,7 +18,7 @@ extension ClusterSimulation {
         case changeOfSides
         /// A node is cut off for a few seconds before its backup has a session that has come to it. Another session with the same
         /// filter leaves its copy.
-        case moveBeforeCut
+        case migrationBeforePartition
         /// A node goes on without a backup, dies, and is back after its old copy was opened.
         case staleReplicaPromoted
         /// A node dies after it has changed backups, and the former one still has a copy.
@@ -30,7 +30,7 @@ extension ClusterSimulation {
         /// A node has answered a claim, and takes the one that asks for dead before the answer is there.
         case lostAnswer
         /// A node dies just after a member of a share group has left it, with messages that its copy still has.
-        case movedMember
+        case migratedMember
         /// Messages for share groups are in flight to a node that is killed.
         case groupsAtDeath
         /// The same, but the node is only cut off, and its copy is opened.
@@ -100,17 +100,17 @@ extension ClusterSimulation {
         /// A forwarded backlog takes longer than the destination waits for it.
         case delayedForwarding
         /// A session migrates 40 times during a partition.
-        case manyRemnants
+        case manyResidualQueues
         /// The source of a migration fails after it has received a backlog for the session.
-        case remnantFailover
-        /// As `remnantFailover`, but the source restarts at once.
-        case remnantRestart
-        /// As `remnantFailover`, after the session has returned to the source.
-        case remnantBesideSession
-        /// As `remnantFailover`, after Clean Start has ended the session.
-        case remnantAfterCleanStart
-        /// As `remnantFailover`, but the source stops gracefully.
-        case remnantAtStop
+        case residualQueueFailover
+        /// As `residualQueueFailover`, but the source restarts at once.
+        case residualQueueRestart
+        /// As `residualQueueFailover`, after the session has returned to the source.
+        case residualQueueBesideSession
+        /// As `residualQueueFailover`, after Clean Start has ended the session.
+        case residualQueueAfterCleanStart
+        /// As `residualQueueFailover`, but the source stops gracefully.
+        case residualQueueAtStop
         /// The destination fails before it has stored a forwarded backlog.
         case unconfirmedBacklog
         /// A session has migrated twice, and the node in between fails while it forwards a backlog.
@@ -280,21 +280,21 @@ extension ClusterSimulation {
         /// By whose rules it is judged.
         var weather: Weather {
             switch self {
-            case .lostBatch, .deathBeforeReplication, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
+            case .lostBatch, .deathBeforeReplication, .deathBeforeAnswer, .lostMarker, .migratedMember, .groupsAtDeath: .crashes
             case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
             case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
             case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
             case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions
             case .unsubscribeBehindPartition, .cleanStartBehindPartition, .deathDuringMerge: .partitions
-            case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
+            case .changeOfSides, .migrationBeforePartition, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .staleReplicaPromoted, .formerReplicaNode, .groupsInLongSilence: .all
             case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
             case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode, .abandonedConnect: .pauses
             case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: .all
-            case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyRemnants: .partitions
-            case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
-            case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
+            case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyResidualQueues: .partitions
+            case .residualQueueFailover, .residualQueueRestart, .residualQueueBesideSession, .residualQueueAfterCleanStart: .all
+            case .residualQueueAtStop, .unconfirmedBacklog, .brokenChain: .all
             case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
                 .outboxFailover, .deathBeforeAdoption:
                 .all

@@ -80,13 +80,13 @@ extension ClusterSimulation {
         case .deathOfOldOwner: self.dieAsOldOwner(roles)
         case .deathOfNewOwner: self.dieAsNewOwner(roles)
         case .changeOfSides: self.changeSides(roles)
-        case .moveBeforeCut: self.moveBeforeCut(roles)
+        case .migrationBeforePartition: self.migrateBeforePartition(roles)
         case .staleReplicaPromoted: self.promoteStaleReplica(roles)
         case .formerReplicaNode: self.changeReplicaNodes(roles)
         case .lostMarker: self.loseMarker(roles)
         case .earlyMarker: self.markEarly(roles)
         case .lostAnswer: self.loseAnswer(roles)
-        case .movedMember: self.moveMember(roles)
+        case .migratedMember: self.migrateMember(roles)
         case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
         case .deathBeforeDelivery: self.dieBeforeDelivery(roles)
         case .deathBeforeRelease: self.dieBeforeRelease(roles)
@@ -117,12 +117,12 @@ extension ClusterSimulation {
         case .backlogAfterMigration: self.migrateBothWays(roles)
         case .migrationAroundHeal: self.migrateAroundHeal(roles)
         case .delayedForwarding: self.delayForwarding(roles)
-        case .manyRemnants: self.migrateBeyondRemnantLimit(roles)
-        case .remnantFailover: self.failWithRemnant(roles, path: [replicaNode])
-        case .remnantRestart: self.failWithRemnant(roles, path: [replicaNode], restarts: true)
-        case .remnantBesideSession: self.failWithRemnant(roles, path: [replicaNode, owner])
-        case .remnantAfterCleanStart: self.cleanStartWithRemnant(roles)
-        case .remnantAtStop: self.stopWithRemnant(roles)
+        case .manyResidualQueues: self.migrateBeyondResidualQueueLimit(roles)
+        case .residualQueueFailover: self.failWithResidualQueue(roles, path: [replicaNode])
+        case .residualQueueRestart: self.failWithResidualQueue(roles, path: [replicaNode], restarts: true)
+        case .residualQueueBesideSession: self.failWithResidualQueue(roles, path: [replicaNode, owner])
+        case .residualQueueAfterCleanStart: self.cleanStartWithResidualQueue(roles)
+        case .residualQueueAtStop: self.stopWithResidualQueue(roles)
         case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [replicaNode], forwarder: owner)
         case .brokenChain: self.failWhileForwarding(roles, path: [replicaNode, owner], forwarder: replicaNode)
         case .deathDuringDeferral: self.dieDuringDeferral(roles)
@@ -232,7 +232,7 @@ extension ClusterSimulation {
         self.move(subscriber, to: roles.replicaNode)
     }
 
-    private func moveBeforeCut(_ roles: Roles) {
+    private func migrateBeforePartition(_ roles: Roles) {
         let other = self.join(roles.owner, subscribing: ["t/0"])
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
@@ -325,7 +325,7 @@ extension ClusterSimulation {
         self.wait("the client is connected", milliseconds: 3_000) { client.isOnline }
     }
 
-    private func moveMember(_ roles: Roles) {
+    private func migrateMember(_ roles: Roles) {
         let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
         member.drop()
         self.send(4, on: "s/0", by: self.join(roles.third, isKept: false))

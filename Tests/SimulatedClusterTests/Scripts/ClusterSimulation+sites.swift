@@ -2,7 +2,7 @@
 extension ClusterSimulation {
     func playSiteFailures() {
         _ = self.connectOutageClients(host: self.pick(self.nodes))
-        for client in self.clients where self.chance(40) { self.keepMoving(client, until: .max) }
+        for client in self.clients where self.chance(40) { self.keepRoaming(client, until: .max) }
         self.hasSilentLinks = true
         for _ in 0..<(1 + self.seed % 2) where self.broken == nil {
             self.runFor(300...1_500)

@@ -3,7 +3,7 @@ import Protocol
 /// Traffic that only some seeds have, because it makes a run several times as long.
 extension ClusterSimulation {
     var hasExtraWork: Bool {
-        self.seed % 8 == 3 && self.pair == nil && self.secondDeathAfter == nil && !self.movesAtDeath
+        self.seed % 8 == 3 && self.pair == nil && self.secondDeathAfter == nil && !self.migratesAtDeath
     }
 
     /// MQTT 3.1.1 has no will delay, and its publishers cannot make messages expire.
@@ -17,7 +17,7 @@ extension ClusterSimulation {
         guard self.hasExtraWork else { return }
         let client = self.addClient(isKept: true)
         self.connect(client, to: self.pick(self.connectable), closingFirst: true)
-        self.keepMoving(client, until: .max)
+        self.keepRoaming(client, until: .max)
         self.toggleSubscription(of: client, from: nil)
         self.plan(in: 0...3_000) { [unowned self] in self.publishBurst() }
     }

@@ -10,7 +10,7 @@ package import NIOCore
 /// 1. It waits for the subscription tables of all members, and publishes the wills (`PromotedReplica.serve`).
 /// 2. It waits until its peers have acknowledged the wills, and then sends them `barrier`.
 /// 3. Each peer responds with `barrierPassed` when its migrating sessions have the wills too
-///    (`TakeoverCore+barriers.swift`).
+///    (`MigrationCore+barriers.swift`).
 /// 4. If a session had to wait for a backlog, it may have migrated again, so the barrier is repeated.
 ///
 /// Steps 2 to 4 are one *round*, which ends after `roundTimeMax` in any case.
@@ -47,18 +47,18 @@ package struct WillBarrierCore: Sendable {
 
     /// Whether the response to a claim waits for the wills. It does not if the client has already recovered its session
     /// and is migrating again: the round waits for that migration, so both would wait until the timeout.
-    package func delays(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) -> Bool {
+    package func delays(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) -> Bool {
         fenced != .none || claim.discards || !self.served.contains(claim.clientID)
     }
 
-    package mutating func onAnswered(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) {
+    package mutating func onAnswered(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) {
         if case .held = fenced { self.served.insert(claim.clientID) }
     }
 
     /// - Returns: whether the current round was waiting for this response.
-    package mutating func onAnswer(_ number: UInt64, wasStraggler: Bool, from peer: String) -> Bool {
+    package mutating func onAnswer(_ number: UInt64, wasLagging: Bool, from peer: String) -> Bool {
         guard number == self.number, self.round?.awaited?.remove(peer) != nil else { return false }
-        if wasStraggler { self.round?.asksAgain = true }
+        if wasLagging { self.round?.asksAgain = true }
         return true
     }
 

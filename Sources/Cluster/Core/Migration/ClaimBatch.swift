@@ -4,7 +4,7 @@ package struct ClaimBatch: Sendable {
     private static let bytesMax: Int = 16 << 10
     private static let overheadBytes: Int = 26
 
-    package private(set) var claims: [TakeoverMessage.Claim] = []
+    package private(set) var claims: [MigrationMessage.Claim] = []
     package private(set) var peers: [String] = []
     private var bytes: Int = 0
 
@@ -13,7 +13,7 @@ package struct ClaimBatch: Sendable {
     /// Takes over the actions with which the core has started one claim.
     ///
     /// - Returns: false if the batch is full, or the actions do anything but send the claim to the batch's peers.
-    package mutating func add(_ actions: [TakeoverCore.Action]) -> Bool {
+    package mutating func add(_ actions: [MigrationCore.Action]) -> Bool {
         guard self.bytes < Self.bytesMax, case .send(.claim(let claim), _)? = actions.first else { return false }
         var peers: [String] = []
         peers.reserveCapacity(actions.count)

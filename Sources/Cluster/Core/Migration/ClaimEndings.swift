@@ -8,7 +8,7 @@ import NIOCore
 /// as it returns.
 struct ClaimEndings: Sendable {
     private struct Ending: Sendable {
-        var message: TakeoverMessage
+        var message: MigrationMessage
         var peer: String
         /// By then the other node has timed out.
         var until: NIODeadline
@@ -30,7 +30,7 @@ struct ClaimEndings: Sendable {
     /// - Returns: the sources that were waiting for this.
     mutating func onStored(_ number: UInt64) -> [String] { self.unstored.removeValue(forKey: number) ?? [] }
 
-    mutating func note(_ message: TakeoverMessage, to peer: String, until: NIODeadline, now: NIODeadline) {
+    mutating func note(_ message: MigrationMessage, to peer: String, until: NIODeadline, now: NIODeadline) {
         self.expire(now: now)
         self.endings.append(Ending(message: message, peer: peer, until: until))
         if self.endings.count > Self.countMax { _ = self.endings.popFirst() }
@@ -46,12 +46,12 @@ struct ClaimEndings: Sendable {
     }
 
     /// The outcomes to repeat to a node that has returned.
-    mutating func of(_ peer: String, now: NIODeadline) -> [TakeoverMessage] {
+    mutating func of(_ peer: String, now: NIODeadline) -> [MigrationMessage] {
         self.expire(now: now)
         self.unanswered = self.unanswered.filter { $0.value > now }
         let unanswered = self.unanswered.keys.filter { $0.newOwner == peer }.map(\.number).sorted()
         // With a nonzero epoch, `none` tells the node to repeat its claim.
-        let endings: [TakeoverMessage] = self.endings.filter { $0.peer == peer }.map(\.message)
+        let endings: [MigrationMessage] = self.endings.filter { $0.peer == peer }.map(\.message)
         return endings + unanswered.map { .answer(claim: $0, .none, epoch: 1) }
     }
 

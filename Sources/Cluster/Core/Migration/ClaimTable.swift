@@ -1,6 +1,6 @@
 /// This node's unfinished claims, by number and by client.
 package struct ClaimTable: Sendable {
-    package typealias Claim = TakeoverCore.Claim
+    package typealias Claim = MigrationCore.Claim
 
     private var claims: [UInt64: Claim] = [:]
     /// The latest claim for each connecting client.

@@ -12,7 +12,7 @@ package struct ClientCensus: Hashable, Sendable {
 
     /// - Parameter clients: the `StableHash` of each client identifier.
     init(of clients: [UInt64], seed: UInt64) {
-        let size: Int = min(max(1, clients.count * Self.bytesPerClient), TakeoverMessage.partBytes)
+        let size: Int = min(max(1, clients.count * Self.bytesPerClient), MigrationMessage.partBytes)
         self.seed = seed
         self.bits = [UInt8](repeating: 0, count: size)
         for client in clients {
@@ -38,7 +38,7 @@ package struct ClientCensus: Hashable, Sendable {
     }
 }
 
-extension TakeoverCore {
+extension MigrationCore {
     private static let claimsPerCensusMin: Int = 1_024
 
     /// Each claim adds an entry to the peers' owner directories. A census is due when half of them may be obsolete.
@@ -52,8 +52,8 @@ extension TakeoverCore {
     /// - Parameter clients: the hashes of all clients that the broker has or is creating sessions for.
     package mutating func takeCensus(of clients: [UInt64]) -> [Action] {
         self.lastCensus = self.lastNumber
-        let moving: [String] = self.claims.values.map(\.message.clientID) + self.departures.values.map(\.claim.clientID)
-        let census = ClientCensus(of: clients + moving.map(StableHash.hash(_:)), seed: self.lastNumber)
+        let migrating: [String] = self.claims.values.map(\.message.clientID) + self.outgoing.values.map(\.claim.clientID)
+        let census = ClientCensus(of: clients + migrating.map(StableHash.hash(_:)), seed: self.lastNumber)
         return self.peers.linked.sorted().map { .send(.census(census), to: $0) }
     }
 }

@@ -16,7 +16,7 @@ package struct LateClaims: Sendable {
     }
 
     /// Has no effect if all peers have responded.
-    mutating func onFinished(_ claim: TakeoverCore.Claim) {
+    mutating func onFinished(_ claim: MigrationCore.Claim) {
         guard !claim.awaited.isEmpty else { return }
         self.claims[claim.number] = (claim.message.clientID, claim.awaited)
         guard !claim.isAnswered, claim.refusal == nil else { return }

@@ -18,13 +18,13 @@ package import NIOCore
 ///   replica is complete. When the session arrives from that replica, the destination discards what it has collected in
 ///   the meantime.
 /// - The source fails afterwards, and its replica still contains the session. On linking with the promoted replica,
-///   each peer lists its `RecentMoves` in `moved`, and the promoted replica deletes those sessions. The list omits a
+///   each peer lists its `RecentMigrations` in `migrated`, and the promoted replica deletes those sessions. The list omits a
 ///   session until its backlogs have arrived, and is ignored for a client that has a residual queue.
 /// - The destination fails before it has sent `taken`. The source waits `promotedReplicaTimeout` for an `owned` message that
 ///   lists the session, from the promoted replica or the restarted destination, and treats that as `taken`. If the
-///   claim had `isMerge` or `hasRemnant` set, the destination lists the client in any case, so the source resumes its
+///   claim had `isMerge` or `hasResidualQueue` set, the destination lists the client in any case, so the source resumes its
 ///   session at once.
-extension TakeoverCore {
+extension MigrationCore {
     /// A replica of a failed node has been promoted. Pending claims are sent to it as soon as it is linked.
     package mutating func onPromotedReplica(_ name: String, of owner: NodeID, now: NIODeadline) -> [Action] {
         self.promotedReplicas[owner] = name
@@ -39,14 +39,14 @@ extension TakeoverCore {
         let owner = self.promotedReplicas.first { $0.value == name }?.key
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
-            let arrival = self.claims[number]?.arrivals[name]
-            guard arrival?.isReceived != true else { continue }
-            let isAwaited = self.claims[number]?.awaited.contains(name) == true || arrival != nil
+            let incoming = self.claims[number]?.incoming[name]
+            guard incoming?.isReceived != true else { continue }
+            let isAwaited = self.claims[number]?.awaited.contains(name) == true || incoming != nil
             if let owner, isAwaited, self.claims[number]?.isForAnyNode == true {
                 self.claims[number]?.replicas[owner] = now + self.settings.ownerTimeout
                 RecoveryBranch.claimReturnsToPrimary.mark()
             }
-            if arrival != nil { actions += self.drop(number, name) + self.finishIfDone(number, now: now) }
+            if incoming != nil { actions += self.drop(number, name) + self.finishIfDone(number, now: now) }
         }
         return actions
     }
@@ -58,7 +58,7 @@ extension TakeoverCore {
             return
         }
         for claim in self.claims.values where claim.isForAnyNode && claim.replicas[owner] == nil {
-            guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false else { continue }
+            guard claim.awaited.contains(peer) || claim.incoming[peer]?.isReceived == false else { continue }
             RecoveryBranch.claimAwaitsNextReplica.mark()
             self.claims[claim.number]?.replicas[owner] = now + self.settings.promotedReplicaTimeout
         }
@@ -66,7 +66,7 @@ extension TakeoverCore {
 
     /// A promoted replica has handed over all sessions. The claims that still wait for it must be repeated to find
     /// them.
-    package mutating func onSessionsMoved(from owner: NodeID, now: NIODeadline) -> [Action] {
+    package mutating func onSessionsMigrated(from owner: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for number in self.claims.sortedNumbers where self.claims[number]?.replicas.removeValue(forKey: owner) != nil {
             self.claims[number]?.isOvertaken = true
@@ -103,12 +103,12 @@ extension TakeoverCore {
     /// Sends the pending claims to a promoted replica that is now linked.
     private mutating func queryPromotedReplica(_ name: String, now: NIODeadline) -> [Action] {
         guard let owner = self.promotedReplicas.first(where: { $0.value == name })?.key else { return [] }
-        let departing: [Departure] = self.departures.values.filter { $0.key.newOwner == owner.name }
-        for departure in departing { self.departures[departure.key]?.sawPromotedReplica = true }
+        let departing: [OutgoingMigration] = self.outgoing.values.filter { $0.key.newOwner == owner.name }
+        for outgoing in departing { self.outgoing[outgoing.key]?.sawPromotedReplica = true }
         // Omit a session that is migrating back there, because it may have arrived before that node died.
         let leaving = Set(departing.map(\.claim.clientID))
-        let moved = self.moves.sessions(from: owner).filter { !leaving.contains($0.clientID) }
-        var actions: [Action] = TakeoverMessage.moved(all: moved).map { .send($0, to: name) }
+        let migrated = self.recentMigrations.sessions(from: owner).filter { !leaving.contains($0.clientID) }
+        var actions: [Action] = MigrationMessage.migrated(all: migrated).map { .send($0, to: name) }
         for number in self.claims.sortedNumbers {
             actions += self.ask(name, replacing: owner, for: number, timeout: self.settings.promotedReplicaTimeout, now: now)
         }
@@ -193,15 +193,15 @@ extension TakeoverCore {
     }
 
     /// Records the sessions that have arrived completely.
-    mutating func noteMoves(of claim: Claim, now: NIODeadline) {
+    mutating func noteMigrations(of claim: Claim, now: NIODeadline) {
         guard claim.refusal == nil else { return }
         let session = OfferedSession(
             clientID: claim.message.clientID,
             userName: claim.message.userName,
             epoch: claim.message.epoch
         )
-        for (oldOwner, arrival) in claim.arrivals where !arrival.isPartial {
-            if let source = self.id(of: oldOwner) { self.moves.note(session, from: source, now: now) }
+        for (oldOwner, incoming) in claim.incoming where !incoming.isPartial {
+            if let source = self.id(of: oldOwner) { self.recentMigrations.note(session, from: source, now: now) }
         }
     }
 
@@ -213,14 +213,14 @@ extension TakeoverCore {
     /// merged.
     mutating func awaitWord(of peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.departures.sortedKeys where key.newOwner == peer {
-            guard let departure = self.departures[key], departure.awaitsPromotedReplica, !departure.isNewOwnerLost else {
+        for key in self.outgoing.sortedKeys where key.newOwner == peer {
+            guard let outgoing = self.outgoing[key], outgoing.awaitsPromotedReplica, !outgoing.isNewOwnerLost else {
                 continue
             }
-            self.departures[key]?.setAwaitsPromotedReplica(false)
+            self.outgoing[key]?.setAwaitsPromotedReplica(false)
             RecoveryBranch.destinationReturnsDuringMigration.mark()
-            self.departures[key]?.deadline = now + self.settings.giveTimeout
-            if departure.sawPromotedReplica { actions += self.cancel(key, now: now) }
+            self.outgoing[key]?.deadline = now + self.settings.giveTimeout
+            if outgoing.sawPromotedReplica { actions += self.cancel(key, now: now) }
         }
         return actions
     }
@@ -230,24 +230,24 @@ extension TakeoverCore {
     mutating func onOwnedAgain(_ sessions: [HeldSession], by peer: String, now: NIODeadline) -> [Action] {
         let primary: NodeID? = self.promotedReplicas.first { $0.value == peer }?.key
         var leaving: [String: ClaimKey] = [:]
-        for departure in self.departures.values where departure.awaitsPromotedReplica {
-            let key: ClaimKey = departure.key
+        for outgoing in self.outgoing.values where outgoing.awaitsPromotedReplica {
+            let key: ClaimKey = outgoing.key
             guard key.newOwner == primary?.name ?? peer else { continue }
             // If its client has connected there since, the session may be a new one. It is then taken back and merged.
-            guard !departure.held.contains(where: { $0.from == peer }), primary?.epoch ?? 0 <= key.bootEpochMax else {
+            guard !outgoing.held.contains(where: { $0.from == peer }), primary?.epoch ?? 0 <= key.bootEpochMax else {
                 continue
             }
-            leaving[departure.claim.clientID] = key
+            leaving[outgoing.claim.clientID] = key
         }
         guard !leaving.isEmpty else { return [] }
         return sessions.flatMap { (session: HeldSession) -> [Action] in
-            guard let key: ClaimKey = leaving[session.clientID], let departure: Departure = self.departures[key],
-                primary != nil || session.epoch <= departure.claim.epoch
+            guard let key: ClaimKey = leaving[session.clientID], let outgoing: OutgoingMigration = self.outgoing[key],
+                primary != nil || session.epoch <= outgoing.claim.epoch
             else { return [] }
             // A failing disk may have stored neither the session's departure nor its return, so the two are merged.
-            if self.moves.mayHaveStaleCopy(session.clientID) { return self.cancel(key, now: now) }
+            if self.recentMigrations.mayHaveStaleCopy(session.clientID) { return self.cancel(key, now: now) }
             RecoveryBranch.migrationSurvivesDestination.mark()
-            return self.onTaken(key, departure.snapshot?.stragglers.sorted() ?? [], now: now)
+            return self.onTaken(key, outgoing.snapshot?.laggingPeers.sorted() ?? [], now: now)
         }
     }
 
@@ -278,7 +278,7 @@ extension TakeoverCore {
         let deadline: NIODeadline = now + self.settings.promotedReplicaTimeout
         for number in self.claims.sortedNumbers(where: { SpecialClientID.isBridge($0.message.clientID) }) {
             guard let claim = self.claims[number], self.claims.connection(of: claim.message.clientID)?.number == number,
-                claim.isForAnyNode, claim.refusal == nil, claim.arrivals.values.allSatisfy(\.isPartial),
+                claim.isForAnyNode, claim.refusal == nil, claim.incoming.values.allSatisfy(\.isPartial),
                 !claim.paging.isActive
             else { continue }
             for owner in owners {
@@ -297,7 +297,7 @@ extension TakeoverCore {
     }
 }
 
-extension TakeoverCore.Claim {
+extension MigrationCore.Claim {
     /// The client's session may be on any node. Even with a clean start, that session must be found in order to end it.
     var isForAnyNode: Bool { self.isNew && !self.isOffered }
 
@@ -305,10 +305,10 @@ extension TakeoverCore.Claim {
     /// their messages.
     ///
     /// - Returns: the sources of the dropped sessions.
-    mutating func removeReplacedArrivals() -> [String] {
-        guard self.arrivals.values.contains(where: { !$0.isPartial }) else { return [] }
-        let oldOwners = self.arrivals.filter(\.value.isReplaceableByReplica).keys.sorted()
-        for oldOwner in oldOwners { self.arrivals[oldOwner] = nil }
+    mutating func removeReplacedMigrations() -> [String] {
+        guard self.incoming.values.contains(where: { !$0.isPartial }) else { return [] }
+        let oldOwners = self.incoming.filter(\.value.isReplaceableByReplica).keys.sorted()
+        for oldOwner in oldOwners { self.incoming[oldOwner] = nil }
         return oldOwners
     }
 }

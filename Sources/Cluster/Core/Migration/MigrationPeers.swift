@@ -14,7 +14,7 @@ struct MigrationPeers: Sendable {
         let number: UInt64
         /// The migrations to this node that were running when it arrived. Later ones find the wills in their sessions.
         let claims: [UInt64]
-        var wasStraggler: Bool = false
+        var wasLaggingPeer: Bool = false
     }
 
     private struct Record: Equatable, Sendable {

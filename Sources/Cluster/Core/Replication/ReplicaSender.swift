@@ -189,15 +189,15 @@ package struct ReplicaSender: Sendable {
     /// Splits a batch, page or comparison into frames.
     private func frames(of message: ReplicationMessage) -> [Instruction] {
         var frames: [Instruction] = []
-        var rest = message.changes
+        var remaining = message.changes
         var frameBytes: Int = self.limits.frameBytes
         if self.phase == .filling { frameBytes = min(frameBytes, self.limits.fillFrameBytes) }
         repeat {
             var part = message
-            part.changes = rest.readSlice(length: min(rest.readableBytes, frameBytes)) ?? ByteBuffer()
-            part.hasMore = rest.readableBytes > 0
+            part.changes = remaining.readSlice(length: min(remaining.readableBytes, frameBytes)) ?? ByteBuffer()
+            part.hasMore = remaining.readableBytes > 0
             frames.append(.send(part))
-        } while rest.readableBytes > 0
+        } while remaining.readableBytes > 0
         return frames
     }
 

@@ -47,7 +47,7 @@ extension FailoverCoordinator {
     func dismissPromotedReplicas(at host: String) {
         guard self.isLinked(host), let nodes = self.core.outdatedPromotedReplicas.removeValue(forKey: host) else { return }
         for node in nodes.sorted() {
-            self.hub.send(control: TakeoverMessage.promotionEnded(node, isDone: false).encode(), to: host)
+            self.hub.send(control: MigrationMessage.promotionEnded(node, isDone: false).encode(), to: host)
         }
     }
 
@@ -102,7 +102,7 @@ extension FailoverCoordinator {
         self.losePromotedReplica(node.name)
         if isDone { self.finish(node.name, of: owner, wasLinked: wasLinked) }
         if self.hub.absentPeers[node.name] == nil { self.core.promotedReplicas[owner] = nil }
-        if isDone { self.observer?.sessionsMoved(from: owner) } else { self.turnToRival(of: known) }
+        if isDone { self.observer?.sessionsMigrated(from: owner) } else { self.turnToRival(of: known) }
     }
 
     /// A promoted replica has handed over all sessions. The last changes of its table may not have arrived, and

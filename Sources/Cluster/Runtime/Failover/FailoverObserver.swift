@@ -11,5 +11,5 @@ protocol FailoverObserver: AnyObject {
     func promotedReplicaDismissed(_ name: String)
 
     /// The promoted replica of `owner` has handed all its sessions to other nodes.
-    func sessionsMoved(from owner: NodeID)
+    func sessionsMigrated(from owner: NodeID)
 }

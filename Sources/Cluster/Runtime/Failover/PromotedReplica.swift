@@ -222,8 +222,8 @@ extension ClusterService {
     fileprivate var isIdle: Bool {
         get async {
             await self.run {
-                guard let takeover = self.state.value.takeover else { return true }
-                return takeover.isIdle && takeover.willBarrier?.isPassed() != false
+                guard let migrations = self.state.value.migrations else { return true }
+                return migrations.isIdle && migrations.willBarrier?.isPassed() != false
             } ?? true
         }
     }
@@ -243,10 +243,10 @@ extension ClusterService {
     fileprivate func pause(for time: TimeAmount) async -> Bool { await self.run(in: time) {} != nil }
 
     fileprivate func holdClaims(for clients: ClientIndex) {
-        self.loop.execute { self.state.value.takeover?.actAsPromotedReplica(for: clients) }
+        self.loop.execute { self.state.value.migrations?.actAsPromotedReplica(for: clients) }
     }
 
     fileprivate func releaseClaims() async {
-        await self.run { self.state.value.takeover?.releaseClaims() }
+        await self.run { self.state.value.migrations?.releaseClaims() }
     }
 }

@@ -354,11 +354,11 @@ final class PromotionShell {
         )
     }
 
-    func send(_ message: TakeoverMessage, to peer: String) {
+    func send(_ message: MigrationMessage, to peer: String) {
         if self.failover.isLinked(peer) { self.hub.send(control: message.encode(), to: peer) }
     }
 
-    func sendToAll(_ message: TakeoverMessage) {
+    func sendToAll(_ message: MigrationMessage) {
         for peer in self.hub.peers.keys.sorted() { self.send(message, to: peer) }
     }
 

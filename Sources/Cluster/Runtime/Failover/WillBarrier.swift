@@ -22,7 +22,7 @@ final class WillBarrier {
     }
 
     /// Calls `body` when this node may respond to a claim for one of the failed node's clients.
-    func whenAnswerable(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced, _ body: @escaping () -> Void) {
+    func whenAnswerable(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced, _ body: @escaping () -> Void) {
         guard self.core.delays(claim, fenced) else { return body() }
         self.whenPassed { [weak self] in
             self?.core.onAnswered(claim, fenced)
@@ -44,8 +44,8 @@ final class WillBarrier {
         return self.waiting.isEmpty
     }
 
-    func onPassed(_ number: UInt64, wasStraggler: Bool, at peer: String) {
-        if self.core.onAnswer(number, wasStraggler: wasStraggler, from: peer) { self.advance() }
+    func onPassed(_ number: UInt64, wasLagging: Bool, at peer: String) {
+        if self.core.onAnswer(number, wasLagging: wasLagging, from: peer) { self.advance() }
     }
 
     private func advance() {
@@ -58,7 +58,7 @@ final class WillBarrier {
             now: hub.loop.now
         )
         if let question {
-            let barrier = TakeoverMessage.barrier(question.number).encode()
+            let barrier = MigrationMessage.barrier(question.number).encode()
             for peer in question.peers.sorted() { hub.send(control: barrier, to: peer) }
         }
         let due = self.waiting.prefix { $0.wills <= self.core.passed }.map(\.body)

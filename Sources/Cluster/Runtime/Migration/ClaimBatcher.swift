@@ -6,9 +6,9 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class ClaimBatcher {
-    private typealias Pacer = ClaimPacer<TakeoverShell.PendingClaim>
+    private typealias Pacer = ClaimPacer<MigrationShell.PendingClaim>
 
-    private unowned let shell: TakeoverShell
+    private unowned let shell: MigrationShell
     private var pacer: Pacer = Pacer()
     /// Claims that the core has started. It is sent before any other action of the core is carried out.
     private var batch: ClaimBatch = ClaimBatch()
@@ -17,7 +17,7 @@ final class ClaimBatcher {
     private var isTimerArmed: Bool = false
     private var isSilenceCheckScheduled: Bool = false
 
-    init(_ shell: TakeoverShell) {
+    init(_ shell: MigrationShell) {
         self.shell = shell
     }
 
@@ -35,7 +35,7 @@ final class ClaimBatcher {
     // MARK: This node's claims
 
     /// Starts a client's claim, now or with the next batch.
-    func add(_ pending: TakeoverShell.PendingClaim) {
+    func add(_ pending: MigrationShell.PendingClaim) {
         let clientID: String = pending.claim.clientID
         let now: NIODeadline = self.shell.loop.now
         self.shell.expedite(clientID)
@@ -45,7 +45,7 @@ final class ClaimBatcher {
         self.startDue(now: now)
     }
 
-    func take(_ clientID: String) -> TakeoverShell.PendingClaim? { self.pacer.take(clientID) }
+    func take(_ clientID: String) -> MigrationShell.PendingClaim? { self.pacer.take(clientID) }
 
     /// Sends the claims that `body` starts together.
     func collect(_ body: () -> Void) {
@@ -56,7 +56,7 @@ final class ClaimBatcher {
     }
 
     /// Carries out the actions with which the core has started a claim.
-    func onStarted(_ number: UInt64, _ actions: [TakeoverCore.Action]) {
+    func onStarted(_ number: UInt64, _ actions: [MigrationCore.Action]) {
         self.lastNumber = number
         self.scheduleSilenceCheck()
         if self.isCollecting {
@@ -70,12 +70,12 @@ final class ClaimBatcher {
     func flush() {
         guard !self.batch.claims.isEmpty else { return }
         let batch: ClaimBatch = exchange(&self.batch, with: ClaimBatch())
-        let body: ByteBuffer = TakeoverMessage.claims(batch.claims.map(self.shell.withCopyFlags)).encode()
+        let body: ByteBuffer = MigrationMessage.claims(batch.claims.map(self.shell.withCopyFlags)).encode()
         for peer in batch.peers { self.shell.hub.send(control: body, to: peer) }
     }
 
     private func startDue(now: NIODeadline) {
-        let due: [TakeoverShell.PendingClaim] = self.pacer.takeDue(load: self.load, now: now)
+        let due: [MigrationShell.PendingClaim] = self.pacer.takeDue(load: self.load, now: now)
         if !due.isEmpty { self.collect { for pending in due { self.shell.startInTurn(pending) } } }
         guard !self.isTimerArmed, let deadline = self.pacer.nextDeadline(load: self.load, now: now) else { return }
         self.isTimerArmed = true
@@ -88,7 +88,7 @@ final class ClaimBatcher {
 
     /// The shell's timer is too coarse for this, and its rounds are too costly to run more often.
     private func scheduleSilenceCheck() {
-        let shell: TakeoverShell = self.shell
+        let shell: MigrationShell = self.shell
         guard !self.isSilenceCheckScheduled, shell.hub.peers.count > 1,
             shell.core.needsSilenceCheck
         else { return }
@@ -96,7 +96,7 @@ final class ClaimBatcher {
         shell.loop.assumeIsolated().scheduleTask(in: shell.core.settings.silenceCheckInterval) { [weak self] in
             guard let self else { return }
             self.isSilenceCheckScheduled = false
-            let actions: [TakeoverCore.Action] = self.shell.core.onSilenceCheck()
+            let actions: [MigrationCore.Action] = self.shell.core.onSilenceCheck()
             if !actions.isEmpty { self.shell.carryOut(actions) }
             self.scheduleSilenceCheck()
         }
@@ -105,8 +105,8 @@ final class ClaimBatcher {
     // MARK: Peers' claims
 
     /// Gives one answer to each run of claims that do not concern this node, and passes on the others.
-    func onClaims(_ claims: [TakeoverMessage.Claim], from peer: String) throws(LinkError) {
-        let shell: TakeoverShell = self.shell
+    func onClaims(_ claims: [MigrationMessage.Claim], from peer: String) throws(LinkError) {
+        let shell: MigrationShell = self.shell
         let node: NodeID? = shell.core.id(of: peer)
         // A client that connects to another shard after the lookup must get a higher epoch.
         shell.broker.observeEpoch(claims.reduce(0) { max($0, $1.epoch) })
@@ -125,7 +125,7 @@ final class ClaimBatcher {
         self.answer(unrelated, to: peer, flushes: !sharesWrite)
     }
 
-    private static func isUnrelated(_ claim: TakeoverMessage.Claim, to shell: TakeoverShell) -> Bool {
+    private static func isUnrelated(_ claim: MigrationMessage.Claim, to shell: MigrationShell) -> Bool {
         // The session is checked first, because one that is ending on another shard may still publish a will.
         !claim.isTransfer && shell.replicatedClients == nil
             && !shell.broker.hasSession(of: claim.clientID) && !shell.broker.hasRecentWill(of: claim.clientID)
@@ -133,7 +133,7 @@ final class ClaimBatcher {
 
     private func answer(_ numbers: [UInt64], to peer: String, flushes: Bool) {
         guard !numbers.isEmpty else { return }
-        let message: TakeoverMessage = .noSessions(claims: numbers)
+        let message: MigrationMessage = .noSessions(claims: numbers)
         self.shell.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting, flushes: flushes)
     }
 }

@@ -4,9 +4,9 @@ import NIOCore
 /// Hands clients' claims from all loops to the link loop.
 final class ClaimForwarder: SessionClaims {
     private let loop: any EventLoop
-    private let shell: NIOLoopBound<TakeoverShell>
+    private let shell: NIOLoopBound<MigrationShell>
 
-    init(loop: any EventLoop, shell: NIOLoopBound<TakeoverShell>) {
+    init(loop: any EventLoop, shell: NIOLoopBound<MigrationShell>) {
         self.loop = loop
         self.shell = shell
     }

@@ -15,7 +15,7 @@ extension ClusterService {
     package func announce(_ sessions: [HeldSession]) {
         self.loop.execute {
             let hub: LinkHub = self.state.value.hub
-            for body in TakeoverMessage.owned(all: sessions).map({ $0.encode() }) {
+            for body in MigrationMessage.owned(all: sessions).map({ $0.encode() }) {
                 for peer in hub.peers.keys { hub.send(control: body, to: peer) }
             }
         }
@@ -61,7 +61,7 @@ extension ClusterService {
                 changedAt = self.broker.linkLoop.now
             }
             // Checked in every round, so that a migration has all of `stillMax` to finish after its last page.
-            let isPaging: Bool? = await self.run { self.state.value.takeover?.core.isPaging == true }
+            let isPaging: Bool? = await self.run { self.state.value.migrations?.core.isPaging == true }
             if isPaging == true { changedAt = self.broker.linkLoop.now }
             if self.broker.linkLoop.now - changedAt > Self.stillMax { break }
         }
@@ -77,8 +77,8 @@ extension ClusterService {
 
     /// On the link loop.
     private var transferDeadline: NIODeadline {
-        let takeover = self.state.value.takeover
-        guard let last = [takeover?.pagingLog.lastPageAt, takeover?.core.lastOfferTakenAt].compactMap(\.self).max()
+        let migrations = self.state.value.migrations
+        guard let last = [migrations?.pagingLog.lastPageAt, migrations?.core.lastOfferTakenAt].compactMap(\.self).max()
         else { return .distantPast }
         return last + NodeLifecycle.handoverTimeout
     }
@@ -94,9 +94,9 @@ extension ClusterService {
         // Completion, the deadline and a cancellation may each fulfil the promise. It ignores all but the first.
         let over = self.broker.linkLoop.makePromise(of: Void.self)
         self.broker.linkLoop.submit {
-            guard let takeover = self.state.value.takeover else { return over.succeed() }
+            guard let migrations = self.state.value.migrations else { return over.succeed() }
             self.succeed(over, unlessProgressingAt: end)
-            takeover.giveAway(sessions, to: peers).cascade(to: over)
+            migrations.giveAway(sessions, to: peers).cascade(to: over)
         }.whenFailure { over.fail($0) }
         await withTaskCancellationHandler {
             // Fails only if the loop is gone, and the links with it.

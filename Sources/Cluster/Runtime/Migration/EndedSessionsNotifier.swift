@@ -25,7 +25,7 @@ final class EndedSessionsNotifier {
             return
         }
         guard let ended = self.broker.endedSessions else { return }
-        self.hub.send(control: TakeoverMessage.ended(ended).encode(), to: peer)
+        self.hub.send(control: MigrationMessage.ended(ended).encode(), to: peer)
         self.recent[peer] = false
         self.hub.loop.assumeIsolated().scheduleTask(in: Self.interval) { [weak self] in
             if self?.recent.removeValue(forKey: peer) == true { self?.notify(peer) }

@@ -29,7 +29,7 @@ final class WillFlush {
                 self.finish(number)
             }
         }
-        let message: ByteBuffer = TakeoverMessage.flush(number).encode()
+        let message: ByteBuffer = MigrationMessage.flush(number).encode()
         // Concurrent requests share a write.
         let flushes: Bool = self.waiting.count < 4
         for peer in peers { self.hub.send(control: message, to: peer, flushes: flushes) }

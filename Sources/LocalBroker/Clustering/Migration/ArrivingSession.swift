@@ -1,34 +1,34 @@
 package import NIOCore
 
 /// A session that is migrating to this node. It already has its routes, and queues the messages that it accepts while
-/// its state is in transit. `TakeoverCore` describes the migration as a whole.
+/// its state is in transit. `MigrationCore` describes the migration as a whole.
 ///
 /// Owned by the link loop.
 package final class ArrivingSession {
     private let shard: Shard
     let session: Session
-    private let crossing: Crossing
+    private let cutover: MigrationCutover
     private var image = ByteBuffer()
     /// How many of the waiting messages came from the source. They precede those that were routed here directly.
-    private var movedCount = 0
+    private var migratedCount = 0
     /// The session's state has arrived from the source and has been decoded.
     package private(set) var isComplete = false
 
-    init(_ session: Session, _ crossing: Crossing, shard: Shard) {
+    init(_ session: Session, _ cutover: MigrationCutover, shard: Shard) {
         self.shard = shard
         self.session = session
-        self.crossing = crossing
+        self.cutover = cutover
     }
 
     /// Records the marker of a peer, or of this node (nil). The session accepts that node's messages from now on.
     package func onMarker(from origin: PeerSlot?) {
-        self.crossing.onMarker(from: origin ?? Crossing.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
-        self.crossing.connectionSerial = self.shard.shared.wills.serial
+        self.cutover.onMarker(from: origin ?? MigrationCutover.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
+        self.cutover.connectionSerial = self.shard.shared.wills.serial
     }
 
     /// Another node has taken over the peer slot, and has not sent its marker yet.
     package func forgetMarker(from origin: PeerSlot) {
-        self.crossing.forgetMarker(from: origin)
+        self.cutover.forgetMarker(from: origin)
     }
 
     /// Adds a part of the encoded session.
@@ -61,11 +61,11 @@ package final class ArrivingSession {
         self.session.state = state
         BridgeQueue(self.session, shard: self.shard)?.missedRetained.onArrived(state)
         if early.log.waitingCount > 0 { self.shard.queueRetained(for: self.session) }
-        self.movedCount = self.session.state.log.waitingCount
+        self.migratedCount = self.session.state.log.waitingCount
         self.session.lacksEarlier(self.shard.shared)
         var later: OutboundLog = early.log.withoutRepeated(state.failedPrimary)
         if isPaged || !state.log.isEmpty {
-            let horizon: UInt64 = self.shard.wills.horizon(of: self.session, self.crossing)
+            let horizon: UInt64 = self.shard.wills.horizon(of: self.session, self.cutover)
             later = self.shard.wills.withoutSuperseded(later, asOf: horizon)
         }
         self.session.state.log.appendWaiting(of: later)
@@ -75,19 +75,19 @@ package final class ArrivingSession {
     /// Adds messages that lagging peers sent to the source before their markers. Call it after `complete`.
     ///
     /// - Parameters:
-    ///   - image: the result of `DepartingSession.takeRest`.
+    ///   - image: the result of `DepartingSession.takeResidual`.
     ///   - shift: as for `complete`.
     /// - Returns: false if the image is malformed.
-    package func addRest(_ image: ByteBuffer, shift: Int64 = 0) -> Bool {
-        guard let rest = SessionImage.decodeMessages(image, shift: shift) else { return false }
-        if rest.waitingCount > 0, self.movedCount == self.session.state.log.waitingCount {
+    package func addResidual(_ image: ByteBuffer, shift: Int64 = 0) -> Bool {
+        guard let residual = SessionImage.decodeMessages(image, shift: shift) else { return false }
+        if residual.waitingCount > 0, self.migratedCount == self.session.state.log.waitingCount {
             self.shard.queueRetained(for: self.session)
-            self.movedCount = self.session.state.log.waitingCount
+            self.migratedCount = self.session.state.log.waitingCount
         }
-        self.session.state.log.insertWaiting(of: rest, after: self.movedCount) { later in
-            rest.waitingCount > 0 ? self.shard.wills.withoutSuperseded(later) : later
+        self.session.state.log.insertWaiting(of: residual, after: self.migratedCount) { later in
+            residual.waitingCount > 0 ? self.shard.wills.withoutSuperseded(later) : later
         }
-        self.movedCount += rest.waitingCount
+        self.migratedCount += residual.waitingCount
         return true
     }
 

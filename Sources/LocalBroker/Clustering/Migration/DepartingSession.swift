@@ -1,48 +1,48 @@
 package import NIOCore
 
-/// A session that is migrating from this node to another. `TakeoverCore` describes the migration as a whole.
+/// A session that is migrating from this node to another. `MigrationCore` describes the migration as a whole.
 ///
 /// Owned by the link loop, which keeps the session until the destination has stored it.
 package final class DepartingSession {
     private let shard: Shard
     private let session: Session
-    private let crossing: Crossing
+    private let cutover: MigrationCutover
     /// Nil unless its queue is sent in pages.
     private var pages: PageSource?
     /// The session's subscriptions, encoded by `SessionImage`.
     package let subscriptions: ByteBuffer
     package var epoch: UInt64 { self.session.state.epoch }
 
-    init(_ session: Session, _ crossing: Crossing, shard: Shard) {
+    init(_ session: Session, _ cutover: MigrationCutover, shard: Shard) {
         self.shard = shard
         self.session = session
-        self.crossing = crossing
+        self.cutover = cutover
         self.subscriptions = SessionImage.encode(session.state.subscriptions)
     }
 
     /// The migration that brought the session here, if lagging peers may still have messages from before it.
-    package var earlierMove: UInt64? { self.shard.shared.stragglers.move(at: self.session.subscriberID) }
+    package var earlierMigration: UInt64? { self.shard.shared.laggingPeers.migration(at: self.session.subscriberID) }
 
     /// Records the marker of a peer, or of this node (nil). The destination accepts that node's messages from now on.
     package func onMarker(from origin: PeerSlot?) {
-        self.crossing.onMarker(from: origin ?? Crossing.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
-        self.crossing.connectionSerial = self.shard.shared.wills.serial
+        self.cutover.onMarker(from: origin ?? MigrationCutover.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
+        self.cutover.connectionSerial = self.shard.shared.wills.serial
     }
 
     /// Another node has taken over the peer slot, and has not sent its marker yet.
     package func forgetMarker(from origin: PeerSlot) {
-        self.crossing.forgetMarker(from: origin)
+        self.cutover.forgetMarker(from: origin)
     }
 
     /// Encodes the session, once it has all messages from before the markers. Those sent in pages are omitted.
     package func capture(_ done: @escaping (ByteBuffer) -> Void) {
         self.shard.delivery.afterFanOuts {
-            self.crossing.isCaptured = true
+            self.cutover.isCaptured = true
             if let pages = self.pages { return self.captureRemainder(of: pages, done) }
             self.shard.readCompleteTail(of: self.session) {
                 self.shard.whenReceiptsAreSafe(of: self.session) {
                     // The migration may have been rolled back in the meantime.
-                    guard self.session.crossing === self.crossing else { return }
+                    guard self.session.cutover === self.cutover else { return }
                     done(SessionImage.encode(self.session.state, nowMilliseconds: self.shard.nowMilliseconds))
                 }
             }
@@ -52,40 +52,40 @@ package final class DepartingSession {
     /// Removes the session from this node once the destination has stored it.
     ///
     /// - Parameter keepsRoutes: lagging peers may still send messages for the session here, so its routes stay until
-    ///   `forget`, and `takeRest` collects the messages. Otherwise the routes are removed at once.
+    ///   `forget`, and `takeResidual` collects the messages. Otherwise the routes are removed at once.
     package func leave(keepsRoutes: Bool) {
-        self.shard.migration.leaveDeparted(self.session, self.crossing, keepsRoutes: keepsRoutes)
+        self.shard.migration.leaveDeparted(self.session, self.cutover, keepsRoutes: keepsRoutes)
     }
 
-    /// Whether lagging peers have sent messages that `takeRest` has not returned yet.
-    package var hasRest: Bool { !self.crossing.rest.isEmpty }
+    /// Whether lagging peers have sent messages that `takeResidual` has not returned yet.
+    package var hasResidual: Bool { !self.cutover.residual.isEmpty }
 
-    package var remnant: Remnant? { self.crossing.remnant }
+    package var residualQueue: ResidualQueue? { self.cutover.residualQueue }
 
     /// The caller must retain the result until its `onEnded` is called.
-    package func makeRemnant() -> Remnant { Remnant(of: self.session, self.crossing, shard: self.shard) }
+    package func makeResidualQueue() -> ResidualQueue { ResidualQueue(of: self.session, self.cutover, shard: self.shard) }
 
     /// Encodes the messages that lagging peers have sent since the session was encoded, or since the last call. A copy
     /// is kept until the session has left, in case the migration is rolled back.
     ///
-    /// The `Remnant`, if there is one, keeps the messages under the number `chunk`.
-    package func takeRest(chunk: Int = 1, _ done: @escaping (ByteBuffer) -> Void) {
+    /// The `ResidualQueue`, if there is one, keeps the messages under the number `chunk`.
+    package func takeResidual(chunk: Int = 1, _ done: @escaping (ByteBuffer) -> Void) {
         self.afterAdded {
             // The migration may have been rolled back in the meantime.
-            guard self.session.crossing === self.crossing else { return }
-            let rest = self.crossing.rest
-            if !self.crossing.isLeft { self.crossing.earlyRest.appendWaiting(of: rest) }
-            self.crossing.rest = OutboundLog()
-            self.crossing.remnant?.keep(rest, as: chunk)
-            done(SessionImage.encode(messages: rest))
+            guard self.session.cutover === self.cutover else { return }
+            let residual = self.cutover.residual
+            if !self.cutover.isLeft { self.cutover.earlyResidual.appendWaiting(of: residual) }
+            self.cutover.residual = OutboundLog()
+            self.cutover.residualQueue?.keep(residual, as: chunk)
+            done(SessionImage.encode(messages: residual))
         }
     }
 
-    /// Routes the messages that `takeRest` would return to the session, wherever it is now.
-    package func redirectRest(_ done: @escaping () -> Void) {
+    /// Routes the messages that `takeResidual` would return to the session, wherever it is now.
+    package func redirectResidual(_ done: @escaping () -> Void) {
         self.afterAdded {
             self.shard.beginTick()
-            self.shard.delivery.redirect(exchange(&self.crossing.rest, with: OutboundLog()), of: self.session.clientID)
+            self.shard.delivery.redirect(exchange(&self.cutover.residual, with: OutboundLog()), of: self.session.clientID)
             done()
         }
     }
@@ -106,7 +106,7 @@ package final class DepartingSession {
     package func takeBack() {
         self.session.onWanted = nil
         self.pages?.cancel()
-        self.shard.migration.takeBack(self.session, self.crossing)
+        self.shard.migration.takeBack(self.session, self.cutover)
     }
 }
 
@@ -121,7 +121,7 @@ extension DepartingSession {
     ///
     /// - Parameter releases: whether to delete messages as soon as they are durable at the destination.
     package func head(releases: Bool, _ done: @escaping (ByteBuffer) -> Void) {
-        let pages: PageSource = PageSource(self.session, self.crossing, shard: self.shard, releases: releases)
+        let pages: PageSource = PageSource(self.session, self.cutover, shard: self.shard, releases: releases)
         self.pages = pages
         pages.later {
             done(
@@ -157,19 +157,19 @@ extension DepartingSession {
         let notify: () -> Void = { [weak self] in
             guard let self else { return }
             self.afterAdded {
-                if self.session.crossing === self.crossing { body() }
+                if self.session.cutover === self.cutover { body() }
             }
         }
-        guard !self.session.heldHandOvers.contains(where: { $0.isForLocalClient }) else { return notify() }
+        guard !self.session.heldShardTransfers.contains(where: { $0.isForLocalClient }) else { return notify() }
         self.session.onWanted = notify
     }
 
     private func captureRemainder(of pages: PageSource, _ done: @escaping (ByteBuffer) -> Void) {
-        guard self.session.crossing === self.crossing else { return }
+        guard self.session.cutover === self.cutover else { return }
         self.session.onWanted = nil
         pages.readRemainder { messages in
             self.shard.whenReceiptsAreSafe(of: self.session) {
-                guard self.session.crossing === self.crossing else { return }
+                guard self.session.cutover === self.cutover else { return }
                 let state: SessionState = self.session.state.replacingMessages(with: messages)
                 var image: ByteBuffer = ByteBuffer(integer: SessionImage.afterPages)
                 image.writeImmutableBuffer(

@@ -148,7 +148,7 @@ extension PageSink: Sendable {}
 extension Session {
     /// Whether it awaits the reply to a claim, and no request to discard it is waiting.
     var acceptsPages: Bool {
-        let isClaiming: Bool = self.phase == .arriving || self.phase == .present && self.isUniting
-        return isClaiming && !self.heldHandOvers.contains { $0.discards }
+        let isClaiming: Bool = self.phase == .arriving || self.phase == .present && self.isMerging
+        return isClaiming && !self.heldShardTransfers.contains { $0.discards }
     }
 }

@@ -20,7 +20,7 @@ final class PageSource {
 
     private let shard: Shard
     private let session: Session
-    private let crossing: Crossing
+    private let cutover: MigrationCutover
     private(set) var releases: Bool
     /// The number of the last waiting message that was read. An index would shift when the oldest ones are dropped.
     private(set) var cursor: UInt64 = 0
@@ -33,15 +33,15 @@ final class PageSource {
     /// The deliveries at the start of the tail that have been read but not released.
     private var unreleased: CircularBuffer<Stored.Delivery> = CircularBuffer(initialCapacity: 1)
 
-    init(_ session: Session, _ crossing: Crossing, shard: Shard, releases: Bool) {
+    init(_ session: Session, _ cutover: MigrationCutover, shard: Shard, releases: Bool) {
         self.shard = shard
         self.session = session
-        self.crossing = crossing
+        self.cutover = cutover
         self.releases = releases && session.state.expirySeconds > 0
         if self.releases { session.state.log.moveToTail(memory: 0) } else { shard.shrinkQueue(of: session) }
     }
 
-    private var isActive: Bool { self.session.crossing === self.crossing && !self.crossing.isLeft }
+    private var isActive: Bool { self.session.cutover === self.cutover && !self.cutover.isLeft }
 
     /// Calls `body` from the mailbox, unless the migration has ended by then.
     func later(_ body: @escaping () -> Void) {
@@ -65,7 +65,7 @@ final class PageSource {
         self.end = min(self.end, self.session.state.log.lastMessage)
         var messages: OutboundLog = earlier
         self.read(bytes: Self.remainderReadBytes) { page, isCaughtUp in
-            page.forEachUnfinished { entry, record in _ = messages.add(moved: record, entry) }
+            page.forEachUnfinished { entry, record in _ = messages.add(migrated: record, entry) }
             if isCaughtUp { done(messages) } else { self.readRemainder(after: messages, done) }
         }
     }
@@ -129,7 +129,7 @@ final class PageSource {
                 self.cursor = entry.message
             }
             guard entry.state != .done, entry.qos != .atMostOnce else { continue }
-            log.withBytes(of: entry) { _ = page.add(moved: $0, entry) }
+            log.withBytes(of: entry) { _ = page.add(migrated: $0, entry) }
         }
         return (page, false)
     }
@@ -144,13 +144,13 @@ final class PageSource {
             // Messages that wait for disk space are returned regardless of the limits.
             guard page.byteCount < bytes else { break }
             self.cursor = message.delivery.message
-            guard !self.crossing.storedBeside.contains(self.cursor) else { continue }
+            guard !self.cutover.storedBeside.contains(self.cursor) else { continue }
             if self.releases { self.unreleased.append(message.delivery) }
             guard var entry = OutboundLog.Entry(message.delivery), entry.qos != .atMostOnce else { continue }
             entry.state = .waiting
             entry.length = UInt32(message.record.count)
             // The record is copied during the call. A corrupt one is skipped, as it would be before delivery.
-            message.record.withUnsafeBytes { _ = page.add(moved: $0, entry) }
+            message.record.withUnsafeBytes { _ = page.add(migrated: $0, entry) }
         }
         if self.unreleased.count > Self.unreleasedMax {
             self.releases = false

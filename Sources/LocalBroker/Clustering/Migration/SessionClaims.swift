@@ -33,7 +33,7 @@ package struct SessionClaim: Sendable {
 }
 
 /// The action to take when another node has a session for the same client.
-package enum Union: Sendable {
+package enum MergeDecision: Sendable {
     /// The local session is newer: claim the other one and merge it.
     case claim(SessionClaim)
     /// The local session is busy, as in a migration or another merge: try again soon.
@@ -140,18 +140,18 @@ extension Broker {
     /// other and merges it.
     ///
     /// - Parameter done: called on the link loop, but not if the client has no session here.
-    package func unite(
+    package func merge(
         _ other: HeldSession,
         isNewer: @escaping @Sendable (_ epoch: UInt64) -> Bool,
-        done: @escaping @Sendable (Union) -> Void
+        done: @escaping @Sendable (MergeDecision) -> Void
     ) {
         let clientID = ClientID(text: other.clientID)
         guard let owner = self.shared.directory.owner(of: clientID) else { return }
         let link = self.shared.mailboxes[Shard.linkShard]
         self.shared.mailboxes[owner.shard].post(
             .command { shard in
-                let union = shard.migration.union(clientID, owner, otherEpoch: other.epoch, isNewer: isNewer)
-                link.post(.command { _ in done(union) })
+                let decision = shard.migration.mergeDecision(clientID, owner, otherEpoch: other.epoch, isNewer: isNewer)
+                link.post(.command { _ in done(decision) })
             }
         )
     }
@@ -187,9 +187,9 @@ extension Broker {
     }
 
     /// Discards a promoted replica's copy of a session that had migrated to another node before the primary failed.
-    package func discardMoved(clientID: String, userName: String?) {
-        // A `Remnant` has messages that did not migrate with the session, so it must be merged instead.
-        guard !self.shared.reconciliation.loadedRemnants.withLock({ $0.contains(clientID) }) else { return }
+    package func discardMigrated(clientID: String, userName: String?) {
+        // A `ResidualQueue` has messages that did not migrate with the session, so it must be merged instead.
+        guard !self.shared.reconciliation.loadedResidualQueues.withLock({ $0.contains(clientID) }) else { return }
         let userName = userName.map { UserName($0) }
         self.linkShard.migration.fence(ClientID(text: clientID), userName, discards: true, by: .earlier) { _ in }
     }
@@ -234,32 +234,32 @@ extension Broker {
     /// Call it before `finish`.
     ///
     /// - Parameters:
-    ///   - move: the number of the claim.
+    ///   - migration: the number of the claim.
     ///   - arrived: the session that has arrived. It continues to queue messages until `finish`.
-    package func leaveOut(_ nodes: Set<String>, of claim: SessionClaim, move: UInt64, until arrived: ArrivingSession) {
-        self.shared.stragglers.open(move, nodes: nodes, places: [arrived.session.subscriberID, claim.target])
-        arrived.session.crossing?.takesUnmarkedAfter = self.linkShard.delivery.lastFanOut
+    package func leaveOut(_ nodes: Set<String>, of claim: SessionClaim, migration: UInt64, until arrived: ArrivingSession) {
+        self.shared.laggingPeers.open(migration, nodes: nodes, places: [arrived.session.subscriberID, claim.target])
+        arrived.session.cutover?.takesUnmarkedAfter = self.linkShard.delivery.lastFanOut
     }
 
-    /// Calls `done` on the link loop, after the messages of earlier `addRest` calls have been posted to their sessions'
+    /// Calls `done` on the link loop, after the messages of earlier `addResidual` calls have been posted to their sessions'
     /// shards. They arrive there before any message that is published later.
     package func afterAdded(_ done: @escaping @Sendable () -> Void) {
         self.shared.mailboxes[Shard.linkShard].post(.command { _ in done() })
     }
 
     /// Makes the migrated session accept a lagging peer's messages from now on.
-    package func takeFrom(_ node: String, move: UInt64) {
-        self.shared.stragglers.close(move, node)
+    package func takeFrom(_ node: String, migration: UInt64) {
+        self.shared.laggingPeers.close(migration, node)
     }
 
     /// Stops tracking a migration whose session will get no further residual messages.
-    package func forgetMove(_ move: UInt64) {
+    package func forgetMigration(_ migration: UInt64) {
         // The session's shard may not have processed the last messages yet, so this follows them in its mailbox.
-        guard let place = self.shared.stragglers.place(of: move) else { return self.shared.stragglers.end(move) }
+        guard let place = self.shared.laggingPeers.place(of: migration) else { return self.shared.laggingPeers.end(migration) }
         self.shared.mailboxes[Int(place.shard)].post(
             .command { _ in
-                guard self.shared.stragglers.place(of: move) == place else { return self.forgetMove(move) }
-                self.shared.stragglers.end(move)
+                guard self.shared.laggingPeers.place(of: migration) == place else { return self.forgetMigration(migration) }
+                self.shared.laggingPeers.end(migration)
             }
         )
     }
@@ -267,32 +267,32 @@ extension Broker {
     /// Adds residual messages to a session: those that lagging peers sent to the source of its migration.
     ///
     /// - Parameters:
-    ///   - image: the result of `DepartingSession.takeRest`.
+    ///   - image: the result of `DepartingSession.takeResidual`.
     ///   - shift: how far this node's clock for message expiry is ahead of the source's.
     ///   - done: called later on the link loop, with whether the source may delete its copy of the messages.
     /// - Returns: false if the image is malformed.
-    package func addRest(
+    package func addResidual(
         _ image: ByteBuffer,
-        move: UInt64,
+        migration: UInt64,
         clientID: String,
         shift: Int64 = 0,
         done: (@Sendable (Bool) -> Void)? = nil
     ) -> Bool {
-        guard let rest = SessionImage.decodeMessages(image, shift: shift) else {
-            self.reportRest(isStored: false, to: done)
+        guard let residual = SessionImage.decodeMessages(image, shift: shift) else {
+            self.reportResidual(isStored: false, to: done)
             return false
         }
         let client: ClientID = ClientID(text: clientID)
-        if rest.isEmpty {
-            self.reportRest(isStored: true, to: done)
-        } else if self.shared.stragglers.place(of: move) == nil,
+        if residual.isEmpty {
+            self.reportResidual(isStored: true, to: done)
+        } else if self.shared.laggingPeers.place(of: migration) == nil,
             self.shared.directory.owner(of: client) == nil
         {
             self.linkShard.beginTick()
-            self.linkShard.delivery.redirect(rest, of: client)
-            self.reportRest(isStored: false, to: done)
+            self.linkShard.delivery.redirect(residual, of: client)
+            self.reportResidual(isStored: false, to: done)
         } else {
-            self.add(rest, move, client, tries: Self.placesMax, done)
+            self.add(residual, migration, client, tries: Self.placesMax, done)
         }
         return true
     }
@@ -302,31 +302,31 @@ extension Broker {
 
     /// Safe on any loop.
     private func add(
-        _ rest: OutboundLog,
-        _ move: UInt64,
+        _ residual: OutboundLog,
+        _ migration: UInt64,
         _ clientID: ClientID,
         tries: Int,
         _ done: (@Sendable (Bool) -> Void)?
     ) {
-        let place = self.shared.stragglers.place(of: move)
+        let place = self.shared.laggingPeers.place(of: migration)
         // Only sessions that refuse lagging peers are tracked. Others are found by client ID, unless they have ended.
-        let owner = self.shared.stragglers.has(move) ? nil : self.shared.directory.owner(of: clientID)?.shard
+        let owner = self.shared.laggingPeers.has(migration) ? nil : self.shared.directory.owner(of: clientID)?.shard
         guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? owner else {
-            return self.reportRest(isStored: false, to: done)
+            return self.reportResidual(isStored: false, to: done)
         }
         self.shared.mailboxes[shard].post(
             .command { shard in
-                guard let session = shard.migration.add(rest, ofMove: move, clientID, at: place) else {
-                    return self.add(rest, move, clientID, tries: tries - 1, done)
+                guard let session = shard.migration.add(residual, ofMigration: migration, clientID, at: place) else {
+                    return self.add(residual, migration, clientID, tries: tries - 1, done)
                 }
                 guard done != nil else { return }
-                shard.migration.confirmRest(in: session) { self.reportRest(isStored: $0, to: done) }
+                shard.migration.confirmResidual(in: session) { self.reportResidual(isStored: $0, to: done) }
             }
         )
     }
 
     /// Safe on any loop.
-    private func reportRest(isStored: Bool, to done: (@Sendable (Bool) -> Void)?) {
+    private func reportResidual(isStored: Bool, to done: (@Sendable (Bool) -> Void)?) {
         guard let done else { return }
         self.shared.mailboxes[Shard.linkShard].post(.command { _ in done(isStored) })
     }

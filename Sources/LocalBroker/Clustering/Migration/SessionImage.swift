@@ -333,7 +333,7 @@ enum SessionImage {
                 share: own,
                 subscriptionIdentifier: identifier
             )
-            guard record.withUnsafeReadableBytes({ state.log.add(moved: $0, entry) }) else { return false }
+            guard record.withUnsafeReadableBytes({ state.log.add(migrated: $0, entry) }) else { return false }
         }
         return true
     }

@@ -5,7 +5,7 @@ import Synchronization
 /// Creates claims and applies their replies, on the destination shard that will own the session.
 ///
 /// A *claim* asks the other nodes for any session that they have for a client. This shard first reserves a slot for the
-/// session, and then passes a `SessionClaim` to the cluster. `TakeoverCore` carries out the migration. The result
+/// session, and then passes a `SessionClaim` to the cluster. `MigrationCore` carries out the migration. The result
 /// returns as a `ClaimReply` with zero or more session states, newest first. There are several only if a failure or a
 /// network partition has left copies on several nodes.
 ///
@@ -15,7 +15,7 @@ import Synchronization
 /// reason                               creates the claim   applies the reply   phase while the claim is open
 /// a client connects                    claimElsewhere      onClaimed           arriving: CONNACK waits
 /// a node offers an offline session     adopt               onAdopted           arriving: there is no client
-/// a peer has an older duplicate        union               onUnited            present, with `isUniting` set
+/// a peer has an older duplicate        union               onUnited            present, with `isMerging` set
 /// ```
 ///
 /// Each reply is applied in the same steps:
@@ -25,7 +25,7 @@ import Synchronization
 /// 2. If the local session is new, it adopts the first state. Every other state is merged into it (`QueueMerge`).
 /// 3. The result is stored, and only then is `ClaimReply.onTaken` called. The source keeps its session until that call,
 ///    so a failure in between leaves two copies, which are merged later.
-/// 4. Requests for the session that arrived in the meantime (`Session.heldHandOvers`) are resumed in order.
+/// 4. Requests for the session that arrived in the meantime (`Session.heldShardTransfers`) are resumed in order.
 ///
 /// If no state arrives, a connecting client keeps its local session or gets a new one, and the empty session of an
 /// adoption is removed. If the reply has a refusal, the client is disconnected, and any session that was found stays
@@ -131,7 +131,7 @@ extension SessionMigration {
             } else {
                 var state: SessionState = state
                 self.shard.reconciler.prefer(&state, over: session)
-                self.unite(state, into: session, tail: tail)
+                self.merge(state, into: session, tail: tail)
             }
             session.isUnstored = true
         }
@@ -147,7 +147,7 @@ extension SessionMigration {
         if let reason = reply.refusal, connection.isOpen {
             // A refused CONNECT must not change the expiry interval of an existing session.
             request.expirySeconds = isFound ? session.state.expirySeconds : 0
-            connection.refuseTakeover(of: session, reason)
+            connection.refuseFailedMigration(of: session, reason)
         }
         self.shard.authorize(session, connection, request, isPresent: isFound, onTaken: reply.onTaken)
     }
@@ -187,7 +187,7 @@ extension SessionMigration {
     /// Applies the reply to the claim for an offered session, which stays offline here.
     func onAdopted(_ session: Session, _ userName: UserName?, epoch: UInt64, _ reply: ClaimReply) {
         for (index, state) in reply.states.enumerated() {
-            if index == 0 { self.adopt(state, into: session) } else { self.unite(state, into: session) }
+            if index == 0 { self.adopt(state, into: session) } else { self.merge(state, into: session) }
         }
         guard !reply.states.isEmpty else {
             // Another node has claimed the session first, so the empty one is removed.
@@ -209,21 +209,21 @@ extension SessionMigration {
         self.shard.onArrivalStored(session)
         self.shard.whenStored(session, reply.onTaken)
         self.shard.reconciler.review(session)
-        self.shard.goOn(withHeldHandOversOf: session)
+        self.shard.goOn(heldShardTransfersOf: session)
     }
 
     // MARK: Duplicate sessions
 
     /// Compares the local session with another node's session for the same client, and returns a claim for the other one
     /// if the local one is newer. The client stays connected during the merge; other claims wait.
-    func union(
+    func mergeDecision(
         _ clientID: ClientID,
         _ owner: SessionDirectory.Owner,
         otherEpoch: UInt64,
         isNewer: (_ epoch: UInt64) -> Bool
-    ) -> Union {
+    ) -> MergeDecision {
         guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase == .present,
-            !session.isUniting, session.jobsInTransit == nil
+            !session.isMerging, session.jobsInTransit == nil
         else { return .later }
         if session.connection?.isOpen == true, LoadedEpoch.isEstimate(otherEpoch), otherEpoch >= session.state.epoch {
             session.state.epoch = otherEpoch + 1
@@ -233,7 +233,7 @@ extension SessionMigration {
             return .older(HeldSession(clientID: clientID.text, epoch: session.state.epoch))
         }
         self.shard.beginTick()
-        session.isUniting = true
+        session.isMerging = true
         let bound: NIOLoopBound<Session> = NIOLoopBound(session, eventLoop: self.shard.eventLoop)
         let claim: SessionClaim = SessionClaim(
             clientID: clientID.text,
@@ -247,14 +247,14 @@ extension SessionMigration {
             isNew: false
         ) { shard, reply in
             shard.migration.prepare(reply, for: bound.value) { reply, tail in
-                shard.migration.onUnited(bound.value, reply, tail: tail)
+                shard.migration.onMerged(bound.value, reply, tail: tail)
             }
         }
         return .claim(claim)
     }
 
     /// Completes the claim for another node's older session, whether or not one arrived.
-    private func onUnited(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
+    private func onMerged(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
         let redirections = session.heldRedirections.take()
         guard session.phase == .present, self.shard.sessions.contains(session) else {
             // The local session ended during the claim. The older copy is discarded with it, and the routes that
@@ -264,13 +264,13 @@ extension SessionMigration {
             let filters: [FilterKey] = reply.states.flatMap(\.subscriptions.keys)
             reply.onTaken()
             return self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
-                session.isUniting = false
+                session.isMerging = false
                 self.shard.forget(session)
             }
         }
-        session.isUniting = false
+        session.isMerging = false
         for state in reply.states {
-            self.unite(state, into: session, tail: tail)
+            self.merge(state, into: session, tail: tail)
             session.isUnstored = true
             // A provisional or restored session may lack the will, so it takes the other copy's. For any other session,
             // a missing will has been published or withdrawn.
@@ -300,18 +300,18 @@ extension SessionMigration {
         redirections?.deliver(to: session, on: self.shard)
         if session.connection == nil, !session.state.shares.isEmpty { self.shard.jobs.review(session) }
         self.shard.whenStored(session, reply.onTaken)
-        self.shard.goOn(withHeldHandOversOf: session)
+        self.shard.goOn(heldShardTransfersOf: session)
     }
 
     /// Merges another node's state for the same client into a session, and appends the messages that the session lacks.
     ///
     /// - Parameter tail: the session's deliveries that are only in storage.
-    private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
+    private func merge(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
         self.shard.reconciler.histories.willMerge(state, into: session)
         if let source: UInt64 = state.ledger?.homes.last?.node, source != state.failedPrimary?.node {
             session.state.noteRunning(process: source)
         }
-        let missing: OutboundLog = session.state.unite(state, tail: tail, isBridge: session.isBridge)
+        let missing: OutboundLog = session.state.merge(state, tail: tail, isBridge: session.isBridge)
         BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
         let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
         self.shard.retainedCatchUp.onMerged(messages, into: session)

@@ -17,8 +17,8 @@ extension SessionMigration {
         self.shard.beginTick()
         guard let subscriptions = SessionImage.decodeSubscriptions(subscriptions) else { return nil }
         let session: Session = self.shard.makeTransient(clientID)
-        let crossing: Crossing = Crossing(.arriving)
-        session.crossing = crossing
+        let cutover: MigrationCutover = MigrationCutover(.arriving)
+        session.cutover = cutover
         session.wasSubscribed = true
         let operations: [RouteOperation] = session.state.addMigrated(
             subscriptions,
@@ -26,16 +26,16 @@ extension SessionMigration {
             isStored: self.shard.shared.storage != nil
         )
         self.shard.shared.routes.apply(session.marked(operations), published: published)
-        return ArrivingSession(session, crossing, shard: self.shard)
+        return ArrivingSession(session, cutover, shard: self.shard)
     }
 
     /// Stores a share group's message that is not part of a migrating session's state. The other node has no copy of it,
     /// so it is stored as an outbox segment, which only a later process or a promoted replica loads and reassigns.
-    func protectShare(_ message: MessageView, _ share: UInt16, of session: Session, _ crossing: Crossing) {
+    func protectShare(_ message: MessageView, _ share: UInt16, of session: Session, _ cutover: MigrationCutover) {
         let outbox = OutboxStorage(on: self.shard)
         guard outbox.isDurable, let filter: [UInt8] = session.state.shares.filter(share) else { return }
-        let segment: UInt64 = crossing.shareSegment ?? outbox.makeSegmentNumber()
-        if exchange(&crossing.shareSegment, with: segment) == nil { outbox.setLabel("reassign 0 ", of: segment) }
+        let segment: UInt64 = cutover.shareSegment ?? outbox.makeSegmentNumber()
+        if exchange(&cutover.shareSegment, with: segment) == nil { outbox.setLabel("reassign 0 ", of: segment) }
         var records = ByteBuffer()
         NamedGroups.append(message, forGroup: filter, key: 0, to: &records)
         outbox.append(records, to: segment)
@@ -56,7 +56,7 @@ extension SessionMigration {
     /// Reassigns the session's messages for share groups, and then deletes the copies that `protectShare` has stored.
     func redistributeShares(of session: Session) {
         self.shard.delivery.redistribute(session)
-        guard let segment: UInt64 = session.crossing?.shareSegment.take() else { return }
+        guard let segment: UInt64 = session.cutover?.shareSegment.take() else { return }
         OutboxRouter(on: self.shard).whenHandedOver { OutboxStorage(on: self.shard).delete(segment) }
     }
 
@@ -85,7 +85,7 @@ extension SessionMigration {
             for filter in known { session.state.subscriptions[filter] = nil }
             self.shard.reconciler.allowForDuplicates(in: session)
             reply.states.append(session.state)
-            if let segment: UInt64 = session.crossing?.shareSegment {
+            if let segment: UInt64 = session.cutover?.shareSegment {
                 let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
                 reply.onTaken = { [onTaken = reply.onTaken] in
                     mailbox.post(.command { OutboxStorage(on: $0).delete(segment) })
@@ -94,13 +94,13 @@ extension SessionMigration {
             }
             self.shard.forget(session)
             let group: StorageGroup? = self.shard.leaveArrived(session, to: Int(claim.target.shard))
-            let rest: ArraySlice<ArrivingSession> = arrived.dropFirst()
-            if rest.isEmpty {
+            let remaining: ArraySlice<ArrivingSession> = arrived.dropFirst()
+            if remaining.isEmpty {
                 self.answer(claim, reply, group: group)
             } else {
                 // Several nodes had a session for the client, as after a network partition.
                 if let group { self.shard.join(group) }
-                self.finish(claim, rest, reply)
+                self.finish(claim, remaining, reply)
             }
         }
     }
@@ -109,7 +109,7 @@ extension SessionMigration {
     /// session no longer receives.
     private func holdRedirections(at target: SubscriberID) {
         let hold: @Sendable (Shard) -> Void = { shard in
-            guard let session = shard.sessions[slot: target.slot], session.isUniting else { return }
+            guard let session = shard.sessions[slot: target.slot], session.isMerging else { return }
             session.heldRedirections = HeldRedirections()
         }
         guard Int(target.shard) != self.shard.index else { return hold(self.shard) }
@@ -133,8 +133,8 @@ extension SessionMigration {
     ///
     /// - Parameter place: the session's last known slot.
     /// - Returns: the session, or nil if it has moved to another slot.
-    func add(_ rest: OutboundLog, ofMove move: UInt64, _ clientID: ClientID, at place: SubscriberID?) -> Session? {
-        guard place == self.shard.shared.stragglers.place(of: move),
+    func add(_ residual: OutboundLog, ofMigration migration: UInt64, _ clientID: ClientID, at place: SubscriberID?) -> Session? {
+        guard place == self.shard.shared.laggingPeers.place(of: migration),
             let session = place.map({ self.shard.sessions[slot: $0.slot] }) ?? self.shard.sessions[clientID],
             session.clientID == clientID
         else { return nil }
@@ -142,23 +142,23 @@ extension SessionMigration {
         let holdsJournal: Bool = self.shard.journal.arriving.contains(session.slot)
         // The publisher is at another node, so there is nobody to slow down here.
         var context = PublishContext()
-        rest.forEachWaiting { entry, record in
+        residual.forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }
             if self.shard.wills.drops(message.id) { return }
             self.shard.delivery.publishSerial &+= 1
             self.shard.delivery.beginMessage()
-            if let crossing = session.crossing, crossing.side == .departing, crossing.isCaptured {
-                crossing.rest.append(
+            if let cutover = session.cutover, cutover.side == .departing, cutover.isCaptured {
+                cutover.residual.append(
                     message,
                     qos: entry.qos,
                     retain: entry.retain,
                     subscriptionIdentifier: entry.subscriptionIdentifier,
                     share: 0
                 )
-                if let added = crossing.rest.last { self.storeBeside(message, added, session, crossing) }
+                if let added = cutover.residual.last { self.storeBeside(message, added, session, cutover) }
                 return
             }
-            let crossing: Crossing? = session.crossing.take()
+            let cutover: MigrationCutover? = session.cutover.take()
             self.shard.delivery.enqueue(
                 message,
                 for: session,
@@ -167,7 +167,7 @@ extension SessionMigration {
                 subscriptionIdentifier: entry.subscriptionIdentifier,
                 &context
             )
-            session.crossing = crossing
+            session.cutover = cutover
         }
         // A session that was found by its client ID may be waiting for pages, which need the journal.
         if place == nil, !holdsJournal { self.shard.onArrivalStored(session) }

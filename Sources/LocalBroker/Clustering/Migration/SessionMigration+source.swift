@@ -7,7 +7,7 @@ extension SessionMigration {
 
     var heldSessions: [HeldSession] {
         self.shard.sessions.values.compactMap { session in
-            guard session.phase != .departing, session.crossing == nil else { return nil }
+            guard session.phase != .departing, session.cutover == nil else { return nil }
             return HeldSession(clientID: session.clientID.text, epoch: session.state.epoch)
         }
     }
@@ -30,7 +30,7 @@ extension SessionMigration {
         _ clientID: ClientID,
         _ userName: UserName?,
         discards: Bool,
-        by newcomer: Newcomer,
+        by requester: SessionRequester,
         isTransfer: Bool = false,
         _ done: @escaping (FenceOutcome) -> Void
     ) {
@@ -46,13 +46,13 @@ extension SessionMigration {
         let session: Session = self.shard.makeSession(clientID, owner: owner, phase: .arriving)
         let bound = NIOLoopBound((session: session, done: done), eventLoop: self.shard.eventLoop)
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
-        let handOver: HandOver = HandOver(
+        let shardTransfer: ShardTransferRequest = ShardTransferRequest(
             clientID: clientID,
             previous: previous,
             target: session.subscriberID,
             discards: discards,
             userName: userName,
-            newcomer: newcomer,
+            requester: requester,
             isTransfer: isTransfer
         ) { state in
             mailbox.post(
@@ -62,7 +62,7 @@ extension SessionMigration {
                 }
             )
         }
-        self.shard.shared.mailboxes[previous.shard].post(.command { $0.handOver(handOver) })
+        self.shard.shared.mailboxes[previous.shard].post(.command { $0.transferSession(shardTransfer) })
     }
 
     private func onFenced(_ session: Session, _ state: SessionState?, _ done: (FenceOutcome) -> Void) {
@@ -79,16 +79,16 @@ extension SessionMigration {
         self.shard.onArrivalStored(session)
         session.phase = .departing
         self.shard.reconciler.onDeparting(session)
-        let crossing: Crossing = Crossing(.departing)
-        session.crossing = crossing
-        done(.held(DepartingSession(session, crossing, shard: self.shard)))
+        let cutover: MigrationCutover = MigrationCutover(.departing)
+        session.cutover = cutover
+        done(.held(DepartingSession(session, cutover, shard: self.shard)))
     }
 
     /// Handles a message that a migrating session does not queue. The destination delivers it; the source keeps a copy
     /// in case the destination fails.
     func leave(
         _ message: MessageView,
-        to crossing: Crossing,
+        to cutover: MigrationCutover,
         _ session: Session,
         _ qos: QoS,
         _ retain: Bool,
@@ -96,39 +96,39 @@ extension SessionMigration {
         _ share: UInt16,
         _ context: PublishContext
     ) {
-        guard crossing.side == .departing else { return }
-        let isRest: Bool = crossing.isOfStraggler(context.node, fanOut: context.fanOut, isShared: share != 0)
-        guard isRest || share != 0 || !crossing.isLeft else { return }
+        guard cutover.side == .departing else { return }
+        let isResidual: Bool = cutover.isOfLaggingPeer(context.node, fanOut: context.fanOut, isShared: share != 0)
+        guard isResidual || share != 0 || !cutover.isLeft else { return }
         let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
-        guard session.isBridge || crossing.keptCount < self.shard.configuration.maximumQueuedMessages,
-            crossing.keptBytes + message.payload.count < bytesMax
+        guard session.isBridge || cutover.keptCount < self.shard.configuration.maximumQueuedMessages,
+            cutover.keptBytes + message.payload.count < bytesMax
         else {
             // The destination receives the other messages itself, but this session lacks them after a rollback.
             session.lacksEarlier(self.shard.shared)
-            guard isRest || share != 0 else { return }
+            guard isResidual || share != 0 else { return }
             self.shard.statistics.droppedQueueFull += 1
             return self.shard.noteDropped(of: session, .queueFull)
         }
-        let log = isRest ? \Crossing.rest : \Crossing.copies
-        crossing[keyPath: log].append(
+        let log = isResidual ? \MigrationCutover.residual : \MigrationCutover.copies
+        cutover[keyPath: log].append(
             message,
             qos: qos,
             retain: retain,
             subscriptionIdentifier: subscriptionIdentifier,
             share: share
         )
-        if let entry = crossing[keyPath: log].last { self.storeBeside(message, entry, session, crossing) }
+        if let entry = cutover[keyPath: log].last { self.storeBeside(message, entry, session, cutover) }
     }
 
     /// Removes a session that the destination has stored.
     ///
     /// - Parameter keepsRoutes: whether lagging peers may still send messages for the session to this node.
-    func leaveDeparted(_ session: Session, _ crossing: Crossing, keepsRoutes: Bool) {
+    func leaveDeparted(_ session: Session, _ cutover: MigrationCutover, keepsRoutes: Bool) {
         self.shard.beginTick()
-        crossing.isLeft = true
-        crossing.earlyRest = OutboundLog()
-        crossing.remnant?.onLeaving(session)
-        self.forgetStoredBeside(session, crossing)
+        cutover.isLeft = true
+        cutover.earlyResidual = OutboundLog()
+        cutover.residualQueue?.onLeaving(session)
+        self.forgetStoredBeside(session, cutover)
         self.shard.forgetStored(session, hasEnded: false)
         self.shard.shared.directory.release(session.clientID, owner: session.owner)
         if keepsRoutes { self.shard.sessions.hide(session) }
@@ -137,8 +137,8 @@ extension SessionMigration {
         self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
             // The messages that it had queued for its share groups have migrated with it. Those that it was given after
             // it had been encoded go to other members.
-            session.state.log = crossing.copies
-            crossing.copies = OutboundLog()
+            session.state.log = cutover.copies
+            cutover.copies = OutboundLog()
             self.redistributeShares(of: session)
             session.state.log = OutboundLog()
             if !keepsRoutes { self.onRoutesRemoved(session) }
@@ -155,26 +155,26 @@ extension SessionMigration {
 
     private func onRoutesRemoved(_ session: Session) {
         self.shard.forget(session)
-        session.crossing?.remnant?.onRoutesRemoved()
+        session.cutover?.residualQueue?.onRoutesRemoved()
     }
 
     /// Rolls back a migration. The session stays on this node, offline.
-    func takeBack(_ session: Session, _ crossing: Crossing) {
+    func takeBack(_ session: Session, _ cutover: MigrationCutover) {
         self.shard.beginTick()
-        crossing.remnant?.cancel()
-        session.crossing = nil
+        cutover.residualQueue?.cancel()
+        session.cutover = nil
         session.phase = .present
-        self.forgetStoredBeside(session, crossing)
+        self.forgetStoredBeside(session, cutover)
         self.shard.reconciler.onTakenBack(session)
-        // For each publishing node, `copies` has the newer messages, so `rest` comes first.
-        self.shard.appendEarly(crossing.earlyRest, to: session)
-        self.shard.appendEarly(crossing.rest, to: session)
-        let horizon: UInt64 = self.shard.wills.horizon(of: session, crossing)
-        self.shard.appendEarly(self.shard.wills.withoutSuperseded(crossing.copies, asOf: horizon), to: session)
+        // For each publishing node, `copies` has the newer messages, so `residual` comes first.
+        self.shard.appendEarly(cutover.earlyResidual, to: session)
+        self.shard.appendEarly(cutover.residual, to: session)
+        let horizon: UInt64 = self.shard.wills.horizon(of: session, cutover)
+        self.shard.appendEarly(self.shard.wills.withoutSuperseded(cutover.copies, asOf: horizon), to: session)
         self.keepAway(session)
         self.shard.storeEarly(session)
-        if let segment: UInt64 = crossing.shareSegment { OutboxStorage(on: self.shard).delete(segment) }
-        self.shard.goOn(withHeldHandOversOf: session)
+        if let segment: UInt64 = cutover.shareSegment { OutboxStorage(on: self.shard).delete(segment) }
+        self.shard.goOn(heldShardTransfersOf: session)
     }
 
     // MARK: Replication
@@ -187,18 +187,18 @@ extension SessionMigration {
         _ message: MessageView,
         _ entry: OutboundLog.Entry,
         _ session: Session,
-        _ crossing: Crossing
+        _ cutover: MigrationCutover
     ) {
         guard entry.qos != .atMostOnce else { return }
-        // A promoted replica discards a session that has migrated, and a `Remnant` is no member of share groups.
-        if entry.share != 0, crossing.isLeft || OutboxStorage(on: self.shard).isDurable {
-            return self.protectShare(message, entry.share, of: session, crossing)
+        // A promoted replica discards a session that has migrated, and a `ResidualQueue` is no member of share groups.
+        if entry.share != 0, cutover.isLeft || OutboxStorage(on: self.shard).isDurable {
+            return self.protectShare(message, entry.share, of: session, cutover)
         }
-        if crossing.isLeft, let remnant = crossing.remnant { return remnant.store(message, entry) }
+        if cutover.isLeft, let residualQueue = cutover.residualQueue { return residualQueue.store(message, entry) }
         guard session.state.storedNumber != 0 else { return }
         var entry: OutboundLog.Entry = entry
         session.state.log.setNumber(self.shard.delivery.storedNumber(for: session), of: &entry)
-        crossing.storedBeside.insert(entry.message)
+        cutover.storedBeside.insert(entry.message)
         self.shard.store(
             .enqueue(Stored.Delivery(entry, session), record: self.shard.delivery.storedRecord(of: message))
         )
@@ -206,8 +206,8 @@ extension SessionMigration {
 
     /// Deletes the messages of `storeBeside` when the migration ends. Either the destination has them, or they join the
     /// session's queue.
-    private func forgetStoredBeside(_ session: Session, _ crossing: Crossing) {
-        for message in exchange(&crossing.storedBeside, with: []).sorted() {
+    private func forgetStoredBeside(_ session: Session, _ cutover: MigrationCutover) {
+        for message in exchange(&cutover.storedBeside, with: []).sorted() {
             self.shard.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
         }
     }

@@ -1,9 +1,9 @@
 import NIOCore
 import Protocol
 
-/// Carries out one shard's part in migrating sessions between nodes. `TakeoverCore` describes the protocol.
+/// Carries out one shard's part in migrating sessions between nodes. `MigrationCore` describes the protocol.
 ///
-/// The state of a migration is in its session's `Crossing`, so this is a value that the shard creates on demand and
+/// The state of a migration is in its session's `MigrationCutover`, so this is a value that the shard creates on demand and
 /// never stores. The reference to the shard is strong: a pending callback keeps the shard alive.
 ///
 /// Confined to the shard's event loop.
@@ -16,7 +16,7 @@ struct SessionMigration {
         let epoch: UInt64 = session.state.epoch
         session.state = state
         BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
-        self.shard.noteBridgeHandOver(of: session, isPending: false)
+        self.shard.noteBridgeTransfer(of: session, isPending: false)
         session.mayBeReplaying = true
         session.state.epoch = max(epoch, state.epoch)
         session.wasSubscribed = session.wasSubscribed || !state.subscriptions.isEmpty

@@ -104,7 +104,7 @@ final class StagedQueue {
             self.lastStoredPacketID = entry.packetID
             if joinsTail { return }
         }
-        if holder.state.log.add(moved: record, entry), entry.qos == .atMostOnce { holder.state.log.atMostOnce += 1 }
+        if holder.state.log.add(migrated: record, entry), entry.qos == .atMostOnce { holder.state.log.atMostOnce += 1 }
     }
 }
 

@@ -211,9 +211,9 @@ extension Shard {
         self.beginTick()
         // Sessions may change slots while the messages are delivered. Only this loop changes which peers they refuse,
         // so that cannot change during the call.
-        let isStraggler: Bool = !self.delivery.sessions(refusing: peer).isEmpty
-        var intake = PeerIntake(context: PublishContext(scope: .clients, node: peer, isFromStraggler: isStraggler))
-        if let routed, !isStraggler, self.delivery.isCurrent(routed) {
+        let isLaggingPeer: Bool = !self.delivery.sessions(refusing: peer).isEmpty
+        var intake = PeerIntake(context: PublishContext(scope: .clients, node: peer, isFromLaggingPeer: isLaggingPeer))
+        if let routed, !isLaggingPeer, self.delivery.isCurrent(routed) {
             self.apply(routed, of: records, &intake)
         } else {
             self.publish(records: records, &intake)

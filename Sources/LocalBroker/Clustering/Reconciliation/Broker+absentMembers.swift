@@ -95,6 +95,6 @@ extension Broker {
 extension Session {
     /// Nothing has resumed, moved or merged the session since this process loaded it.
     var isAsLoaded: Bool {
-        self.origin != .created && self.phase == .present && !self.isUniting && self.state.mergeEpoch == 0
+        self.origin != .created && self.phase == .present && !self.isMerging && self.state.mergeEpoch == 0
     }
 }

@@ -16,8 +16,8 @@ final class ReconciliationState: Sendable {
     let overflows: Atomic<UInt64> = Atomic(0)
     /// How many postponed wills were published because their clients reconnected.
     let releasedWills: Atomic<UInt64> = Atomic(0)
-    /// The clients for which this process has loaded a `Remnant`.
-    let loadedRemnants: Mutex<Set<String>> = Mutex([])
+    /// The clients for which this process has loaded a `ResidualQueue`.
+    let loadedResidualQueues: Mutex<Set<String>> = Mutex([])
     let originals: Mutex<OriginalSessions> = Mutex(OriginalSessions())
 }
 

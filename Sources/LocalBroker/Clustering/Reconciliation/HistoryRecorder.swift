@@ -118,7 +118,7 @@ final class HistoryRecorder {
     }
 
     /// The session's state is about to pass to another connection or node.
-    func onHandOver(of session: Session) {
+    func onTransfer(of session: Session) {
         self.collectRecent(of: session)
         self.store(session)
         self.setWeight(0, of: session)

@@ -8,8 +8,8 @@ final class ProvisionalSession: Sendable {
     static let settingPrefix: String = ReplicatedSettings.provisionalSession
     /// Lower than the epoch of any session that is not provisional.
     static let epoch: UInt64 = 2
-    /// Lower still, because a `Remnant` lacks the will, the QoS 2 state and the older messages of its session.
-    static let remnantEpoch: UInt64 = 1
+    /// Lower still, because a `ResidualQueue` lacks the will, the QoS 2 state and the older messages of its session.
+    static let residualQueueEpoch: UInt64 = 1
 
     private static let failoverSecondsMin: UInt32 = 60
     /// The step by which an expired session is kept for longer while a member is absent.
@@ -20,27 +20,27 @@ final class ProvisionalSession: Sendable {
     let expiryPostponedSeconds: UInt32
     /// How many queued messages came from the replica, and the packet identifier of the last of them.
     let inherited: (count: UInt16, lastPacketID: UInt16)
-    /// It is the stored form of a `Remnant`. Loading clears the flag, but does not change `sessionEpoch`.
-    let isRemnant: Bool
+    /// It is the stored form of a `ResidualQueue`. Loading clears the flag, but does not change `sessionEpoch`.
+    let isResidualQueue: Bool
 
     init(
         original: SessionHome,
         willPostponedSeconds: UInt32 = 0,
         expiryPostponedSeconds: UInt32 = 0,
         inherited: (count: UInt16, lastPacketID: UInt16) = (0, 0),
-        isRemnant: Bool = false
+        isResidualQueue: Bool = false
     ) {
         self.original = original
         self.willPostponedSeconds = willPostponedSeconds
         self.expiryPostponedSeconds = expiryPostponedSeconds
         self.inherited = inherited
-        self.isRemnant = isRemnant
+        self.isResidualQueue = isResidualQueue
     }
 
-    /// The epoch of the marked session. Only a `Remnant` postpones its expiry without postponing a will, which
+    /// The epoch of the marked session. Only a `ResidualQueue` postpones its expiry without postponing a will, which
     /// identifies it even after it has been loaded or migrated.
     var sessionEpoch: UInt64 {
-        self.willPostponedSeconds == 0 && self.expiryPostponedSeconds > 0 ? Self.remnantEpoch : Self.epoch
+        self.willPostponedSeconds == 0 && self.expiryPostponedSeconds > 0 ? Self.residualQueueEpoch : Self.epoch
     }
 
     /// How long a client may need to notice that its node has failed, and to connect to another one.
@@ -85,7 +85,7 @@ final class ProvisionalSession: Sendable {
             UInt64(self.expiryPostponedSeconds), client.withBytes { StableHash.hash($0) },
             self.original.batch, UInt64(self.inherited.count), UInt64(self.inherited.lastPacketID),
         ]
-        if self.isRemnant { fields.append(1) }
+        if self.isResidualQueue { fields.append(1) }
         let value: String = fields.map { String($0) }.joined(separator: " ")
         return Stored.Setting(name: Self.settingName(ofSession: number), value: value)
     }
@@ -93,14 +93,14 @@ final class ProvisionalSession: Sendable {
     /// Fails if the value is malformed or belongs to another client.
     convenience init?(settingValue: String, client: ClientID) {
         let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
-        let isRemnant: Bool = fields.count == 9 && fields[8] == 1
-        guard fields.count == 8 || isRemnant, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
+        let isResidualQueue: Bool = fields.count == 9 && fields[8] == 1
+        guard fields.count == 8 || isResidualQueue, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
         self.init(
             original: SessionHome(node: fields[0], number: fields[1], batch: fields[5]),
             willPostponedSeconds: UInt32(clamping: fields[2]),
             expiryPostponedSeconds: UInt32(clamping: fields[3]),
             inherited: (UInt16(clamping: fields[6]), UInt16(clamping: fields[7])),
-            isRemnant: isRemnant
+            isResidualQueue: isResidualQueue
         )
     }
 
@@ -164,6 +164,6 @@ extension Session {
 
 extension HeldSession {
     package var isProvisional: Bool {
-        self.epoch == ProvisionalSession.epoch || self.epoch == ProvisionalSession.remnantEpoch
+        self.epoch == ProvisionalSession.epoch || self.epoch == ProvisionalSession.residualQueueEpoch
     }
 }

@@ -5,7 +5,7 @@ import Protocol
 ///
 /// After a failure or a network partition, two nodes can each have a session for the same client. The node with the
 /// newer copy (`own`) claims the older one (`other`), and adds its subscriptions, its delivery history and its missing
-/// messages. `SessionState.unite` does so in one step, and `PagedMerge` page by page for a deep queue.
+/// messages. `SessionState.merge` does so in one step, and `PagedMerge` page by page for a deep queue.
 ///
 /// The merge must lose no unacknowledged message, and should duplicate none. It must also respect the client's QoS 2
 /// state. A client *holds* a packet identifier from PUBLISH until PUBREL, and meanwhile drops any message with that
@@ -157,7 +157,7 @@ struct QueueMerge {
             copy.message = 0
             copy.share = 0
             if let group = self.shares.filter(entry.share) { copy.share = own.shares.assign(group) ?? 0 }
-            _ = messages.add(moved: record, copy)
+            _ = messages.add(migrated: record, copy)
         }
         return messages
     }

@@ -262,7 +262,7 @@ final class SessionReconciler {
     /// win a later merge, although it lacks the messages that were published here in the meantime.
     func rankAdoptedSessions(except running: Set<UInt64>) {
         for session in self.shard.sessions.values
-        where session.state.epoch == ProvisionalSession.epoch && session.phase == .present && !session.isUniting {
+        where session.state.epoch == ProvisionalSession.epoch && session.phase == .present && !session.isMerging {
             guard let node: UInt64 = session.state.provisional?.original.node, !running.contains(node) else { continue }
             session.state.epoch = LoadedEpoch.unknown
         }
@@ -289,7 +289,7 @@ final class SessionReconciler {
         switch self.shared.originals.withLock({ $0.fate(of: provisional.original, client: session.clientID) }) {
         case .unknown: return
         case .ended:
-            guard !session.isUniting else { return }
+            guard !session.isMerging else { return }
             RecoveryBranch.copyOfEndedSessionDiscarded.mark()
             session.delayedWill = nil
             self.shard.end(session, nil)

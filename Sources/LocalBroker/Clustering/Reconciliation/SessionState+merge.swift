@@ -7,7 +7,7 @@ extension SessionState {
     ///
     /// - Parameter tail: the deliveries of this session that are only in storage.
     /// - Returns: the other copy's messages that are neither queued here nor acknowledged. They belong after this queue.
-    mutating func unite(_ other: SessionState, tail: NumberRuns = NumberRuns(), isBridge: Bool = false) -> OutboundLog {
+    mutating func merge(_ other: SessionState, tail: NumberRuns = NumberRuns(), isBridge: Bool = false) -> OutboundLog {
         self.addSubscriptions(of: other)
         self.addHeldIdentifiers(of: other)
         var merge = QueueMerge(of: other, into: self, extent: .complete, isBridge: isBridge)

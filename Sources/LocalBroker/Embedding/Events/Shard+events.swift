@@ -9,13 +9,13 @@ extension Shard {
 
     func note(_ event: BrokerEvent) {
         self.newEvents.append(event)
-        if self.newEvents.count >= Self.eventsMax { self.handOverEvents() }
+        if self.newEvents.count >= Self.eventsMax { self.submitEvents() }
         self.beginTick()
     }
 
     /// Delivers the collected events. Call it before another shard can observe their effects, so that its events are
     /// ordered after them.
-    func handOverEvents() {
+    func submitEvents() {
         guard !self.newEvents.isEmpty else { return }
         self.shared.events.add(self.newEvents)
         self.newEvents.removeAll(keepingCapacity: true)

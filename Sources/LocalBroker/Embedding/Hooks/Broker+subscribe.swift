@@ -59,7 +59,7 @@ extension Broker {
             switch await self.attempt(clientID, owner, body) {
             case .done(let reasons): return reasons
             case .stopped: return Array(repeating: .serverShuttingDown, count: count)
-            case .moving: break
+            case .inTransit: break
             }
             // Moves are rare and have no notification, so poll for up to five seconds. The sleep fails only if the task
             // is cancelled.
@@ -80,8 +80,8 @@ extension Broker {
                 let shard = shard.value
                 shard.beginTick()
                 guard let session = shard.sessions[clientID], session.owner == owner, session.phase == .present,
-                    !session.isUniting
-                else { return answer.give(.moving) }
+                    !session.isMerging
+                else { return answer.give(.inTransit) }
                 // This task fails if the event loop shuts down before there is a result.
                 let end = shard.eventLoop.scheduleTask(in: .hours(24 * 365)) {}
                 end.futureResult.whenFailure { _ in answer.give(.stopped) }
@@ -98,7 +98,7 @@ extension Broker {
 private enum SessionAttempt: Sendable {
     case done([ReasonCode])
     /// The session is moving to or from another shard or node.
-    case moving
+    case inTransit
     case stopped
 }
 

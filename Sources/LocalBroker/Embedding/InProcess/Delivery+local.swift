@@ -138,11 +138,11 @@ extension Delivery {
         _ receipt: LocalReceipt
     ) -> Bool {
         guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase != .departing,
-            session.crossing?.isCaptured != true
+            session.cutover?.isCaptured != true
         else { return false }
         // A migrating session must accept the message here, because the destination does not receive it separately.
-        let crossing = session.crossing.take()
-        defer { session.crossing = crossing }
+        let cutover = session.cutover.take()
+        defer { session.cutover = cutover }
         var context = PublishContext()
         self.publishSerial &+= 1
         self.beginMessage()

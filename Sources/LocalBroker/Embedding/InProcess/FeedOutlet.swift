@@ -37,7 +37,7 @@ final class FeedOutlet {
     func append(_ message: MessageView) {
         if self.count == 0 {
             let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
-            self.eventLoop.execute { bound.value.handOver() }
+            self.eventLoop.execute { bound.value.submitBatch() }
         }
         var message = message
         message.retain = false
@@ -45,10 +45,10 @@ final class FeedOutlet {
         self.count += 1
         self.records.writeInteger(UInt32(MessageRecord.size(of: message)))
         MessageRecord.append(message, qos: .atMostOnce, to: &self.records)
-        if self.records.readableBytes >= Self.batchBytes { self.handOver() }
+        if self.records.readableBytes >= Self.batchBytes { self.submitBatch() }
     }
 
-    private func handOver() {
+    private func submitBatch() {
         guard self.count > 0 else { return }
         self.feed.append(self.records, count: self.count)
         self.records = ByteBuffer()
@@ -56,7 +56,7 @@ final class FeedOutlet {
     }
 
     func end() {
-        self.handOver()
+        self.submitBatch()
         self.feed.end()
     }
 }

@@ -19,7 +19,7 @@ package final class AcceptPause: ChannelDuplexHandler {
     package typealias OutboundIn = Never
 
     /// The time between two attempts.
-    private static let rest = TimeAmount.milliseconds(200)
+    private static let pauseTime = TimeAmount.milliseconds(200)
 
     private let logger: Logger
     private var isResting = false
@@ -48,7 +48,7 @@ package final class AcceptPause: ChannelDuplexHandler {
         // Not asking for the next read is not enough, as the failed one is still pending. Both calls throw only if the
         // listener has been closed.
         try? context.channel.syncOptions?.setOption(.autoRead, value: false)
-        context.eventLoop.assumeIsolated().scheduleTask(in: Self.rest) {
+        context.eventLoop.assumeIsolated().scheduleTask(in: Self.pauseTime) {
             self.isResting = false
             try? context.channel.syncOptions?.setOption(.autoRead, value: true)
         }

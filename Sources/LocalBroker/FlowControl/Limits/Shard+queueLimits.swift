@@ -30,7 +30,7 @@ extension Shard {
     func bytesMax(of session: Session) -> Int {
         guard self.followsDisk(session) else { return self.configuration.maximumQueuedBytes }
         // A migrating queue temporarily takes twice its space.
-        guard session.phase == .present, session.sink == nil, !session.isUniting else { return .max }
+        guard session.phase == .present, session.sink == nil, !session.isMerging else { return .max }
         guard session.connection != nil else { return self.diskBytesMax(of: session, isConnected: false) }
         return max(self.diskBytesMax(of: session, isConnected: true), self.configuration.maximumQueuedBytes)
     }

@@ -54,20 +54,20 @@ extension Connection {
         self.log(.warning, "disconnecting client: \(error.message) (setting: \(setting))")
     }
 
-    func logTakeover(of session: Session, by newcomer: Newcomer) {
+    func logTakeover(of session: Session, by requester: SessionRequester) {
         guard !self.isBridgeLink else { return }
         switch self.report(.takenOver, of: session) {
         case .event:
-            self.log(.info, "session taken over: the same client ID connected \(newcomer)", in: \.takeoverLines)
+            self.log(.info, "session taken over: the same client ID connected \(requester)", in: \.takeoverLines)
         case .summary(let times):
             let advice: String = "two clients probably share this client ID, and each needs its own"
-            self.log(.warning, "session taken over repeatedly: \(advice); last connected \(newcomer)", times: times)
+            self.log(.warning, "session taken over repeatedly: \(advice); last connected \(requester)", times: times)
         case .nothing: break
         }
     }
 
     /// Refuses a client whose session another node did not release. Most repetitions are logged at `debug` only.
-    func refuseTakeover(of session: Session, _ reason: ReasonCode) {
+    func refuseFailedMigration(of session: Session, _ reason: ReasonCode) {
         let level: Logger.Level = self.report(.refused, of: session) == .nothing ? .debug : .warning
         self.refuse(reason, "client refused: its session on another node cannot be taken over", level)
     }

@@ -136,7 +136,7 @@ final class Connection: ChannelInboundHandler {
     func channelInactive(context: ChannelHandlerContext) {
         self.descriptor = -1
         self.shard.beginTick()
-        self.takeRest()
+        self.takeResidual()
         // A sensor may publish and leave without waiting for CONNACK. Each step of its login has a time limit.
         if self.core.phase != .connecting || !self.inbound.hasPublish { self.closeWhenDecided() }
         context.fireChannelInactive()
@@ -266,7 +266,7 @@ final class Connection: ChannelInboundHandler {
 
     /// Handles the remaining input after the client has closed the connection. This ignores any stall, because the
     /// input may include DISCONNECT.
-    private func takeRest() {
+    private func takeResidual() {
         self.core.onEndOfInput()
         guard self.isStalled else { return }
         self.inbound.isStalled = false
@@ -329,8 +329,8 @@ final class Connection: ChannelInboundHandler {
     ///
     /// - Parameter continues: the session outlives this connection, so a will with a delay is never published.
     ///   [MQTT-3.1.3-9]
-    func onTakenOver(_ session: Session, continues: Bool, by newcomer: Newcomer) {
-        self.logTakeover(of: session, by: newcomer)
+    func onTakenOver(_ session: Session, continues: Bool, by requester: SessionRequester) {
+        self.logTakeover(of: session, by: requester)
         self.giveUp(session, continues: continues, Farewell(.sessionTakenOver))
     }
 
@@ -437,7 +437,7 @@ final class Connection: ChannelInboundHandler {
         let will = self.will.take()
         guard let session = self.session.take() else { return }
         self.shard.onDisconnected(session, will: will)
-        if self.isEnding { self.shard.goOn(withHeldHandOversOf: session) }
+        if self.isEnding { self.shard.goOn(heldShardTransfersOf: session) }
     }
 }
 

@@ -32,7 +32,7 @@ public enum ConnectionEnding: Hashable, Sendable, CustomStringConvertible {
 }
 
 /// Who requests a session. In most cases it is the session's client, which has reconnected.
-enum Newcomer: Sendable, CustomStringConvertible {
+enum SessionRequester: Sendable, CustomStringConvertible {
     /// The client has connected to this node, from this address.
     case client(SocketAddress?)
     /// The node with this name claims the session.

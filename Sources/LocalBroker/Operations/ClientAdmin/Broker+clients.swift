@@ -156,7 +156,7 @@ extension Shard {
         )
         if isMatch == false { return nil }
         // An incoming migration is fetching this session for a client that already has one here.
-        if session.crossing?.side == .arriving { return nil }
+        if session.cutover?.side == .arriving { return nil }
         guard connection != nil || session.phase != .departing || self.goesOn(session) else { return nil }
         let exposure = self.exposure(of: session)
         if let cost = filter.search?.cost, cost != exposure.cost { return nil }
@@ -190,7 +190,7 @@ extension Shard {
     private func goesOn(_ session: Session) -> Bool {
         guard let owner = self.shared.directory.owner(of: session.clientID) else { return false }
         // A migrating session belongs to the source until the destination has it.
-        if let crossing = session.crossing { return !crossing.isLeft }
+        if let cutover = session.cutover { return !cutover.isLeft }
         return owner != session.owner
     }
 

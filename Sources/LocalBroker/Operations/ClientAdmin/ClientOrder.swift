@@ -3,7 +3,7 @@ import Protocol
 
 /// An action of the application on one client of this node.
 ///
-/// It takes the same path as a connection that requests the session (`HandOver`), and so waits while the session is
+/// It takes the same path as a connection that requests the session (`ShardTransferRequest`), and so waits while the session is
 /// moving or its client is still connecting.
 struct ClientOrder: Sendable {
     var farewell: Farewell
@@ -37,17 +37,17 @@ extension Broker {
         while let owner = self.shared.directory.owner(of: clientID) {
             let isDone = await self.shared.questions.ask { (answer: @escaping @Sendable (Bool) -> Void) in
                 let order = ClientOrder(farewell: farewell, isDeletion: isDeletion) { answer(true) }
-                let request = HandOver(
+                let request = ShardTransferRequest(
                     clientID: clientID,
                     previous: owner,
                     // No connection takes over the session, so the target is a placeholder.
                     target: SubscriberID(shard: 0, slot: 0, kind: .session),
                     discards: false,
-                    newcomer: .application(order)
+                    requester: .application(order)
                 ) { _ in
                     answer(false)
                 }
-                self.shared.mailboxes[owner.shard].post(.command { $0.handOver(request) })
+                self.shared.mailboxes[owner.shard].post(.command { $0.transferSession(request) })
             }
             guard let isDone else { return false }
             // Otherwise the session has ended or moved to another shard meanwhile, so look again.

@@ -204,7 +204,7 @@ extension QueueScanStep: Sendable {}
 extension Session {
     /// Whether no migration, merge or transfer of jobs is using the queue.
     var hasSettledQueue: Bool {
-        self.phase == .present && !self.isUniting && self.sink == nil && self.crossing == nil
+        self.phase == .present && !self.isMerging && self.sink == nil && self.cutover == nil
             && self.jobsInTransit == nil
     }
 }

@@ -160,7 +160,7 @@ extension OutboundLog {
         // The other broker's identifiers need not be consecutive.
         self.hasGaps = true
         // The log copies the record before the closure returns.
-        return record.withUnsafeReadableBytes { self.add(moved: $0, entry) }
+        return record.withUnsafeReadableBytes { self.add(migrated: $0, entry) }
     }
 }
 

@@ -16,7 +16,7 @@ struct SessionImport {
     /// The existing session, unless it is being migrated or merged.
     private var existing: Session? {
         guard let owner, let session: Session = self.shard.sessions.find(self.clientID, owner),
-            session.phase == .present, !session.isUniting
+            session.phase == .present, !session.isMerging
         else { return nil }
         return session
     }
@@ -32,16 +32,16 @@ struct SessionImport {
         else { return done(.exists) }
         guard !self.mode.isDryRun else { return done(.imported) }
         // This makes a connecting client wait.
-        session.isUniting = true
+        session.isMerging = true
         self.shard.readCompleteTail(of: session) {
             guard session.phase == .present else {
                 self.shard.retire(session, []) { session in
-                    session.isUniting = false
+                    session.isMerging = false
                     self.shard.forget(session)
                 }
                 return done(.refused("its previous session has just expired"))
             }
-            session.isUniting = false
+            session.isMerging = false
             self.replace(session, with: state)
             done(.imported)
         }

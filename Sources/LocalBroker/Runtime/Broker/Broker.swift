@@ -360,7 +360,7 @@ public final class Broker: Sendable {
             shard.shared.clientEvents.reportMissed(shard.shared)
             shard.delivery.publishLocal()
             shard.delivery.deliverFanOuts(until: .distantFuture)
-            shard.handInJournal()
+            shard.submitJournal()
         }
     }
 
@@ -390,12 +390,12 @@ public final class Broker: Sendable {
         if let storage = self.storage {
             // After two rounds, each shard has received what the others posted and has submitted it to storage.
             for _ in 0..<2 {
-                for shard in self.shards { await self.onLoop(shard) { $0.handInJournal() } }
+                for shard in self.shards { await self.onLoop(shard) { $0.submitJournal() } }
             }
             storage.host.close()
             await storage.task.value
         }
-        for shard in self.shards { await self.onLoop(shard) { $0.handOverEvents() } }
+        for shard in self.shards { await self.onLoop(shard) { $0.submitEvents() } }
         self.shared.events.finish()
         self.shared.questions.close()
         do {

@@ -25,10 +25,10 @@ final class BrokerShared: Sendable {
     let systemTopics = Mutex<[@Sendable () async -> [(name: String, value: String)]]>([])
     let startedAt = NIODeadline.now()
     let directory = SessionDirectory()
-    let stragglers = Stragglers()
+    let laggingPeers = LaggingPeers()
     let bridges: BridgeRegistry
     /// The bridge sessions whose state is being transferred to a new slot, by bridge name.
-    let bridgeHandOvers: Mutex<[String: BridgeSessionStatus]> = Mutex([:])
+    let bridgeTransfers: Mutex<[String: BridgeSessionStatus]> = Mutex([:])
     let reconciliation: ReconciliationState = ReconciliationState()
     let absence = AbsenceState()
     let downtime = DowntimeState()

@@ -170,7 +170,7 @@ final class Shard {
         for connection in Array(self.connections.values) { connection.disconnect(.serverShuttingDown) }
         if self.shared.storage == nil { self.publishDelayedWills() }
         self.flushDiscards()
-        self.handInJournal()
+        self.submitJournal()
     }
 
     // MARK: The tick
@@ -209,14 +209,14 @@ final class Shard {
     private func endTick() {
         self.tick = .scheduled
         self.delivery.tickWork = 0
-        self.handOverEvents()
+        self.submitEvents()
         self.delivery.postOutboxes()
         self.flushes.flushOutlets()
         self.answerDelivered()
         self.flushes.flushOverdue()
         self.flushes.flushDirty()
         self.goOnFanningOut()
-        self.handInJournal()
+        self.submitJournal()
         self.requestPeerPromise()
         if self.flushes.hasLate { self.flushes.flushLate(until: self.turnEnd(), on: self.eventLoop) }
         if self.isInTable, self.delivery.outboxesTouched == 0 {

@@ -74,7 +74,7 @@ final class DirectorySweep: Sendable {
             deleted.append(session)
             return Self.stepsPerChange
         }
-        for session in deleted { shard.handOver(Self.prepareDeletion(of: session)) }
+        for session in deleted { shard.transferSession(Self.prepareDeletion(of: session)) }
         guard let next else { return self.done() }
         self.resume(on: shard) { self.checkSessions(from: next, $0) }
     }
@@ -90,20 +90,20 @@ final class DirectorySweep: Sendable {
         guard shard.shared.access.directory.account(named: session.state.userName?.text)?.isDeleted == true else {
             return
         }
-        let request: HandOver = Self.prepareDeletion(of: session)
+        let request: ShardTransferRequest = Self.prepareDeletion(of: session)
         // The caller is still working on the session.
-        shard.shared.mailboxes[shard.index].post(.command { $0.handOver(request) })
+        shard.shared.mailboxes[shard.index].post(.command { $0.transferSession(request) })
     }
 
     /// Discards the session's will, and returns a request that ends the session as soon as it is not migrating.
-    private static func prepareDeletion(of session: Session) -> HandOver {
+    private static func prepareDeletion(of session: Session) -> ShardTransferRequest {
         session.delayedWill = nil
-        return HandOver(
+        return ShardTransferRequest(
             clientID: session.clientID,
             previous: session.owner,
             target: session.subscriberID,
             discards: false,
-            newcomer: .application(ClientOrder(farewell: Farewell(.notAuthorized), isDeletion: true, done: {})),
+            requester: .application(ClientOrder(farewell: Farewell(.notAuthorized), isDeletion: true, done: {})),
             reply: { _ in }
         )
     }

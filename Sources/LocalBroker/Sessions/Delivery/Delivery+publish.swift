@@ -39,7 +39,7 @@ extension Delivery {
                 &message,
                 isOwn: isOwn,
                 writer: writer,
-                isFromStraggler: context.isFromStraggler
+                isFromLaggingPeer: context.isFromLaggingPeer
             )
             // A bridge would retry a refused message forever, so it is delivered without being retained.
             if publisher?.isBridge == true { outcome.isTaken = true }
@@ -76,7 +76,7 @@ extension Delivery {
         }
         // A redirected message may never reach the migration's source, and the session's ledger removes the duplicate
         // if it does.
-        if context.isFromStraggler, message.id.isPresent, message.isRedirected { context.isFromStraggler = false }
+        if context.isFromLaggingPeer, message.id.isPresent, message.isRedirected { context.isFromLaggingPeer = false }
         self.publishSerial &+= 1
         self.beginMessage()
         if self.mustQueue(message.qos, context) {
@@ -104,7 +104,7 @@ extension Delivery {
 
     @inline(__always)
     private func deliverMatches(_ message: MessageView, _ context: inout PublishContext) {
-        if self.matches.runCount == 1, !context.isFromStraggler {
+        if self.matches.runCount == 1, !context.isFromLaggingPeer {
             self.deliverRun(message, &context)
         } else {
             // Each subscriber gets one copy, even if several of its filters match. [MQTT-3.3.4-2]
@@ -134,8 +134,8 @@ extension Delivery {
     private func collect(_ message: MessageView, _ context: inout PublishContext) {
         self.beginJoining()
         let isOnly = self.matches.runCount == 1
-        // A session is listed in `Stragglers` before any route refers to its slot, so this covers all matches.
-        let refusing: Set<SubscriberID>? = context.isFromStraggler ? self.sessions(refusing: context.node) : nil
+        // A session is listed in `LaggingPeers` before any route refers to its slot, so this covers all matches.
+        let refusing: Set<SubscriberID>? = context.isFromLaggingPeer ? self.sessions(refusing: context.node) : nil
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] {
                 guard route.subscriber.isSession else {
@@ -179,10 +179,10 @@ extension Delivery {
         return session
     }
 
-    /// The sessions that refuse a peer's messages for now: see `Stragglers`.
+    /// The sessions that refuse a peer's messages for now: see `LaggingPeers`.
     func sessions(refusing peer: PeerSlot) -> Set<SubscriberID> {
-        guard !self.shared.stragglers.isEmpty, let name: String = self.outlets[Int(peer)]?.name else { return [] }
-        return self.shared.stragglers.places(without: name)
+        guard !self.shared.laggingPeers.isEmpty, let name: String = self.outlets[Int(peer)]?.name else { return [] }
+        return self.shared.laggingPeers.places(without: name)
     }
 
     func deliverToPeer(_ message: MessageView, by route: Route, _ context: inout PublishContext) {
@@ -276,7 +276,7 @@ extension Delivery {
     /// Delivers messages that another shard has matched with receivers of this one.
     ///
     /// - Parameter node: where they were published. It matters only to migrating sessions, which are on the link shard.
-    func deliverPosted(_ buffer: ByteBuffer, from sender: Int, node: PeerSlot = Crossing.ownOrigin) {
+    func deliverPosted(_ buffer: ByteBuffer, from sender: Int, node: PeerSlot = MigrationCutover.ownOrigin) {
         Outbox.forEach(in: buffer) { message, receivers, publisher in
             // A peer's messages come from the link shard, and may have overtaken a will from any other shard.
             if message.id.isWill, sender != Shard.linkShard, self.shard.wills.drops(message.id) { return }

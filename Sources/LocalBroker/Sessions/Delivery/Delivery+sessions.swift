@@ -155,12 +155,12 @@ extension Delivery {
         share: UInt16 = 0,
         _ context: inout PublishContext
     ) {
-        if let crossing = session.crossing,
-            !crossing.takes(from: context.node, fanOut: context.fanOut, isShared: share != 0)
+        if let cutover = session.cutover,
+            !cutover.takes(from: context.node, fanOut: context.fanOut, isShared: share != 0)
         {
             self.shard.migration.leave(
                 message,
-                to: crossing,
+                to: cutover,
                 session,
                 qos,
                 retain,
@@ -199,8 +199,8 @@ extension Delivery {
             let mayExceed: Bool = qos != .atMostOnce && self.shard.pressure.allowsExcess(in: session)
             guard mayExceed || self.shard.makeRoom(for: size, in: session) else { return }
         }
-        if share != 0, qos != .atMostOnce, let crossing: Crossing = session.crossing, crossing.side == .arriving {
-            self.shard.migration.protectShare(message, share, of: session, crossing)
+        if share != 0, qos != .atMostOnce, let cutover: MigrationCutover = session.cutover, cutover.side == .arriving {
+            self.shard.migration.protectShare(message, share, of: session, cutover)
         }
         if message.stamp != 0, share == 0, qos != .atMostOnce {
             self.shard.retainedCatchUp.onDelivery(message, to: session, qos: qos)
@@ -224,7 +224,7 @@ extension Delivery {
             )
             if session.state.storedNumber != 0 {
                 self.shard.storeLastDelivery(message, of: session)
-            } else if session.phase == .arriving, session.crossing == nil, self.shared.storage != nil {
+            } else if session.phase == .arriving, session.cutover == nil, self.shared.storage != nil {
                 // The source keeps such a session until it is stored here.
                 self.shard.journal.arriving.insert(session.slot)
             }

@@ -112,7 +112,7 @@ extension Delivery {
     ///
     /// The session's routes have been removed by then, so it is not chosen again.
     func redistribute(_ session: Session) {
-        guard !session.state.shares.isEmpty, !session.clientID.holdsJobs || session.crossing != nil else { return }
+        guard !session.state.shares.isEmpty, !session.clientID.holdsJobs || session.cutover != nil else { return }
         self.shard.enterTable()
         var unassigned = ByteBuffer()
         session.state.log.forEachUndelivered { share, record in
@@ -124,7 +124,7 @@ extension Delivery {
             var context = PublishContext()
             self.beginMessage()
             let hasMember: Bool = self.deliverToGroup(message, filter, question, &context)
-            if !hasMember, session.crossing != nil {
+            if !hasMember, session.cutover != nil {
                 NamedGroups.append(message, forGroup: filter, key: question.key, to: &unassigned)
             } else if !hasMember, message.qos != .atMostOnce {
                 self.shard.noteDiscarded(of: session, .groupEnded)

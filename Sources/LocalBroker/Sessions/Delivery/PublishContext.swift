@@ -19,9 +19,9 @@ struct PublishContext {
     /// The publisher's connection on this shard, as in `FanOut.Origin`.
     var connection: UInt64 = 0
     /// The node where the message was published.
-    var node: PeerSlot = Crossing.ownOrigin
-    /// That node was unreachable during a migration, so some sessions refuse its messages for now (`Stragglers`).
-    var isFromStraggler: Bool = false
+    var node: PeerSlot = MigrationCutover.ownOrigin
+    /// That node was unreachable during a migration, so some sessions refuse its messages for now (`LaggingPeers`).
+    var isFromLaggingPeer: Bool = false
     /// The message's number in the fan-out queue; 0 if it did not wait there.
     var fanOut: UInt64 = 0
     /// The publisher's session. Its subscriptions with No Local do not match. [MQTT-3.8.3-3]

@@ -15,7 +15,7 @@ extension Shard {
         _ message: inout MessageView,
         isOwn: Bool,
         writer: AcceptedConnection?,
-        isFromStraggler: Bool
+        isFromLaggingPeer: Bool
     ) -> Bool {
         let isFromPeer: Bool = message.stamp != 0 && !isOwn
         let outcome =
@@ -25,7 +25,7 @@ extension Shard {
         switch outcome {
         case .stored:
             // Some subscribers get such a message only through another node, and none at QoS 0.
-            if isFromPeer, message.isSentAgain || isFromStraggler { self.retainedCatchUp.onRepaired(message) }
+            if isFromPeer, message.isSentAgain || isFromLaggingPeer { self.retainedCatchUp.onRepaired(message) }
             return true
         case .superseded:
             self.retainedCatchUp.onLateMessage()

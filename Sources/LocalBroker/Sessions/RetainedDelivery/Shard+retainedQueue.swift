@@ -38,7 +38,7 @@ extension Shard {
     /// queue preserves their order across reconnects, restarts and migration.
     func queueRetained(for session: Session) {
         guard !session.state.retained.isEmpty, !session.state.retainedCredit.isExhausted,
-            self.limits.memoryLevel == 0, session.crossing?.isCaptured != true, !session.isBridge,
+            self.limits.memoryLevel == 0, session.cutover?.isCaptured != true, !session.isBridge,
             session.phase != .departing || session.state.expirySeconds > 0
         else { return }
         var messages: OutboundLog = OutboundLog()

@@ -141,7 +141,7 @@ final class Session {
     /// The hash of the client ID, by which other nodes identify the client as a publisher.
     private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
     /// Decides which messages the session accepts while it migrates between nodes.
-    var crossing: Crossing?
+    var cutover: MigrationCutover?
     /// Receives a queue in pages while its claim is open.
     var sink: PageSink?
     /// Called once if a client of this node asks for it while it migrates to another node.
@@ -155,7 +155,7 @@ final class Session {
     /// Until then, the node that it has migrated from may still have it on disk.
     var sourceSyncedAt: NIODeadline = .distantPast
     /// Another copy of the session is being claimed from another node, to be merged into this one.
-    var isUniting = false
+    var isMerging = false
     /// Set from the arrival of that other session until the two are merged.
     var heldRedirections: HeldRedirections?
     var origin: SessionOrigin = .created
@@ -173,7 +173,7 @@ final class Session {
     /// Its slot may be given to another session.
     var isSlotFree = false
     /// Requests for the session that wait because it is busy, for example arriving or merging.
-    var heldHandOvers: [HandOver] = []
+    var heldShardTransfers: [ShardTransferRequest] = []
     /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
     var deliveriesInFlight: Set<MessageID> = []
     /// Maintained by `QueuedIdentities`.
@@ -214,7 +214,7 @@ final class Session {
 extension Session: Sendable {}
 
 /// A shard's request for a session that another shard, or an earlier connection on the same shard, holds.
-struct HandOver: Sendable {
+struct ShardTransferRequest: Sendable {
     var clientID: ClientID
     /// The session's owner when the request was made.
     var previous: SessionDirectory.Owner
@@ -225,7 +225,7 @@ struct HandOver: Sendable {
     /// The client's user.
     var userName: UserName?
     /// Who requests the session.
-    var newcomer: Newcomer
+    var requester: SessionRequester
     /// Another node adopts or merges the session, and no client has connected.
     var isTransfer: Bool = false
     /// Limits further reads from the old connection. A read that is already awaited can take up to 8 s.
@@ -234,7 +234,7 @@ struct HandOver: Sendable {
     var reply: @Sendable (SessionState?) -> Void
 
     var isForLocalClient: Bool {
-        if case .client = self.newcomer { return true }
+        if case .client = self.requester { return true }
         return false
     }
 }

@@ -54,7 +54,7 @@ final class SessionTable {
     func hide(_ session: Session) {
         self.superseded[session.owner.token] = nil
         if self.byClient[session.clientID] === session { self.byClient[session.clientID] = nil }
-        for handOver in exchange(&session.heldHandOvers, with: []) { handOver.reply(nil) }
+        for shardTransfer in exchange(&session.heldShardTransfers, with: []) { shardTransfer.reply(nil) }
     }
 
     func remove(_ session: Session) {
@@ -62,7 +62,7 @@ final class SessionTable {
         if session.isBridge { self.bridges.removeAll { $0 === session } }
         // Routes of the copy that is being merged may still refer to this slot. `remove` is called again after the
         // merge.
-        if !session.isUniting, !session.isSlotFree {
+        if !session.isMerging, !session.isSlotFree {
             session.isSlotFree = true
             self.freeSlots.append(session.slot)
         }

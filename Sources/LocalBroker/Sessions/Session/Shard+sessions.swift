@@ -54,13 +54,13 @@ extension Shard {
             eventLoop: self.eventLoop
         )
         let mailbox = self.shared.mailboxes[self.index]
-        let handOver = HandOver(
+        let shardTransfer = ShardTransferRequest(
             clientID: request.clientID,
             previous: previous,
             target: session.subscriberID,
             discards: request.isCleanStart,
             userName: userName,
-            newcomer: .client(connection.remoteAddress)
+            requester: .client(connection.remoteAddress)
         ) { state in
             mailbox.post(
                 .command { shard in
@@ -69,7 +69,7 @@ extension Shard {
                 }
             )
         }
-        self.shared.mailboxes[previous.shard].post(.command { $0.handOver(handOver) })
+        self.shared.mailboxes[previous.shard].post(.command { $0.transferSession(shardTransfer) })
     }
 
     func makeSession(_ clientID: ClientID, owner: SessionDirectory.Owner, phase: Session.Phase) -> Session {
@@ -200,7 +200,7 @@ extension Shard {
         body()
         self.onArrivalStored(session)
         if let onTaken { self.whenStored(session, onTaken) }
-        self.goOn(withHeldHandOversOf: session)
+        self.goOn(heldShardTransfersOf: session)
     }
 
     /// Delays CONNACK until the will is stored and replicated, together with the fact that queued QoS 2 messages may
@@ -220,28 +220,28 @@ extension Shard {
         self.eventLoop.assumeIsolated().scheduleTask(in: Self.storagePatience, goOn)
     }
 
-    func goOn(withHeldHandOversOf session: Session) {
-        let held = session.heldHandOvers
-        session.heldHandOvers = []
-        for handOver in held { self.handOver(handOver) }
+    func goOn(heldShardTransfersOf session: Session) {
+        let held = session.heldShardTransfers
+        session.heldShardTransfers = []
+        for shardTransfer in held { self.transferSession(shardTransfer) }
     }
 
     // MARK: Handing over
 
     /// Another connection or node takes over a session of this shard.
-    func handOver(_ request: HandOver) {
+    func transferSession(_ request: ShardTransferRequest) {
         guard let session = self.sessions.find(request.clientID, request.previous) else {
             request.reply(nil)
             return
         }
-        if case .application(let order) = request.newcomer, session.phase == .present {
+        if case .application(let order) = request.requester, session.phase == .present {
             return self.carryOut(order, on: session)
         }
         self.reconciler.endIfObsolete(session)
         // A closed connection is still attached while its last messages are being authorized.
         let isFinishing: Bool = request.isForLocalClient && session.connection?.isEnding == true
-        guard session.phase == .present, !session.isUniting, !isFinishing, session.jobsInTransit == nil else {
-            session.heldHandOvers.append(request)
+        guard session.phase == .present, !session.isMerging, !isFinishing, session.jobsInTransit == nil else {
+            session.heldShardTransfers.append(request)
             if request.isForLocalClient, let onWanted = session.onWanted.take() { onWanted() }
             return
         }
@@ -250,16 +250,16 @@ extension Shard {
         // acknowledgements, and publish the will of a client that sent DISCONNECT.
         if request.readMillisecondsLeft > 0, let connection = session.connection, connection.hasUnreadInput {
             let (start, received): (NIODeadline, NIODeadline) = (self.eventLoop.now, connection.timer.lastReceived)
-            func awaitRead(_ request: HandOver, delay: TimeAmount) {
+            func awaitRead(_ request: ShardTransferRequest, delay: TimeAmount) {
                 let waited = Int((self.eventLoop.now - start).nanoseconds / 1_000_000)
                 if delay < .seconds(5), connection.timer.lastReceived == received, connection.hasUnreadInput {
                     // A loop polls its sockets only when no task is ready, so the checks must become rarer.
                     self.eventLoop.assumeIsolated().scheduleTask(in: delay) { awaitRead(request, delay: delay * 2) }
                     return
                 }
-                var next: HandOver = request
+                var next: ShardTransferRequest = request
                 next.readMillisecondsLeft -= max(1, waited)
-                self.shared.mailboxes[self.index].post(.command { [next] in $0.handOver(next) })
+                self.shared.mailboxes[self.index].post(.command { [next] in $0.transferSession(next) })
             }
             return awaitRead(request, delay: .milliseconds(1))
         }
@@ -271,7 +271,7 @@ extension Shard {
         if let connection = session.connection {
             connection.noteUnfinishedJob(of: session)
             session.connection = nil
-            connection.onTakenOver(session, continues: !ends, by: request.newcomer)
+            connection.onTakenOver(session, continues: !ends, by: request.requester)
         } else if ends || session.heldWillDue <= self.now && !staysPostponed {
             if session.state.provisional != nil, session.delayedWill != nil {
                 self.shared.reconciliation.releasedWills.add(1, ordering: .relaxed)
@@ -292,8 +292,8 @@ extension Shard {
     }
 
     /// Nil if the session continues, here or in a newer copy.
-    private func reasonToDiscard(_ session: Session, for request: HandOver) -> DiscardReason? {
-        if case .earlier = request.newcomer { return nil }
+    private func reasonToDiscard(_ session: Session, for request: ShardTransferRequest) -> DiscardReason? {
+        if case .earlier = request.requester { return nil }
         if request.discards { return .cleanStart }
         if self.shared.configuration.promotion?.access?.isDeleted(session.state.userName) == true { return .deleted }
         if !request.isTransfer, session.hasExpired(at: self.now) { return .sessionExpired }
@@ -303,10 +303,10 @@ extension Shard {
     }
 
     /// Retargets or removes the session's routes, and replies once no message can arrive by the old ones.
-    private func giveUp(_ session: Session, _ request: HandOver, ends: Bool) {
+    private func giveUp(_ session: Session, _ request: ShardTransferRequest, ends: Bool) {
         session.phase = .departing
         let from = session.subscriberID
-        if !ends { self.shared.stragglers.follow(from: from, to: request.target) }
+        if !ends { self.shared.laggingPeers.follow(from: from, to: request.target) }
         let operations = session.state.subscriptions.keys.map { filter -> RouteOperation in
             ends
                 ? .unsubscribe(filter: filter.bytes, from)
@@ -314,7 +314,7 @@ extension Shard {
         }
         let isStoredEnd = ends && session.state.storedNumber != 0
         var movedThrough: UInt64 = 0
-        if case .earlier = request.newcomer, let replicated = self.delivery.replicatedShares {
+        if case .earlier = request.requester, let replicated = self.delivery.replicatedShares {
             // These jobs have migrated with the session.
             movedThrough = replicated.lastMessage(of: session.clientID)
             session.state.log.forgetShares(through: movedThrough)
@@ -322,14 +322,14 @@ extension Shard {
             self.reconciler.onCleanStart(of: session.clientID)
         }
         if ends { self.noteEnded(session, request.discards ? .cleanStart : .disconnected) }
-        if ends, !LeftoverJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
+        if ends, !OrphanedJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
         // The events must be reported before the client gets CONNACK elsewhere.
-        self.handOverEvents()
+        self.submitEvents()
         self.retire(session, operations) { session in
             let reply: () -> Void = {
                 // Reply only when the end is stored: after a crash the session must not come back.
                 self.afterStorage(ifNeeded: isStoredEnd) {
-                    self.noteBridgeHandOver(of: session, isPending: !ends)
+                    self.noteBridgeTransfer(of: session, isPending: !ends)
                     request.reply(ends ? nil : session.state)
                     self.forget(session)
                 }
@@ -344,7 +344,7 @@ extension Shard {
     /// Gives the jobs of a session that has ended to other members. Its routes must be gone.
     private func passOnJobs(of session: Session, after number: UInt64 = 0, _ done: @escaping () -> Void) {
         guard session.state.storedNumber == 0 else {
-            return LeftoverJobs(shard: self).takeOver(from: session, after: number, done)
+            return OrphanedJobs(shard: self).takeOver(from: session, after: number, done)
         }
         self.delivery.redistribute(session)
         done()
@@ -361,10 +361,10 @@ extension Shard {
             self.noteDiscardedQueue(of: session, DiscardReason(ending))
         }
         // The events must be reported before the client can connect to another shard without involving this one.
-        self.handOverEvents()
+        self.submitEvents()
         self.publishWill(ofEnding: session)
         let isStoredEnd = session.state.storedNumber != 0
-        if !LeftoverJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
+        if !OrphanedJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
         // If the session was stored, a client that reconnects waits until its deletion is stored too.
         if !isStoredEnd { self.shared.directory.release(session.clientID, owner: session.owner) }
         session.phase = .departing
@@ -405,7 +405,7 @@ extension Shard {
     }
 
     func forget(_ session: Session) {
-        self.shared.stragglers.forget(session.subscriberID)
+        self.shared.laggingPeers.forget(session.subscriberID)
         self.sessions.remove(session)
     }
 

@@ -150,7 +150,7 @@ extension Shard {
     func readCompleteTail(of session: Session, _ done: @escaping () -> Void) {
         guard session.state.log.tail.count > 0 else { return done() }
         let mailbox = self.shared.mailboxes[self.index]
-        let bound = NIOLoopBound((session: session, crossing: session.crossing, done: done), eventLoop: self.eventLoop)
+        let bound = NIOLoopBound((session: session, cutover: session.cutover, done: done), eventLoop: self.eventLoop)
         self.read(
             TailRead(
                 session: session.state.storedNumber,
@@ -161,11 +161,11 @@ extension Shard {
             ) { page in
                 mailbox.post(
                     .command { shard in
-                        let (session, crossing, done) = bound.value
+                        let (session, cutover, done) = bound.value
                         // The migration may have been rolled back in the meantime.
-                        guard session.crossing === crossing else { return }
+                        guard session.cutover === cutover else { return }
                         for message in page {
-                            guard crossing?.storedBeside.contains(message.delivery.message) != true else {
+                            guard cutover?.storedBeside.contains(message.delivery.message) != true else {
                                 session.state.log.tail.after = message.delivery.message
                                 continue
                             }

@@ -126,7 +126,7 @@ final class JobDispatcher {
     }
 
     private func isAvailable(_ session: Session) -> Bool {
-        session.phase == .present && !session.isUniting && session.sink == nil && !self.shard.isStopping
+        session.phase == .present && !session.isMerging && session.sink == nil && !self.shard.isStopping
     }
 
     private func release(_ holder: Holder, exists: Bool) {

@@ -69,7 +69,7 @@ struct JobPage {
                 self.remove(inTransit)
                 session.isReadingTail = false
                 for body in session.jobsInTransit.take() ?? [] { body() }
-                shard.goOn(withHeldHandOversOf: session)
+                shard.goOn(heldShardTransfersOf: session)
             }
             done(count, firstKept)
         }

@@ -273,18 +273,18 @@ struct WillOrdering {
         var kept: OutboundLog = OutboundLog()
         messages.forEachWaiting { entry, record in
             if let message = MessageRecord.read(record), self.drops(message.id.asQueued, asOf: serial) { return }
-            _ = kept.add(moved: record, entry)
+            _ = kept.add(migrated: record, entry)
         }
         return kept
     }
 
     /// The position in the `ConnectionLog` after which no connection has messages in the source's part of a migrating
     /// queue. That part ends at the markers, and each node announces its connections ahead of its marker.
-    func horizon(of session: Session, _ crossing: Crossing) -> UInt64 {
+    func horizon(of session: Session, _ cutover: MigrationCutover) -> UInt64 {
         // Markers do not apply to shared subscriptions.
-        guard session.state.shares.isEmpty, crossing.hasMarker(from: Crossing.ownOrigin) else { return .max }
-        for case let outlet? in self.shard.delivery.outlets where !crossing.hasMarker(from: outlet.slot) { return .max }
-        return crossing.connectionSerial
+        guard session.state.shares.isEmpty, cutover.hasMarker(from: MigrationCutover.ownOrigin) else { return .max }
+        for case let outlet? in self.shard.delivery.outlets where !cutover.hasMarker(from: outlet.slot) { return .max }
+        return cutover.connectionSerial
     }
 }
 

@@ -53,7 +53,7 @@ extension LinkShellTests {
     }
 
     @Test("received frames are processed even if the connection closes before their turn")
-    func restAtClose() async throws {
+    func remainderAtClose() async throws {
         let (a, b, proxy) = try await self.pair()
         #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
         try await a.run { _, hub in

@@ -8,15 +8,15 @@ import Testing
 struct BypassTests {
     /// Cores whose brokers have no sessions, joined by ordered links. The link from `a` to `b` is named "ab".
     private final class Nodes {
-        var cores: [String: TakeoverCore] = [:]
+        var cores: [String: MigrationCore] = [:]
         var stalled: Set<String> = []
-        var results: [UInt64: TakeoverCore.Refusal?] = [:]
+        var results: [UInt64: MigrationCore.Refusal?] = [:]
         var now = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
-        private var queue: [(from: String, to: String, message: TakeoverMessage)] = []
+        private var queue: [(from: String, to: String, message: MigrationMessage)] = []
 
         init(_ names: [String] = ["a", "b", "c"]) {
             for (index, name) in names.enumerated() {
-                self.cores[name] = TakeoverCore(name: name, epoch: UInt64(index))
+                self.cores[name] = MigrationCore(name: name, epoch: UInt64(index))
             }
             for name in names {
                 for peer in names where peer != name {
@@ -26,7 +26,7 @@ struct BypassTests {
             }
         }
 
-        func run(_ name: String, _ event: (inout TakeoverCore) -> [TakeoverCore.Action]) {
+        func run(_ name: String, _ event: (inout MigrationCore) -> [MigrationCore.Action]) {
             self.apply(name, event)
             while let index = self.queue.firstIndex(where: { !self.stalled.contains($0.from + $0.to) }) {
                 let next = self.queue.remove(at: index)
@@ -34,7 +34,7 @@ struct BypassTests {
             }
         }
 
-        private func apply(_ name: String, _ event: (inout TakeoverCore) -> [TakeoverCore.Action]) {
+        private func apply(_ name: String, _ event: (inout MigrationCore) -> [MigrationCore.Action]) {
             guard var core = self.cores[name] else { return }
             let actions = event(&core)
             self.cores[name] = core
@@ -146,14 +146,14 @@ struct BypassTests {
         let nodes = Nodes()
         nodes.stalled = ["ac", "ca"]
         #expect(nodes.isAcceptedSoon(nodes.connect("s")))
-        let moved = nodes.connect("s", to: "c", epoch: 6)
-        #expect(!nodes.isAcceptedSoon(moved, at: "c"))
+        let migrated = nodes.connect("s", to: "c", epoch: 6)
+        #expect(!nodes.isAcceptedSoon(migrated, at: "c"))
         nodes.resume()
-        #expect(nodes.isAccepted(moved))
+        #expect(nodes.isAccepted(migrated))
     }
 
     @Test("an older claim of the frozen peer is refused when it resumes")
-    func crossingClaims() {
+    func crossedClaims() {
         let nodes = Nodes()
         nodes.freezeC()
         let older = nodes.connect("s", to: "c", epoch: 1)
@@ -199,9 +199,9 @@ struct BypassTests {
 
     @Test("the wire format is stable, and unknown steps are rejected")
     func encoding() throws {
-        let message = TakeoverMessage.bypass(BypassMessage(.request, 7, node: "c"))
+        let message = MigrationMessage.bypass(BypassMessage(.request, 7, node: "c"))
         #expect(message.encode() == ByteBuffer(bytes: [31, 7, 3, 1, 99]))
-        #expect(try TakeoverMessage.decode(message.encode()) == message)
-        #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(bytes: [31, 7, 6, 0])) }
+        #expect(try MigrationMessage.decode(message.encode()) == message)
+        #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(bytes: [31, 7, 6, 0])) }
     }
 }

@@ -6,9 +6,9 @@ import Testing
 
 /// Node "n" and its peers "a" and "b". Its first claim has number 1.
 private struct PagingNode {
-    var core = TakeoverCore(name: "n", epoch: 0)
+    var core = MigrationCore(name: "n", epoch: 0)
     var now = NIODeadline.uptimeNanoseconds(1_000_000_000)
-    var actions: [TakeoverCore.Action] = []
+    var actions: [MigrationCore.Action] = []
 
     init() {
         for peer in ["a", "b"] {
@@ -17,12 +17,12 @@ private struct PagingNode {
         }
     }
 
-    mutating func run(_ event: (inout TakeoverCore, NIODeadline) -> [TakeoverCore.Action]) {
+    mutating func run(_ event: (inout MigrationCore, NIODeadline) -> [MigrationCore.Action]) {
         self.actions += event(&self.core, self.now)
         self.actions += self.core.pullPages(now: self.now)
     }
 
-    mutating func receive(_ message: TakeoverMessage, from peer: String = "a") {
+    mutating func receive(_ message: MigrationMessage, from peer: String = "a") {
         self.run { $0.onMessage(message, from: peer, now: $1) }
     }
 
@@ -43,7 +43,7 @@ private struct PagingNode {
     }
 
     mutating func receiveSubscriptions(epoch: UInt64 = 5, from peer: String = "a") {
-        self.receive(.subscriptions(claim: 1, epoch: epoch, isLast: true, stragglers: [], ByteBuffer()), from: peer)
+        self.receive(.subscriptions(claim: 1, epoch: epoch, isLast: true, laggingPeers: [], ByteBuffer()), from: peer)
     }
 
     /// Plays some of the steps of a paged migration from "a".
@@ -64,12 +64,12 @@ private struct PagingNode {
     }
 
     mutating func receiveClaim(epoch: UInt64, discards: Bool = false, isTransfer: Bool = false, from peer: String) {
-        var claim = TakeoverMessage.Claim(number: 1, epoch: epoch, discards: discards, clientID: "s", userName: nil)
+        var claim = MigrationMessage.Claim(number: 1, epoch: epoch, discards: discards, clientID: "s", userName: nil)
         claim.isTransfer = isTransfer
         self.receive(.claim(claim), from: peer)
     }
 
-    func expect(_ action: TakeoverCore.Action, times: Int = 1, at location: SourceLocation = #_sourceLocation) {
+    func expect(_ action: MigrationCore.Action, times: Int = 1, at location: SourceLocation = #_sourceLocation) {
         let count = self.actions.count(where: { $0 == action })
         #expect(count == times, sourceLocation: location)
     }
@@ -97,14 +97,14 @@ struct PagingTests {
         ]
         var invalid = ["21 03 ff ff ff 7f 00", "22 03 07 04", "23 03 00"]
         for (content, bytes) in messages {
-            let message = TakeoverMessage.paging(claim: 3, content)
-            let decoded = try TakeoverMessage.decode(ByteBuffer(hexadecimal: bytes))
+            let message = MigrationMessage.paging(claim: 3, content)
+            let decoded = try MigrationMessage.decode(ByteBuffer(hexadecimal: bytes))
             #expect(message.encode().hexadecimal == bytes)
             #expect(decoded == message)
             invalid.append(String(bytes.dropLast(3)))
         }
         for bytes in invalid {
-            #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(hexadecimal: bytes)) }
+            #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(hexadecimal: bytes)) }
         }
     }
 
@@ -162,7 +162,7 @@ struct PagingTests {
             node.wait(9)
             node.storePage(isCaughtUp: false)
         }
-        let end = TakeoverCore.Action.send(.paging(claim: 1, .pull(bytes: 0, safeThrough: 0)), to: "a")
+        let end = MigrationCore.Action.send(.paging(claim: 1, .pull(bytes: 0, safeThrough: 0)), to: "a")
         node.play(3...5)
         node.expect(end, times: 0)
         node.play(6...9)
@@ -190,7 +190,7 @@ struct PagingTests {
         node.play(0...step)
         node.run { $0.onPeerAbsent("a", hasReplicas: true, now: $1) }
         node.expect(.paging(.drop(1, source: "a", .sourceUnavailable)))
-        #expect(node.core.movingCount == 1)
+        #expect(node.core.migratingCount == 1)
         node.receiveSubscriptions()
         node.expect(.finish(1, oldOwners: [], .interrupted))
     }
@@ -212,7 +212,7 @@ struct PagingTests {
         destination.receiveClaim(epoch: 10, from: "b")
         source.expect(.send(.answer(claim: 1, .refused, epoch: 8), to: "b"))
         destination.expect(.send(.answer(claim: 1, .refused, epoch: 9), to: "b"))
-        #expect(source.core.movingCount == 1 && destination.core.movingCount == 1)
+        #expect(source.core.migratingCount == 1 && destination.core.migratingCount == 1)
     }
 
     @Test("the source and a held claim wait for as long as a transfer without a client is alive")
@@ -229,7 +229,7 @@ struct PagingTests {
         }
         source.expect(.send(.paging(claim: 1, .progress), to: "b"), times: 61)
         source.expect(.takeBack(self.key), times: 0)
-        #expect(third.core.movingCount == 1)
+        #expect(third.core.migratingCount == 1)
         source.wait(15)
         source.expect(.takeBack(self.key))
     }
@@ -278,7 +278,7 @@ struct PagingTests {
 struct PageReleaseTests {
     @Test(arguments: [(15, 12, true), (65, 1039, true), (65, 1040, false), (64, nil, false), (65, nil, true)])
     func pagesAreDeletedOnlyIfTheDiskMightFillUp(queuedMiB: Int, freeMiB: Int?, releases: Bool) {
-        let core = TakeoverCore(name: "n", epoch: 0)
+        let core = MigrationCore(name: "n", epoch: 0)
         #expect(core.releasesPages(queuedBytes: queuedMiB << 20, freeBytes: freeMiB.map { $0 << 20 }) == releases)
     }
 }

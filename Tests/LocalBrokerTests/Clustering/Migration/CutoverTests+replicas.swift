@@ -6,7 +6,7 @@ import Testing
 @testable import LocalBroker
 
 /// Migrations on a node that has a replica node.
-extension CrossingTests {
+extension CutoverTests {
     private func run(
         _ storage: MemoryStorage,
         _ replication: TestReplication,
@@ -40,19 +40,19 @@ extension CrossingTests {
             let publisher = try await broker.connect("p")
             // Publish enough messages that the last ones are only in storage.
             for number in 0..<100 { try await publisher.publish("t", "\(number)") }
-            let departure = try #require(try await self.fence("s", at: broker))
-            try await departure.run { $0.onMarker(from: nil) }
+            let outgoing = try #require(try await self.fence("s", at: broker))
+            try await outgoing.run { $0.onMarker(from: nil) }
             for number in 101..<120 { try await publisher.publish("t", "\(number)") }
             _ = try await peer.publish("t", "100")
             #expect(try await eventually { try await storedCount() == 120 })
-            #expect(self.payloads(try await departure.capture()) == (0...100).map(String.init))
+            #expect(self.payloads(try await outgoing.capture()) == (0...100).map(String.init))
             if stays {
-                try await departure.run { $0.takeBack() }
+                try await outgoing.run { $0.takeBack() }
                 let (again, _) = try await broker.connected(.test("s", keeps: true))
                 for number in 0..<120 { try await again.expectMessage("t", "\(number)") }
                 try await again.expectNothing()
             } else {
-                try await departure.run { $0.leave(keepsRoutes: false) }
+                try await outgoing.run { $0.leave(keepsRoutes: false) }
             }
             #expect(try await eventually { try await storedCount() == 0 })
         }

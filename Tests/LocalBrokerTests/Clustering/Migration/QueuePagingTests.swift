@@ -14,8 +14,8 @@ struct QueuePagingTests {
         case never, beforeRelease, afterRelease
     }
 
-    private typealias Departure = CrossingTests.Departure
-    private let crossing = CrossingTests()
+    private typealias OutgoingMigration = CutoverTests.OutgoingMigration
+    private let cutover = CutoverTests()
 
     private func call<Value: Sendable>(
         _ node: TestBroker,
@@ -34,10 +34,10 @@ struct QueuePagingTests {
             guard broker.hasSession(of: "s") else {
                 return broker.adopt(OfferedSession(clientID: "s", userName: nil, epoch: 5)) { result.succeed($0) }
             }
-            broker.unite(HeldSession(clientID: "s", epoch: 5)) { _ in
+            broker.merge(HeldSession(clientID: "s", epoch: 5)) { _ in
                 true
-            } done: { union in
-                guard case .claim(let made) = union else { return result.succeed(nil) }
+            } done: { decision in
+                guard case .claim(let made) = decision else { return result.succeed(nil) }
                 result.succeed(made)
             }
         }
@@ -49,12 +49,12 @@ struct QueuePagingTests {
         from source: TestBroker,
         to target: TestBroker,
         releases: Bool
-    ) async throws -> (Departure, SessionClaim) {
+    ) async throws -> (OutgoingMigration, SessionClaim) {
         let claim: SessionClaim = try await self.claim(at: target)
-        let fenced: Departure? = try await self.crossing.fence("s", at: source)
-        let departure: Departure = try #require(fenced)
+        let fenced: OutgoingMigration? = try await self.cutover.fence("s", at: source)
+        let outgoing: OutgoingMigration = try #require(fenced)
         let head: ByteBuffer = try await self.call(source) { _, result in
-            departure.session.value.head(releases: releases) { result.succeed($0) }
+            outgoing.session.value.head(releases: releases) { result.succeed($0) }
         }
         for length in 0..<head.readableBytes {
             let truncated = ByteBuffer(bytes: head.readableBytesView.prefix(length))
@@ -67,16 +67,16 @@ struct QueuePagingTests {
         #expect(isOpen)
         for _ in 0..<pages {
             let page: (ByteBuffer, UInt64) = try await self.call(source) { _, result in
-                departure.session.value.page(bytes: 1) { bytes, through, _ in result.succeed((bytes, through))
+                outgoing.session.value.page(bytes: 1) { bytes, through, _ in result.succeed((bytes, through))
                 }
             }
             let stored: UInt64? = try await self.call(target) { (broker: Broker, result: EventLoopPromise<UInt64?>) in
                 broker.addPage(claim, page: page.0, through: page.1, shift: 0) { result.succeed($0) }
             }
             let safeThrough: UInt64 = try #require(stored)
-            try await departure.run { $0.release(through: safeThrough) }
+            try await outgoing.run { $0.release(through: safeThrough) }
         }
-        return (departure, claim)
+        return (outgoing, claim)
     }
 
     private func count(_ storage: MemoryStorage) async throws -> Int {
@@ -84,7 +84,7 @@ struct QueuePagingTests {
     }
 
     @Test("every message arrives once and in order, and no row is left", arguments: Interruption.allCases)
-    func moves(interruption: Interruption) async throws {
+    func migrates(interruption: Interruption) async throws {
         let disks: [MemoryStorage] = [MemoryStorage(), MemoryStorage()]
         var first = BrokerConfiguration.test()
         first.queueMemoryBytes = 1024
@@ -93,7 +93,7 @@ struct QueuePagingTests {
         second.storage = .custom(disks[1])
         try await TestBroker.run(first) { source async throws in
             try await TestBroker.run(second) { target async throws in
-                try await self.move(from: source, to: target, interruption, sourceDisk: disks[0])
+                try await self.migrate(from: source, to: target, interruption, sourceDisk: disks[0])
                 for disk in disks { try await eventually("no delivery is left") { try await self.count(disk) == 0 } }
             }
         }
@@ -110,16 +110,16 @@ struct QueuePagingTests {
                 let client = try await target.connect("s", keeps: true)
                 try await client.subscribe("t")
                 let claim = try await self.claim(at: target)
-                let departure = try #require(try await self.crossing.fence("s", at: source))
-                let arriving = try await self.crossing.receive(["t": 1], "s", at: target)
-                let image = try await departure.capture()
+                let outgoing = try #require(try await self.cutover.fence("s", at: source))
+                let arriving = try await self.cutover.receive(["t": 1], "s", at: target)
+                let image = try await outgoing.capture()
                 let isComplete: Bool = try await self.call(target) { broker, result in
                     let isDecoded = arriving.value.add(image) && arriving.value.complete()
                     broker.finish(claim, arrived: [arriving.value], refusal: nil) { result.succeed(isDecoded) }
                     for _ in 0..<2 { Self.redirect("t", at: broker) }
                 }
                 #expect(isComplete)
-                try await departure.run { $0.leave(keepsRoutes: false) }
+                try await outgoing.run { $0.leave(keepsRoutes: false) }
                 try await client.expectMessage("t", "t")
                 try await client.expectNothing()
             }
@@ -138,7 +138,7 @@ struct QueuePagingTests {
         OutboxRouter(of: broker).redirect(records, Redirection(failedPrimary: Redirection.unknownNode), through: [])
     }
 
-    private func move(
+    private func migrate(
         from source: TestBroker,
         to target: TestBroker,
         _ interruption: Interruption,
@@ -156,24 +156,24 @@ struct QueuePagingTests {
         for number in 2..<60 { try await publisher.publish("t", "\(number)") }
         let releases: Bool = interruption == .afterRelease
         if interruption != .never {
-            let (departure, claim) = try await self.transfer(pages: 30, from: source, to: target, releases: releases)
-            try await departure.run { $0.takeBack() }
-            try await self.crossing.answer(claim, at: target, refusal: .serverBusy)
+            let (outgoing, claim) = try await self.transfer(pages: 30, from: source, to: target, releases: releases)
+            try await outgoing.run { $0.takeBack() }
+            try await self.cutover.answer(claim, at: target, refusal: .serverBusy)
             try await eventually("only a released prefix is kept") { target.broker.hasSession(of: "s") == releases }
             let remaining: Int = try await self.count(sourceDisk)
             let hasShrunk: Bool = remaining < 60
             #expect(hasShrunk == releases)
         }
-        let (departure, claim) = try await self.transfer(pages: 25, from: source, to: target, releases: releases)
+        let (outgoing, claim) = try await self.transfer(pages: 25, from: source, to: target, releases: releases)
         try await publisher.publish("t", "60")
-        let arriving = try await self.crossing.receive(["t": 1], "s", at: target)
-        let image: ByteBuffer = try await departure.capture()
+        let arriving = try await self.cutover.receive(["t": 1], "s", at: target)
+        let image: ByteBuffer = try await outgoing.capture()
         let isComplete: Bool = try await self.call(target) { broker, result in
             let isDecoded: Bool = arriving.value.add(image) && arriving.value.complete()
             broker.finish(claim, arrived: [arriving.value], refusal: nil) { result.succeed(isDecoded) }
         }
         #expect(isComplete)
-        try await departure.run { $0.leave(keepsRoutes: false) }
+        try await outgoing.run { $0.leave(keepsRoutes: false) }
         let again = try await target.reconnect("s")
         for number in 0...60 { try await again.expectMessage("t", "\(number)", dup: number < 2) }
         try await again.expectNothing()

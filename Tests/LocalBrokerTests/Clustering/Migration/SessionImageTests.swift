@@ -131,23 +131,23 @@ struct SessionImageTests {
         var stored = try StoredWill(will)
         stored.delaySeconds = 40
         stored.expirySeconds = 50
-        func moved(_ absence: Absence?) throws -> Absence? {
+        func migrated(_ absence: Absence?) throws -> Absence? {
             state.absence = absence
             let image = SessionImage.encode(state, nowMilliseconds: 10_000)
             let subscribed = try self.subscribed(state)
             // The destination has a different clock.
             return try #require(SessionImage.decode(image, subscribed: subscribed, nowMilliseconds: 77_000)).absence
         }
-        #expect(try moved(nil) == nil)
-        let endless = try #require(try moved(Absence(endsAt: nil, will: nil, willDueAt: 0)))
+        #expect(try migrated(nil) == nil)
+        let endless = try #require(try migrated(Absence(endsAt: nil, will: nil, willDueAt: 0)))
         #expect(endless.endsAt == nil && endless.will == nil)
-        let both = try #require(try moved(Absence(endsAt: 12_000, will: stored, willDueAt: 11_000)))
+        let both = try #require(try migrated(Absence(endsAt: 12_000, will: stored, willDueAt: 11_000)))
         #expect(both.endsAt == 79_000 && both.willDueAt == 78_000)
         #expect(both.will?.topic == stored.topic && both.will?.payload == stored.payload)
         #expect(both.will?.qos == .atLeastOnce && both.will?.retain == true)
         #expect(both.will?.delaySeconds == 40 && both.will?.expirySeconds == 50)
         // An overdue deadline is due immediately.
-        #expect(try moved(Absence(endsAt: 9_000, will: nil, willDueAt: 0))?.endsAt == 77_000)
+        #expect(try migrated(Absence(endsAt: 9_000, will: nil, willDueAt: 0))?.endsAt == 77_000)
     }
 
     @Test("the image includes the state for recognizing messages resent after a node failure")
@@ -247,7 +247,7 @@ struct SessionImageTests {
         withMessage(topic: "t", payload: "here", qos: .atLeastOnce) {
             here.log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
         }
-        here.log.appendWaiting(of: here.unite(self.state()))
+        here.log.appendWaiting(of: here.merge(self.state()))
         #expect(here.subscriptions.count == 2)
         #expect(here.subscriptions[FilterKey(Array("a/+".utf8))]?.identifier == 1)
         let messages = self.messages(here)

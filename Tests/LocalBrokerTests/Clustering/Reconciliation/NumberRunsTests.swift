@@ -33,9 +33,9 @@ struct NumberRunsTests {
                 }
             }
             #expect(all.runCount == runCount, "seed \(seed)")
-            var union: NumberRuns = halves[0]
-            union.formUnion(halves[1])
-            #expect(union == all, "seed \(seed)")
+            var merged: NumberRuns = halves[0]
+            merged.formUnion(halves[1])
+            #expect(merged == all, "seed \(seed)")
             var difference: NumberRuns = all
             difference.subtract(halves[0])
             var expected = NumberRuns()

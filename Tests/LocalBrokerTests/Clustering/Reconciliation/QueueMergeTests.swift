@@ -60,7 +60,7 @@ struct QueueMergeTests {
         var own = SessionState()
         own.addToHistory(MessageID(stream: 1, sequence: 1))
         own.updateLedger { _ = $0.completed.insert(1) }
-        _ = own.unite(other)
+        _ = own.merge(other)
         #expect(own.owedReleases.all == [2])
     }
 

@@ -50,7 +50,7 @@ struct SessionMergeTests {
         var other = own
         other.subscriptions[added] = held
         other.subscriptionStarts.restart(after: 5)
-        _ = own.unite(other)
+        _ = own.merge(other)
         #expect(own.subscriptionStarts.precede(message: 5, matching: [self.filter]))
         #expect(!own.subscriptionStarts.precede(message: 5, matching: [added]))
         #expect(own.subscriptionStarts.precede(message: 6, matching: [added]))
@@ -92,7 +92,7 @@ struct SessionMergeTests {
             for number in parts[1] { tail.insert(number, in: 1) }
             for number in parts[2] { own.addToHistory(MessageID(stream: 1, sequence: number)) }
             for number in parts[3] { other.addToHistory(MessageID(stream: 1, sequence: number)) }
-            let added: OutboundLog = own.unite(other, tail: tail)
+            let added: OutboundLog = own.merge(other, tail: tail)
             #expect(self.sequences(added) == parts[4], "seed \(seed)")
             let delivered: NumberRuns = own.history?.all ?? NumberRuns()
             #expect(own.ledger != nil)
@@ -105,7 +105,7 @@ struct SessionMergeTests {
     @Test("a delivery through a share group is distinct from a direct one")
     func shares() {
         var own: SessionState = self.state([1])
-        let added: OutboundLog = own.unite(self.state([1], group: "$share/g/a/b"))
+        let added: OutboundLog = own.merge(self.state([1], group: "$share/g/a/b"))
         #expect(self.sequences(added) == [1])
     }
 
@@ -114,7 +114,7 @@ struct SessionMergeTests {
         var own: SessionState = self.state([0], stream: 0)
         var other: SessionState = own
         if isReplica { other.provisional = ProvisionalSession(original: self.home) }
-        let added: OutboundLog = own.unite(other)
+        let added: OutboundLog = own.merge(other)
         #expect(added.isEmpty == isReplica)
     }
 
@@ -125,7 +125,7 @@ struct SessionMergeTests {
         own.log.sendNext { _, _ in true }
         for _ in 0..<3 { other.log.sendNext { _, _ in true } }
         _ = other.log.onReceived(2, isError: false)
-        let added: OutboundLog = own.unite(other)
+        let added: OutboundLog = own.merge(other)
         #expect(self.sequences(added) == [3])
         #expect(own.owedReleases.all == [2, 3])
     }
@@ -149,7 +149,7 @@ struct SessionMergeTests {
         var other = self.state([1, 2, 3, 4], qos: .exactlyOnce)
         for _ in 0..<3 { other.log.sendNext { _, _ in true } }
         _ = other.log.onReceived(1, isError: false)
-        let added = own.unite(other, isBridge: isBridge)
+        let added = own.merge(other, isBridge: isBridge)
         #expect(self.sequences(added) == [2, 3, 4])
         #expect(self.packetIDs(added) == (isCarried ? [2, 3, 0] : [0, 0, 0]))
         #expect(own.carriedIdentifiers.all == (isCarried ? [2, 3] : []))
@@ -165,7 +165,7 @@ struct SessionMergeTests {
         }
         var other = self.state([1, 2], qos: .exactlyOnce)
         other.log.sendNext { _, _ in true }
-        let added = own.unite(other)
+        let added = own.merge(other)
         #expect(self.sequences(added) == [])
         #expect(self.packetIDs(own.log) == [1, 5_001])
         #expect(own.carriedIdentifiers.all == [1] && own.owedReleases.all == [])
@@ -179,13 +179,13 @@ struct SessionMergeTests {
         rival.log.sendNext { _, _ in true }
         var first = self.subscriber(after: 5_000)
         var second = self.subscriber(after: 9_000)
-        let once = first.unite(sent)
+        let once = first.merge(sent)
         first.log.appendWaiting(of: once)
-        let twice = second.unite(first)
+        let twice = second.merge(first)
         second.log.appendWaiting(of: twice)
         #expect(self.packetIDs(twice) == [1])
         #expect(second.carriedIdentifiers.all == [1] && second.owedReleases.all == [])
-        let renumbered = second.unite(rival)
+        let renumbered = second.merge(rival)
         #expect(self.packetIDs(renumbered) == [0])
         #expect(second.owedReleases.all == [1])
     }
@@ -194,7 +194,7 @@ struct SessionMergeTests {
     func unsubscribed() {
         var own = SessionState()
         own.updateLedger { $0.addUnsubscribed(self.filter) }
-        let added: OutboundLog = own.unite(self.state([1]))
+        let added: OutboundLog = own.merge(self.state([1]))
         #expect(added.isEmpty)
         #expect(own.settledFilters == [self.filter])
     }

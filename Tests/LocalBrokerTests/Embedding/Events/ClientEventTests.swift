@@ -172,13 +172,13 @@ struct ClientEventTests {
     }
 
     @Test("a session that migrates to another node is not reported as ended")
-    func moved() async throws {
+    func migrated() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
             _ = try await broker.connect("c", keeps: true)
-            let crossing = CrossingTests()
-            let departure = try #require(try await crossing.fence("c", at: broker))
-            try await departure.run { $0.leave(keepsRoutes: false) }
+            let cutover = CutoverTests()
+            let outgoing = try #require(try await cutover.fence("c", at: broker))
+            try await outgoing.run { $0.leave(keepsRoutes: false) }
             #expect(try await eventually { broker.sessionCount == 0 })
             _ = try await broker.connect("last")
             try await events.expect(
@@ -196,7 +196,7 @@ struct ClientEventTests {
     func unheard(keeps: Bool) async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
-            let claims = CrossingTests.Claims()
+            let claims = CutoverTests.Claims()
             broker.broker.setSessionClaims(claims)
             let events = Self.read(broker, [.clients, .refused])
             let client = try await broker.client()
@@ -204,11 +204,11 @@ struct ClientEventTests {
             let claim = try await claims.next()
             try await client.abort()
             #expect(try await eventually { try await broker.connectionCount() == 0 })
-            try await CrossingTests().answer(claim, at: broker)
+            try await CutoverTests().answer(claim, at: broker)
             #expect(try await eventually { broker.sessionCount == 0 })
             let last = try await broker.client()
             try await last.send(.connect(.test("last")))
-            try await CrossingTests().answer(try await claims.next(), at: broker)
+            try await CutoverTests().answer(try await claims.next(), at: broker)
             try await events.expect("connected: last")
         }
     }

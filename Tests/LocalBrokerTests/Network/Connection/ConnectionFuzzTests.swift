@@ -15,12 +15,12 @@ struct ConnectionFuzzTests {
     func anything() throws {
         let firstSeed = TestEnvironment.number("DUNLIN_FUZZ_SEED")
         let inputsMax = TestEnvironment.number("DUNLIN_FUZZ_INPUTS")
-        let isByHand = firstSeed != nil || inputsMax != nil
+        let isManual = firstSeed != nil || inputsMax != nil
         var seed = firstSeed ?? 1
         var inputs: UInt64 = 0
         var tally = FuzzTally()
         while inputs < inputsMax ?? TestEnvironment.scaled(5_000, full: 30_000) {
-            if isByHand { TestEnvironment.say("episode DUNLIN_FUZZ_SEED=\(seed)") }
+            if isManual { TestEnvironment.say("episode DUNLIN_FUZZ_SEED=\(seed)") }
             let world = try FuzzWorld(seed: seed)
             world.run(steps: 150)
             if let rule = world.brokenRule {
@@ -34,7 +34,7 @@ struct ConnectionFuzzTests {
             tally += world.tally
             seed += 1
         }
-        if isByHand { TestEnvironment.say("\(tally)") }
+        if isManual { TestEnvironment.say("\(tally)") }
         // Check the coverage: a fuzzer whose clients are all refused at CONNECT would find nothing.
         if inputsMax ?? 30_000 >= 10_000 { #expect(tally.isVaried, "\(tally)") }
     }

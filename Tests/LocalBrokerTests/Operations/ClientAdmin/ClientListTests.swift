@@ -181,8 +181,8 @@ struct ClientListTests {
     @Test("a session that is still migrating to this node is not listed")
     func fetched() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
-            try await Self.add(["fetched"], to: broker) { $0.crossing = Crossing(.arriving) }
-            try await Self.add(["leaving"], to: broker) { $0.crossing = Crossing(.departing) }
+            try await Self.add(["fetched"], to: broker) { $0.cutover = MigrationCutover(.arriving) }
+            try await Self.add(["leaving"], to: broker) { $0.cutover = MigrationCutover(.departing) }
             #expect(try await Self.all(broker).map(\.id) == ["leaving"])
         }
     }

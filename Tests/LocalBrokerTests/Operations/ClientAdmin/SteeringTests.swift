@@ -154,14 +154,14 @@ struct SteeringTests {
     func connecting(isDeletion: Bool) async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
-            let claims = CrossingTests.Claims()
+            let claims = CutoverTests.Claims()
             broker.broker.setSessionClaims(claims)
             let client = try await broker.client()
             try await client.send(.connect(.test("c", keeps: true)))
             let claim = try await claims.next()
             async let isDone = isDeletion ? broker.broker.deleteSession("c") : broker.broker.disconnect("c")
             #expect(try await eventually { try await Self.isHeld("c", at: broker) })
-            try await CrossingTests().answer(claim, at: broker)
+            try await CutoverTests().answer(claim, at: broker)
             #expect(await isDone)
             guard case .connAck? = try await client.next() else { throw TestClient.Failure.closed }
             try await client.expectClosed(.administrativeAction)
@@ -173,7 +173,7 @@ struct SteeringTests {
     private static func isHeld(_ id: String, at broker: TestBroker) async throws -> Bool {
         for shard in broker.broker.shards {
             let isHeld = try await shard.eventLoop.submit {
-                shard.value.sessions[ClientID(text: id)]?.heldHandOvers.isEmpty == false
+                shard.value.sessions[ClientID(text: id)]?.heldShardTransfers.isEmpty == false
             }.get()
             if isHeld { return true }
         }

@@ -199,7 +199,7 @@ struct MessageOriginTests {
         "a subscription made between the original and the resent message receives the resent one",
         arguments: [false, true]
     )
-    func newcomer(isApplication: Bool) async throws {
+    func newSubscriber(isApplication: Bool) async throws {
         try await TestBroker.run { broker in
             let dead = try await broker.attachPeer("a")
             let other = try await broker.attachPeer("b")

@@ -103,7 +103,7 @@ struct SessionTimeTests {
     }
 
     @Test("a migrated session and its will keep the deadlines that they had on the source")
-    func moved() throws {
+    func migrated() throws {
         for offset in Self.offsets {
             let broker = try VirtualBroker(.test(), shardCount: 1)
             let watcher = try self.watcher(broker)

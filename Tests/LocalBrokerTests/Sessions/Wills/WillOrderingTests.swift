@@ -45,8 +45,8 @@ struct WillOrderingTests {
     func migrating(isSupersededEarly: Bool) async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
-            let arriving = try await CrossingTests().receive(["t": 1], "s", at: broker)
-            let image = CrossingTests().image(["queued"])
+            let arriving = try await CutoverTests().receive(["t": 1], "s", at: broker)
+            let image = CutoverTests().image(["queued"])
             let count = try await arriving.eventLoop.submit { () -> Int in
                 arriving.value.onMarker(from: peer.slot)
                 Self.receiveWill(1, from: peer)

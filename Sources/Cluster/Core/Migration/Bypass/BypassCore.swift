@@ -7,7 +7,7 @@
 ///
 /// A bypass is requested if, at three consecutive checks, some claim lacks only that peer's response and the peer has
 /// responded to none in between. The round trip to the witness also keeps a node from mistaking its own stall for a
-/// peer's. The peer still receives all claims, and its next response ends the bypass. `TakeoverCore.canBypass` decides
+/// peer's. The peer still receives all claims, and its next response ends the bypass. `MigrationCore.canBypass` decides
 /// which claims may use it.
 package struct BypassCore: Sendable {
     private struct Peer: Sendable {
@@ -52,7 +52,7 @@ package struct BypassCore: Sendable {
     // MARK: Session lists
 
     /// The link to a member is up. Call `onListBegun` first if the member needs a list.
-    package mutating func onLinkUp(_ peer: String) -> [TakeoverCore.Action] {
+    package mutating func onLinkUp(_ peer: String) -> [MigrationCore.Action] {
         self.peers[peer, default: Peer()].isLinked = true
         // If this node was cut off, the peers that are still unlinked have accepted clients without it.
         for (name, other) in self.peers where !other.isLinked { self.peers[name]?.isComplete = false }
@@ -67,7 +67,7 @@ package struct BypassCore: Sendable {
         self.peers[peer, default: Peer()].pendingLists += 1
     }
 
-    package mutating func onListSent(to peer: String) -> [TakeoverCore.Action] {
+    package mutating func onListSent(to peer: String) -> [MigrationCore.Action] {
         guard let count = self.peers[peer]?.pendingLists, count > 0 else { return [] }
         self.peers[peer]?.pendingLists = count - 1
         return self.respond(to: peer)
@@ -80,14 +80,14 @@ package struct BypassCore: Sendable {
         self.bypasses = self.bypasses.filter { $0.key != peer && $0.value.witness != peer }
     }
 
-    private mutating func query(_ peer: String) -> [TakeoverCore.Action] {
+    private mutating func query(_ peer: String) -> [MigrationCore.Action] {
         self.lastNumber += 1
         self.peers[peer]?.sentQuery = self.lastNumber
         self.peers[peer]?.isComplete = false
         return [.send(.bypass(BypassMessage(.query, self.lastNumber)), to: peer)]
     }
 
-    private func respond(to name: String) -> [TakeoverCore.Action] {
+    private func respond(to name: String) -> [MigrationCore.Action] {
         guard let peer = self.peers[name], peer.isLinked, let number = peer.receivedQuery else { return [] }
         return [.send(.bypass(BypassMessage(peer.pendingLists == 0 ? .complete : .incomplete, number)), to: name)]
     }
@@ -97,9 +97,9 @@ package struct BypassCore: Sendable {
     /// A claim's age is no evidence: under load all answers are late, and some peer is always the last.
     ///
     /// - Parameter silent: the peers whose response is the only one that some claim lacks.
-    mutating func onCheck(silent: Set<String>) -> [TakeoverCore.Action] {
+    mutating func onCheck(silent: Set<String>) -> [MigrationCore.Action] {
         let previous: [String: Int] = exchange(&self.failedChecks, with: [:])
-        var actions: [TakeoverCore.Action] = []
+        var actions: [MigrationCore.Action] = []
         for peer in silent.sorted() {
             let count: Int = previous[peer, default: 0] + 1
             self.failedChecks[peer] = count
@@ -108,7 +108,7 @@ package struct BypassCore: Sendable {
         return actions
     }
 
-    private mutating func onSilence(of peer: String) -> [TakeoverCore.Action] {
+    private mutating func onSilence(of peer: String) -> [MigrationCore.Action] {
         guard self.bypasses[peer] == nil, self.peers[peer]?.sentQuery != nil else { return [] }
         let candidates: [String: Peer] = self.peers.filter {
             $0.key != peer && $0.value.isLinked && self.bypasses[$0.key] == nil
@@ -119,7 +119,7 @@ package struct BypassCore: Sendable {
         return [.send(.bypass(BypassMessage(.request, self.lastNumber, node: peer)), to: witness)]
     }
 
-    mutating func onMessage(_ message: BypassMessage, from sender: String) -> [TakeoverCore.Action] {
+    mutating func onMessage(_ message: BypassMessage, from sender: String) -> [MigrationCore.Action] {
         switch message.step {
         case .query:
             // A witness that has reconnected may have dropped a request.

@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// The broker's part in a paged transfer, as instructed by `TakeoverCore`.
+/// The broker's part in a paged transfer, as instructed by `MigrationCore`.
 package enum PageAction: Hashable, Sendable {
     /// Why the destination ends a transfer early. The raw values appear in the log.
     package enum Failure: String, Hashable, Sendable {

@@ -17,7 +17,7 @@ package enum PageMessage: Hashable, Sendable {
     /// The sender still wants the session, even if it has not pulled a page recently.
     case keepAlive
 
-    /// Shares its values with the kinds of `TakeoverMessage`.
+    /// Shares its values with the kinds of `MigrationMessage`.
     enum Kind: UInt8 {
         case head = 32
         case pull = 33

@@ -174,9 +174,9 @@ struct PagePuller: Sendable {
 
     // MARK: Scheduling
 
-    mutating func advance(now: NIODeadline) -> [TakeoverCore.Action] {
+    mutating func advance(now: NIODeadline) -> [MigrationCore.Action] {
         guard !self.isEmpty else { return [] }
-        var actions: [TakeoverCore.Action] = self.openWaiting(now: now)
+        var actions: [MigrationCore.Action] = self.openWaiting(now: now)
         let ranked: [(key: UInt64, value: Transfer)] = self.transfers.sorted { left, right in
             left.value.rank == right.value.rank ? left.key < right.key : left.value.rank < right.value.rank
         }
@@ -216,7 +216,7 @@ struct PagePuller: Sendable {
         return stalled
     }
 
-    private static func request(_ number: UInt64, _ transfer: Transfer, bytes: Int) -> TakeoverCore.Action {
+    private static func request(_ number: UInt64, _ transfer: Transfer, bytes: Int) -> MigrationCore.Action {
         .send(.paging(claim: number, .pull(bytes: bytes, safeThrough: transfer.safeThrough)), to: transfer.source)
     }
 
@@ -231,14 +231,14 @@ struct PagePuller: Sendable {
         return count == 0 || total <= Self.outstandingBytesMax ? bytes : nil
     }
 
-    private mutating func openWaiting(now: NIODeadline) -> [TakeoverCore.Action] {
+    private mutating func openWaiting(now: NIODeadline) -> [MigrationCore.Action] {
         guard exchange(&self.mayOpen, with: false) else { return [] }
         var counts: [String: Int] = [:]
         for transfer in self.transfers.values { counts[transfer.source, default: 0] += 1 }
         self.sources = self.sources.filter { counts[$0.key] != nil || now - $0.value.heardAt < Self.windowLifetime }
         let candidates: [Waiting] = self.waiting.filter(\.hasClient) + self.waiting.filter { !$0.hasClient }
         self.waiting = []
-        var actions: [TakeoverCore.Action] = []
+        var actions: [MigrationCore.Action] = []
         for next in candidates {
             let limit: Int = next.hasClient ? 2 * Self.openPerSourceMax : Self.openPerSourceMax
             guard counts[next.source, default: 0] < limit else {

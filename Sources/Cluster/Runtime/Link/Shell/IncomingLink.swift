@@ -25,7 +25,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private(set) var isTableCurrent: Bool = false
     private(set) var input: LinkInput = LinkInput()
     private var writeReporter: WriteReporter?
-    private var hasRest = false
+    private var hasPendingInput = false
     private var isTakingIn: Bool = false
     private var isReadHeld = false
     private var acknowledging = FlushPolicy(messages: 256, delay: .milliseconds(2))
@@ -67,7 +67,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.input.stopOffloading()
         // A failed write closes the channel synchronously, possibly while a frame is being handled.
         if self.input.hasJobs, !self.isTakingIn { self.work() }
-        while self.hasRest { self.workOnRest() }
+        while self.hasPendingInput { self.processPendingInput() }
         self.onClosed()
         context.fireChannelInactive()
     }
@@ -86,7 +86,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     package func read(context: ChannelHandlerContext) {
-        if self.hasRest || self.isHeld || self.input.isFull { self.isReadHeld = true } else { context.read() }
+        if self.hasPendingInput || self.isHeld || self.input.isFull { self.isReadHeld = true } else { context.read() }
     }
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -120,30 +120,30 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// Processes the frames that have been waiting.
     func goOn() {
         self.work()
-        if !self.hasRest { self.acknowledgeIfDue() }
+        if !self.hasPendingInput { self.acknowledgeIfDue() }
     }
 
     private func work() {
-        guard !self.isClosed, !self.hasRest, !self.isHeld else { return }
+        guard !self.isClosed, !self.hasPendingInput, !self.isHeld else { return }
         do throws(LinkError) {
-            self.hasRest = try self.takeIn()
+            self.hasPendingInput = try self.takeIn()
         } catch {
             return self.fail(error)
         }
         self.hub.onProgress()
-        if self.hasRest {
+        if self.hasPendingInput {
             let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-            self.hub.turns.schedule(for: self) { bound.value.workOnRest() }
+            self.hub.turns.schedule(for: self) { bound.value.processPendingInput() }
         } else if self.isReadHeld, !self.isHeld, !self.input.isFull {
             self.isReadHeld = false
             self.context?.read()
         }
     }
 
-    private func workOnRest() {
-        self.hasRest = false
+    private func processPendingInput() {
+        self.hasPendingInput = false
         self.work()
-        if !self.hasRest { self.acknowledgeIfDue() }
+        if !self.hasPendingInput { self.acknowledgeIfDue() }
     }
 
     /// - Returns: whether some input is left for the next turn.
@@ -450,7 +450,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         guard !self.isClosed else { return }
         // While the socket is not read, a lack of input means nothing. One read of compressed input can take many
         // turns.
-        if self.isHeld || self.hasRest { self.lastHeard = now }
+        if self.isHeld || self.hasPendingInput { self.lastHeard = now }
         guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
             return self.fail(LinkError(.silence, "no data received from the peer"))
         }

@@ -185,21 +185,21 @@ final class ReplicationLink: LinkOpener {
 
     func drain() {
         guard let output = self.output, !self.isTurnScheduled else { return }
-        var rest = Self.turnBytes
+        var remaining = Self.turnBytes
         do throws(LinkError) {
             if self.clocksDue <= self.hub.loop.now {
                 self.clocksDue = self.hub.loop.now + Self.clocksDistance
                 try output.send(.clocks(self.hub.host.clocks))
             }
-            while rest > 0, output.isWritable, let message = self.queue.popFirst() {
-                rest -= message.changes.readableBytes
+            while remaining > 0, output.isWritable, let message = self.queue.popFirst() {
+                remaining -= message.changes.readableBytes
                 try output.send(.replication(message))
             }
             try output.flush()
         } catch {
             return self.fail(error)
         }
-        guard rest <= 0, !self.queue.isEmpty else { return }
+        guard remaining <= 0, !self.queue.isEmpty else { return }
         self.isTurnScheduled = true
         self.hub.loop.assumeIsolated().scheduleTask(in: Self.turnDistance) { [weak self] in
             guard let self else { return }

@@ -210,8 +210,8 @@ struct StoredReplica: Sendable {
     func difference(from page: ReplicaComparison) async throws -> ReplicaComparison.Difference? {
         var found: [StorageKey] = []
         while found.count < page.count {
-            let rest = page.count - found.count
-            let values = try await self.storage.read(page.table, after: found.last ?? page.after, limit: rest)
+            let remaining = page.count - found.count
+            let values = try await self.storage.read(page.table, after: found.last ?? page.after, limit: remaining)
             guard !values.isEmpty else { break }
             found += values.map(\.key)
         }

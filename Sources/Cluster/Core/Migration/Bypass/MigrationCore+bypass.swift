@@ -1,0 +1,68 @@
+import DunlinClusterTypes
+import NIOCore
+
+/// Finishes claims without the response of one unresponsive peer that cannot have the session.
+extension MigrationCore {
+    /// Exempts a claim from bypasses, for a reason that the directory does not show.
+    package mutating func requireAllAnswers(to number: UInt64) {
+        self.claims[number]?.requiresAllAnswers = true
+    }
+
+    /// Whether to schedule a call of `onSilenceCheck`.
+    package var needsSilenceCheck: Bool {
+        self.bypass.hasSuspects || self.claims.values.contains { $0.mayRequestBypass }
+    }
+
+    /// Announces a bypass even for claims that cannot use it, because those stop waiting after `answerTimeout`.
+    package mutating func onSilenceCheck() -> [Action] {
+        var silent: Set<String> = []
+        for claim in self.claims.values where claim.awaited.count == 1 && claim.mayRequestBypass {
+            silent.formUnion(claim.awaited)
+        }
+        return self.bypass.onCheck(silent: silent)
+    }
+
+    mutating func onBypassMessage(_ message: BypassMessage, from peer: String, now: NIODeadline) -> [Action] {
+        let actions: [Action] = self.bypass.onMessage(message, from: peer)
+        guard message.step == .grant else { return actions }
+        let ready: [UInt64] = self.claims.sortedNumbers(where: self.canBypass)
+        return actions + ready.flatMap { self.finishIfDone($0, now: now) }
+    }
+
+    func canBypass(_ claim: Claim) -> Bool {
+        guard !self.bypass.isIdle, claim.awaited.count == 1, let peer = claim.awaited.first,
+            self.bypass.isBypassed(peer), !claim.requiresAllAnswers
+        else { return false }
+        // Any other member could be the witness of a bypass in the opposite direction.
+        guard claim.asked.count > 1, !self.peers.hasLiveMember(outside: claim.asked) else { return false }
+        guard self.promotedReplicas.isEmpty, claim.replicas.isEmpty, claim.incoming.isEmpty, claim.owners[peer] == nil,
+            !claim.isOvertaken, !claim.paging.isActive
+        else { return false }
+        return self.isUnrelated(peer, to: claim)
+    }
+
+    private func isUnrelated(_ peer: String, to claim: Claim) -> Bool {
+        let clientID: String = claim.message.clientID
+        if SpecialClientID.isBridge(clientID) { return false }
+        // A node makes no claim for an identifier that it has just assigned.
+        if claim.isNew, self.directory.hasEvicted || SpecialClientID.mayBeAssigned(clientID) { return false }
+        guard let owners = self.directory.owners(of: clientID) else { return true }
+        // Two refused connections are enough to displace the session's node from the directory.
+        if claim.isNew, !claim.message.discards, owners.previous != nil { return false }
+        // The peer may have adopted the sessions of a node that is gone.
+        return owners.last != peer && owners.previous != peer && claim.asked.contains(owners.last)
+    }
+
+    /// The epoch of a newer claim that bypassed the peer and crossed the peer's claim.
+    ///
+    /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be
+    /// closed.
+    func bypassingEpoch(superseding claim: MigrationMessage.Claim, from peer: String) -> UInt64? {
+        guard !claim.isTransfer, let epoch = self.late.epoch(of: claim.clientID, bypassing: peer) else { return nil }
+        return (epoch, self.name) > (claim.epoch, peer) ? epoch : nil
+    }
+}
+
+extension MigrationCore.Claim {
+    fileprivate var mayRequestBypass: Bool { !self.isOverdue && !self.awaited.isEmpty && self.asked.count > 1 }
+}

@@ -1,0 +1,68 @@
+package import NIOCore
+
+/// Shortcuts for the common case in which a peer has nothing to do with a claimed session.
+extension MigrationCore {
+    /// Whether the answer to a claim for this client depends only on the broker.
+    func isUninvolved(with clientID: String) -> Bool {
+        self.offers == nil && self.givenAway[clientID] == nil && !self.claims.contains(client: clientID)
+            && !self.outgoing.contains(client: clientID) && !self.late.hasBypass(for: clientID)
+            && !self.laggingPeerTracker.hasMigration(of: clientID)
+    }
+
+    /// Replaces `onMessage` and `onFenced` if this node has no session. The caller sends the answer.
+    ///
+    /// - Returns: false, without any effect, if this node is involved. A separate query would make the shell copy the
+    ///   core.
+    package mutating func takeUnrelatedClaim(_ claim: MigrationMessage.Claim, from peer: NodeID) -> Bool {
+        guard self.isUninvolved(with: claim.clientID) else { return false }
+        self.endings.onAskedAgain(ClaimKey(newOwner: peer.name, number: claim.number))
+        self.directory.note(claim.clientID, at: peer.name, epoch: claim.epoch)
+        self.recentMigrations.forget(claim.clientID, from: peer)
+        return true
+    }
+
+    /// Equivalent to the answer `none` for each claim.
+    package mutating func onNoSessions(_ numbers: [UInt64], from peer: String, now: NIODeadline) -> [Action] {
+        self.onHeard(peer)
+        let node: NodeID = self.peers.presumedID(of: peer)
+        var actions: [Action] = []
+        var answer: EarlyAnswer = EarlyAnswer(node: node, sharesSets: numbers.count >= EarlyAnswer.sharingClaimsMin)
+        for number in numbers {
+            if self.claims[number]?.record(&answer) == true { continue }
+            actions += self.onAnswer(number, .none, epoch: 0, from: peer, now: now)
+        }
+        return actions
+    }
+}
+
+/// One peer's answer `none` to a batch of claims.
+///
+/// These usually await the same peers, so they can share the storage of their sets, which also makes comparisons cheap.
+private struct EarlyAnswer {
+    typealias Sets = (awaited: Set<String>, answered: Set<NodeID>)
+
+    /// Sharing costs one copy of the sets per batch.
+    static let sharingClaimsMin: Int = 8
+
+    let node: NodeID
+    let sharesSets: Bool
+    var lastChange: (old: Sets, new: Sets)?
+}
+
+extension MigrationCore.Claim {
+    /// Records the answer if several others are outstanding, so that it cannot decide anything.
+    fileprivate mutating func record(_ answer: inout EarlyAnswer) -> Bool {
+        guard self.awaited.count > 2, !self.isOverdue, self.incoming.isEmpty, self.replicas.isEmpty, !self.paging.isActive
+        else { return false }
+        if let change = answer.lastChange, self.awaited == change.old.awaited, self.answered == change.old.answered {
+            (self.awaited, self.answered) = change.new
+            return true
+        }
+        let old: EarlyAnswer.Sets? = answer.sharesSets ? (self.awaited, self.answered) : nil
+        if self.answered.isEmpty { self.answered.reserveCapacity(self.awaited.count) }
+        self.answered.insert(answer.node)
+        self.awaited.remove(answer.node.name)
+        if let old { answer.lastChange = (old, (self.awaited, self.answered)) }
+        return true
+    }
+}

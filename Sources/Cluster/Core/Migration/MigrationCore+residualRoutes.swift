@@ -1,0 +1,134 @@
+import DunlinClusterTypes
+package import NIOCore
+
+/// The source's handling of lagging peers: it forwards the messages that they still send here for sessions that have
+/// left. `LaggingPeerTracker` describes the protocol.
+extension MigrationCore {
+    package var isAtResidualRouteLimit: Bool { self.residualRoutes.isFull }
+
+    /// Whether a node that this one knows may still send messages here for a session that has left.
+    package func awaitsBacklog(_ key: ClaimKey) -> Bool {
+        self.residualRoutes[key]?.nodes.contains { self.isKnown($0) } ?? false
+    }
+
+    /// The nodes whose markers have not arrived, or must not be requested yet.
+    func laggingPeers(of key: ClaimKey, _ session: OutgoingMigration.Session) -> Set<NodeID> {
+        self.peers.known.subtracting(session.marked).filter { $0.name != key.newOwner }.union(session.unsettled)
+    }
+
+    /// The destination has stored the session.
+    mutating func onTaken(_ key: ClaimKey, _ laggingPeers: [NodeID], now: NIODeadline) -> [Action] {
+        guard let outgoing = self.outgoing[key], case .sent(let session, _, let wait) = outgoing.phase else {
+            // This is a repetition, or the session has been taken back.
+            guard self.residualRoutes[key] == nil, self.outgoing[key] == nil else { return [] }
+            return self.emptyResiduals(key, laggingPeers)
+        }
+        let clientID = outgoing.claim.clientID
+        let wasOffered = self.offers?.open[clientID] != nil
+        if wasOffered { self.givenAway[clientID] = self.id(of: key.newOwner) }
+        if self.offers != nil { self.lastOfferTakenAt = now }
+        // The nodes whose claims wait here may never have asked the destination. Tell them at once, because this node
+        // may stop after its last offer, before it has responded to them.
+        func hint(_ claim: UInt64, _ owner: NodeID) -> MigrationMessage {
+            wasOffered ? .givenAway(claim: claim, owner: owner) : .replica(claim: claim, owner: owner)
+        }
+        var actions: [Action] =
+            self.id(of: key.newOwner).map { newOwner in
+                outgoing.held.filter { $0.from != key.newOwner }.map {
+                    .send(hint($0.claim.number, newOwner), to: $0.from)
+                }
+            } ?? []
+        let nodes = Set(laggingPeers).subtracting(wait.earlyBacklogs)
+        let isKept: Bool = !nodes.isEmpty && self.residualRoutes.hasRoom(for: clientID)
+        actions.append(.leave(key, keepsRoutes: isKept))
+        guard isKept else { return actions + self.emptyResiduals(key, nodes.sorted()) + self.end(key, now: now) }
+        self.residualRoutes.insert(key, clientID: clientID, session: session, laggingPeers: nodes)
+        if outgoing.awaitsPromotedReplica {
+            self.orphanRoutes(of: key, now: now)
+            // A destination that is still alive would refuse these nodes' messages and wait for their backlogs.
+            if !outgoing.isNewOwnerLost { actions += self.emptyResiduals(key, nodes.sorted()) }
+        }
+        for node in nodes.sorted() {
+            let isOver = outgoing.isPastMarker(of: node) || !self.isKnown(node)
+            let isSettled = !session.unsettled.contains(node)
+            actions += isOver && isSettled ? self.takeResidual(key, node) : self.tellIfReady(key, node)
+        }
+        return actions + self.end(key, now: now)
+    }
+
+    private func emptyResiduals(_ key: ClaimKey, _ laggingPeers: [NodeID]) -> [Action] {
+        laggingPeers.map {
+            .send(
+                .residual(claim: key.number, laggingPeer: $0, isMarked: false, isLast: true, ByteBuffer()),
+                to: key.newOwner
+            )
+        }
+    }
+
+    /// Tells the destination to request a lagging peer's marker, if this node is linked with both and has all of the
+    /// peer's earlier messages.
+    func tellIfReady(_ key: ClaimKey, _ node: NodeID) -> [Action] {
+        guard let routes = self.residualRoutes[key], routes.nodes.contains(node), !routes.unsettled.contains(node),
+            !routes.isOrphaned, self.isKnown(node), self.peers.linked.contains(node.name),
+            self.peers.linked.contains(key.newOwner)
+        else { return [] }
+        return [.send(.ready(claim: key.number, laggingPeer: node), to: key.newOwner)]
+    }
+
+    mutating func onResidualRouteMarker(_ key: ClaimKey, _ origin: String) -> [Action] {
+        guard let node = self.id(of: origin), let routes = self.residualRoutes[key] else { return [] }
+        self.residualRoutes.onMarker(of: node, key)
+        let marker = Action.markerForDeparting(key, origin: origin)
+        // An unsettled peer's earlier messages are still to come. The destination has requested its marker early
+        // because it considered this node dead.
+        return [marker] + (routes.unsettled.contains(node) ? [] : self.takeResidual(key, node))
+    }
+
+    mutating func takeResidual(_ key: ClaimKey, _ node: NodeID) -> [Action] {
+        guard self.residualRoutes.requestBacklog(of: node, key) else { return [] }
+        return [self.residualRoutes[key]?.isOrphaned == true ? .redirectResidual(key, node: node) : .takeResidual(key, node: node)]
+    }
+
+    /// The broker has encoded the messages that a lagging peer sent before its marker.
+    package mutating func onResidualTaken(_ key: ClaimKey, node: NodeID, _ image: ByteBuffer) -> [Action] {
+        guard let routes = self.residualRoutes[key], routes.nodes.contains(node) else { return [] }
+        let actions: [Action] = Self.sendResidual(key, of: node, image, isMarked: routes.marked.contains(node))
+        return actions + (self.residualRoutes.remove(node, from: key) ? [.forget(key)] : [])
+    }
+
+    static func sendResidual(_ key: ClaimKey, of node: NodeID, _ image: ByteBuffer, isMarked: Bool) -> [Action] {
+        let parts = MigrationMessage.parts(of: image)
+        return parts.enumerated().map { index, part in
+            .send(
+                .residual(claim: key.number, laggingPeer: node, isMarked: isMarked, isLast: index == parts.count - 1, part),
+                to: key.newOwner
+            )
+        }
+    }
+
+    /// All messages that a lagging peer sent to the session's previous source have arrived here.
+    mutating func onSettled(_ number: UInt64, _ node: NodeID) -> [Action] {
+        self.outgoing.onSettled(node, migration: number)
+        guard let key = self.residualRoutes.onSettled(node, migration: number) else { return [] }
+        RecoveryBranch.backlogFollowsSecondMigration.mark()
+        let isOver = self.residualRoutes[key]?.marked.contains(node) == true || !self.isKnown(node)
+        return isOver ? self.takeResidual(key, node) : self.tellIfReady(key, node)
+    }
+
+    // MARK: Orphaned routes
+
+    mutating func orphanRoutes(of key: ClaimKey, now: NIODeadline) {
+        if self.residualRoutes[key]?.isOrphaned == false { self.residualRoutes.orphan(key, number: self.nextNumber(), now: now) }
+    }
+
+    mutating func onOrphanTime(_ now: NIODeadline) -> [Action] {
+        self.residualRoutes.takeMarkerRequests(linked: self.peers.linked, now: now).filter { self.isKnown($0.node) }
+            .map { .send(.cut(claim: $0.number, oldOwner: self.name, tableSequence: 0), to: $0.node.name) }
+    }
+
+    /// The broker has redirected a peer's backlog.
+    package mutating func onResidualRedirected(_ key: ClaimKey, node: NodeID) -> [Action] {
+        RecoveryBranch.orphanedBacklogRedirected.mark()
+        return self.residualRoutes.remove(node, from: key) ? [.forget(key)] : []
+    }
+}

@@ -1,0 +1,436 @@
+package import DunlinClusterTypes
+package import NIOCore
+
+/// Decides which node has a client's session, and migrates the session there.
+///
+/// A client may connect to any node, and no node decides for the others. The node to which the client connects is the
+/// *destination*. It sends a *claim* to all linked peers, and sends CONNACK when they have responded. The node that
+/// holds the session is the *source*. Publishers on all nodes continue meanwhile, so both ends must agree on who queues
+/// each message. Every node therefore inserts a *marker* at the same position in its streams to both of them.
+///
+/// The invariant: the source queues the messages before each node's marker, and the destination those after it. Each
+/// QoS 1 or 2 message is thus queued once, in its publisher's order. Markers do not apply to shared subscriptions,
+/// where the selected member always receives the message. QoS 0 messages are not migrated.
+///
+/// ```text
+/// destination                   source                    every other node
+///   │── claim ───────────────────▶│── (sent to all) ──────────▶│
+///   │◀───────────────────────────── answer: no session ────────│
+///   │◀── subscriptions ───────────│  the old connection is closed
+///   │   (subscribes)              │
+///   │── cut ─────────────────────▶│── (sent to all) ──────────▶│  "send your marker"
+///   │◀── marker ──────────────────│◀───────────── marker ──────│  once its publishers see the new routes
+///   │── marker ──────────────────▶│
+///   │◀────────────────────────────────────────── marker ───────│
+///   │◀── state ───────────────────│  after all markers have arrived
+///   │   (sends CONNACK, stores)   │
+///   │── taken ───────────────────▶│  deletes the session
+/// ```
+///
+/// Before it sends `state`, the source also waits up to 5 s for its peers to acknowledge the client's unreleased QoS 2
+/// messages, as it does before PUBREC. `IncomingMigration` and `OutgoingMigration` hold the phases at the two ends, and `Settings` the
+/// timeouts.
+///
+/// Two claims for one client can cross. Each has an epoch from a hybrid logical clock. The higher epoch wins, then the
+/// higher node name, and the other connection is refused. A node refuses a lower claim at once and defers a higher one,
+/// so claims wait only for earlier ones and cannot deadlock. An established session yields to every later claim, as it
+/// does between two connections to one node.
+///
+/// Failures:
+/// - A peer does not respond. The claim waits briefly, or longer if the peer may have the session
+///   (`MigrationCore+owners.swift`). `BypassCore` shortens the wait. A session that turns up later is merged with the
+///   client's new one.
+/// - A third node cannot send its marker. The migration continues without it (`LaggingPeerTracker`).
+/// - The destination cancels, stalls or is declared dead. The source has kept the session and its incoming messages
+///   until `taken`, so it resumes the session. If a destination with replicas dies after `state`, the source first
+///   waits for the promoted replica, which may have the session (`MigrationCore+standIns.swift`).
+/// - The source stalls. The destination sends `cancelled` and refuses the client.
+/// - The source is declared dead. The destination continues with the subscriptions and the messages that it has
+///   received, unless the source's promoted replica supplies the whole session.
+/// - Either end was wrongly declared dead. The source then tells the destination to claim again (`ClaimEndings`), or
+///   the destination repeats its claim with the same number. The migration restarts.
+///
+/// A deep queue is copied before the subscriptions (`PagePuller`). The same protocol also moves sessions without a
+/// connecting client, for a merge or at shutdown. Such a claim is a *transfer*.
+///
+/// A value without I/O or clock. Each input returns the actions that `MigrationShell` must carry out, in order.
+package struct MigrationCore: Sendable {
+    package struct Settings: Hashable, Sendable {
+        /// How long the destination waits for a peer's response, unless that peer may have the session.
+        package var answerTimeout = TimeAmount.seconds(1)
+        /// The interval between calls of `onSilenceCheck`.
+        package var silenceCheckInterval: TimeAmount = .milliseconds(30)
+        /// How long the destination waits for an unresponsive peer that may have the session. The wait counts from when
+        /// the peer became unresponsive, and ends when it is declared dead.
+        package var ownerTimeout = TimeAmount.seconds(11)
+        /// How long to wait for markers. It is generous, so that a dead node is declared dead first: without a marker,
+        /// earlier messages are lost.
+        package var markerTimeout = TimeAmount.seconds(5)
+        /// How long the destination waits for the next part of a session. The source may be waiting for markers
+        /// meanwhile.
+        package var partTimeout = TimeAmount.seconds(10)
+        /// How long the source waits for the next step of a migration before it takes the session back.
+        package var giveTimeout = TimeAmount.seconds(15)
+        /// The same for the confirmation of a session that it has sent. A destination whose disk fails must have
+        /// stopped by then, so that the client resumes the session in its replica instead of this older copy.
+        package var confirmationTimeout: TimeAmount = .seconds(20)
+        /// Whether the source takes a sent session back after that timeout even though the destination is linked. The
+        /// destination may be waiting for a replica node.
+        package var takesBack = true
+        /// How long a session rejects a lagging peer's messages once that peer is linked again. Afterwards it accepts
+        /// them even without a marker.
+        package var laggingPeerTimeout = TimeAmount.seconds(10)
+        /// How long a lagging peer's messages wait behind its marker for the earlier ones that the source forwards.
+        package var holdTimeout = TimeAmount.seconds(2)
+        /// How long a migration waits for the promoted replica of a failed node that may have the session.
+        package var promotedReplicaTimeout = TimeAmount.seconds(5)
+        /// How long a stopping node waits for a peer to claim the next of the sessions offered to it.
+        package var offerTimeout = TimeAmount.seconds(3)
+        package var paging: PagingSettings = PagingSettings()
+
+        package init() {}
+    }
+
+    /// Why a client's connection is refused.
+    package enum Refusal: Hashable, Sendable {
+        /// The client has connected to another node at the same time.
+        case superseded
+        case notAuthorized
+        /// Its session is at a node that does not hand it over.
+        case unavailable
+        /// The node with its session has declared this node dead in the meantime, so the claim must be repeated.
+        case interrupted
+    }
+
+    /// What this node's broker found when it looked for a session that another node claims.
+    package enum Fenced: Hashable, Sendable {
+        case none
+        /// The client has connected here as well, and this node is claiming the session or is about to.
+        case claiming
+        case notAuthorized
+        /// - Parameter earlier: the number of the migration that brought the session here, if that still has lagging
+        ///   peers.
+        case held(epoch: UInt64, subscriptions: ByteBuffer, earlier: UInt64? = nil)
+    }
+
+    package enum Action: Hashable, Sendable {
+        case send(MigrationMessage, to: String)
+        /// Make this node's next epochs higher than a peer's.
+        case observe(epoch: UInt64)
+        case paging(PageAction)
+        // At the source.
+        /// Find the session and close its connection; `onFenced` follows.
+        case fence(ClaimKey, MigrationMessage.Claim)
+        /// Call `onRetry` shortly.
+        case retry(MigrationMessage.Claim, from: String)
+        case markerForDeparting(ClaimKey, origin: String)
+        /// Encode the session when it has all messages from before the markers; `onCaptured` follows.
+        case capture(ClaimKey)
+        /// The destination has the session. If its routes stay, `takeResidual` and `forget` follow.
+        case leave(ClaimKey, keepsRoutes: Bool)
+        /// Encode the messages that a lagging peer sent before its marker; `onResidualTaken` follows.
+        case takeResidual(ClaimKey, node: NodeID)
+        /// The same before the destination has confirmed the session, so the broker keeps a copy; `onEarlyResidualTaken`
+        /// follows.
+        case takeEarlyResidual(ClaimKey, node: NodeID)
+        /// Replaces `takeResidual` once the destination has stopped or failed; `onResidualRedirected` follows.
+        case redirectResidual(ClaimKey, node: NodeID)
+        case forget(ClaimKey)
+        case takeBack(ClaimKey)
+        // At any node.
+        /// Call `onQuiesced` when this node's publishers see the destination's routes and all their earlier messages
+        /// have reached the links. Change `tableSequence` of the destination's table contains the routes.
+        case quiesce(ClaimKey, oldOwner: String, tableSequence: UInt64)
+        // At the destination.
+        /// Add routes for the session's subscriptions; `onInstalled` follows.
+        case install(UInt64, oldOwner: String, ByteBuffer)
+        case markerForArriving(UInt64, oldOwner: String, origin: String)
+        /// Add a part of the session state; `onComplete` follows the last part.
+        case absorb(UInt64, oldOwner: String, ByteBuffer, isLast: Bool)
+        case abandon(UInt64, oldOwner: String)
+        /// Precedes `finish`. The session rejects messages from these nodes until `takeFrom`.
+        case leaveOut(UInt64, oldOwner: String, Set<String>)
+        /// Add the messages of a lagging peer that the source has forwarded.
+        case addResidual(UInt64, oldOwner: String, clientID: String, ByteBuffer, isLast: Bool)
+        case takeFrom(UInt64, node: String)
+        /// The source will forward nothing more.
+        case endMigration(UInt64, oldOwner: String)
+        /// Pause a node's messages from here on. `release` resumes them once the messages that were added earlier are
+        /// in their session.
+        case hold(String)
+        case release(String)
+        /// List this node's sessions to the peer, in `owned` messages.
+        case tell(String)
+        /// A client may have sessions on two nodes. Call `onMerge` if the one here is newer, and announce it to the
+        /// peer if it is older.
+        case compare(HeldSession, peer: String)
+        /// Create an empty session for one that the peer offers and call `onMerge`, unless the client already has a
+        /// session here.
+        case adopt(OfferedSession, peer: String)
+        /// In a promoted replica, delete a session that had already migrated away from the primary.
+        case discard(OfferedSession)
+        /// No further offered session will be claimed.
+        case offersOver
+        /// Log that clients are waiting for an unresponsive node that may have their sessions, or have stopped waiting.
+        case noteSilence(of: String, isOver: Bool)
+        /// Accept or refuse the client; `onStored` follows when the sessions that have arrived are stored.
+        case finish(UInt64, oldOwners: [String], Refusal?)
+    }
+
+    package struct Claim: Sendable {
+        var message: MigrationMessage.Claim
+        /// The client has no session here yet.
+        package var isNew: Bool
+        /// Nodes that have not answered.
+        package var awaited: Set<String>
+        /// Until then the claim waits for all of `awaited`, and afterwards only for `owners`.
+        var deadline: NIODeadline
+        var isOverdue = false
+        var requiresAllAnswers: Bool = false
+        /// The nodes that may have the session, and until when the claim waits for each.
+        var owners: [String: NIODeadline] = [:]
+        /// The source offered the session, so no other node was asked. The others must be told where the session is.
+        var isOffered = false
+        /// Nodes that were asked, and those that have answered.
+        var asked: Set<String> = []
+        var answered: Set<NodeID> = []
+        /// The primaries whose replicas contain the session, and until when the claim waits for each to respond or to
+        /// be replaced by its promoted replica.
+        var replicas: [NodeID: NIODeadline] = [:]
+        /// The session may have migrated to a node that had already responded.
+        var isOvertaken = false
+        var incoming: [String: IncomingMigration] = [:]
+        var paging: PagedClaim = PagedClaim()
+        var refusal: Refusal?
+        /// Other nodes' claims with a higher epoch, which are processed when this claim ends.
+        var held: [(from: String, claim: MigrationMessage.Claim)] = []
+
+        var number: UInt64 { self.message.number }
+    }
+
+    let name: String
+    package let settings: Settings
+    var peers: MigrationPeers
+    package internal(set) var directory = OwnerDirectory()
+    package var bypass: BypassCore
+    package internal(set) var claims = ClaimTable()
+    package internal(set) var late = LateClaims()
+    private(set) var lastNumber: UInt64
+    /// The value of `lastNumber` at the latest census.
+    var lastCensus: UInt64
+    package internal(set) var outgoing = OutgoingMigrationTable()
+    var endings = ClaimEndings()
+    var laggingPeerTracker = LaggingPeerTracker()
+    var residualRoutes = ResidualRouteTable()
+    /// The names of the promoted replicas, by primary.
+    var promotedReplicas: [NodeID: String] = [:]
+    var recentMigrations = RecentMigrations()
+    /// Sources store the backlogs of lagging peers in residual queues, and their replicas can be merged without
+    /// duplicates.
+    package var keepsResidualQueues: Bool = false
+    /// The sessions that this node is offering to its peers; nil unless it is stopping.
+    var offers: Offers?
+    /// The nodes that have taken those sessions, by client. An entry lasts until the client's next claim.
+    var givenAway: [String: NodeID] = [:]
+    /// When a peer last took a session while this node was offering its sessions.
+    package internal(set) var lastOfferTakenAt: NIODeadline?
+    var puller: PagePuller
+    /// When paged transfers are next checked and reported; nil if there are none.
+    var pagingTimer: NIODeadline?
+
+    /// - Parameter epoch: this node's boot epoch. Claim numbers begin with it, so that they differ from those before a
+    ///   restart.
+    package init(name: String, epoch: UInt64, settings: Settings = Settings()) {
+        self.name = name
+        self.settings = settings
+        self.peers = MigrationPeers(gracePeriod: settings.answerTimeout)
+        self.puller = PagePuller(settings.paging)
+        self.lastNumber = epoch << 16
+        self.lastCensus = epoch << 16
+        self.bypass = BypassCore(epoch: epoch)
+    }
+
+    /// The number of migrations to and from this node.
+    package var migratingCount: Int { self.claims.count + self.outgoing.count }
+
+    /// Whether so many sessions are migrating that they should share writes and timers.
+    package var isBusy: Bool { self.migratingCount >= 16 }
+
+    /// The number of finished migrations for which lagging peers may still have messages.
+    package var laggingCount: Int { self.laggingPeerTracker.count + self.residualRoutes.count }
+
+    // MARK: Messages
+
+    package mutating func onMessage(
+        _ message: MigrationMessage,
+        from peer: String,
+        now: NIODeadline
+    ) -> [Action] {
+        switch message {
+        case .claim(let claim):
+            self.endings.onAskedAgain(ClaimKey(newOwner: peer, number: claim.number))
+            self.directory.note(claim.clientID, at: peer, epoch: claim.epoch)
+            self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
+            let actions: [Action] = [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
+            return actions + self.reportProgressIfDelayed(claim.clientID, now: now)
+        case .noSessions(let numbers):
+            return self.onNoSessions(numbers, from: peer, now: now)
+        case .paging(let number, let content):
+            return self.onPageMessage(content, number, from: peer, now: now)
+        case .answer(let number, let verdict, let epoch):
+            return [.observe(epoch: epoch)] + self.onAnswer(number, verdict, epoch: epoch, from: peer, now: now)
+        case .subscriptions(let number, let epoch, let isLast, let laggingPeers, let part):
+            let part = Part(bytes: part, isLast: isLast, laggingPeers: Set(laggingPeers))
+            return [.observe(epoch: epoch)] + self.onSubscriptions(number, epoch: epoch, part, from: peer, now: now)
+        case .cut(let number, let oldOwner, let tableSequence):
+            let key = ClaimKey(newOwner: peer, number: number)
+            let deadline: NIODeadline = now + self.settings.markerTimeout
+            if oldOwner == self.name { self.outgoing[key]?.onMarkersRequested(until: deadline) }
+            return [.quiesce(key, oldOwner: oldOwner, tableSequence: tableSequence)]
+        case .marker(let key, let oldOwner):
+            return self.onMarker(key, oldOwner: oldOwner, origin: peer, now: now)
+        case .state(let number, let isLast, let laggingPeers, let part):
+            guard self.claims[number]?.incoming[peer]?.transfer != nil else { return [] }
+            guard self.claims[number]?.paging.excluded.contains(peer) == false else { return [] }
+            self.claims[number]?.incoming[peer]?.addLaggingPeers(laggingPeers)
+            self.claims[number]?.incoming[peer]?.deadline = now + self.settings.partTimeout
+            return [.absorb(number, oldOwner: peer, part, isLast: isLast)]
+        case .taken(let number, let laggingPeers):
+            return self.onTaken(ClaimKey(newOwner: peer, number: number), laggingPeers, now: now)
+        case .ready(let number, let node):
+            return self.onReady(MigrationKey(number: number, oldOwner: peer), node)
+        case .residual(let number, let node, let isMarked, let isLast, let part):
+            let residual = Residual(bytes: part, isLast: isLast, isMarked: isMarked)
+            return self.onResidual(MigrationKey(number: number, oldOwner: peer), node, residual, now: now)
+        case .cancelled(let number):
+            return self.cancel(ClaimKey(newOwner: peer, number: number), now: now)
+        case .owned(let sessions):
+            return self.onOwned(sessions, from: peer, now: now)
+        case .offer(let sessions):
+            return sessions.map { .adopt($0, peer: peer) }
+        case .replica(let number, let owner):
+            // A promoted replica holds no replicas. It has handed the session to that node, which may already have
+            // responded.
+            if self.promotedReplicas.values.contains(peer) { self.claims[number]?.isOvertaken = true }
+            return self.onReplica(number, of: owner, now: now)
+        case .givenAway(let number, let owner):
+            // That node may have responded before it took the session.
+            self.claims[number]?.isOvertaken = true
+            return self.onReplica(number, of: owner, now: now)
+        case .migrated(let sessions):
+            // A session that is already migrating to another node will be merged with the sender's.
+            return sessions.filter { !self.outgoing.contains(client: $0.clientID) }.map { .discard($0) }
+        case .bypass(let content):
+            return self.onBypassMessage(content, from: peer, now: now)
+        case .census(let census):
+            self.directory.prune(peer, by: census)
+            return []
+        case .flush(let number):
+            return [.send(.flushed(number), to: peer)]
+        case .flushed, .residualStored:
+            return []
+        case .barrier(let number):
+            self.onBarrier(number, from: peer)
+            return []
+        case .promotedReplica, .promotionEnded, .replicatedElsewhere, .failoverRecords, .replicaNodes, .noReplica, .barrierPassed, .heldReplicas,
+            .absences, .claims, .ended:
+            // `MigrationShell` has already handled these.
+            return []
+        }
+    }
+
+    /// Inserts this node's marker into its streams to the source and the destination. The destination queues the
+    /// messages that are published here from now on.
+    package mutating func onQuiesced(_ key: ClaimKey, oldOwner: String, now: NIODeadline) -> [Action] {
+        var actions: [Action] = []
+        for peer in [oldOwner, key.newOwner] where peer != self.name {
+            actions.append(.send(.marker(key, oldOwner: oldOwner), to: peer))
+        }
+        // Apply the marker here at once: a departing session must not queue the messages that follow.
+        return actions + self.onMarker(key, oldOwner: oldOwner, origin: self.name, now: now)
+    }
+
+    private mutating func onMarker(
+        _ key: ClaimKey,
+        oldOwner: String,
+        origin: String,
+        now: NIODeadline
+    ) -> [Action] {
+        var actions: [Action] = []
+        let node: NodeID? = self.id(of: origin)
+        if oldOwner == self.name, self.outgoing[key]?.session != nil {
+            actions.append(.markerForDeparting(key, origin: origin))
+            self.outgoing[key]?.onMarker(from: origin, node: node)
+            actions += self.captureIfMarked(key) + self.takeEarlyResiduals(key)
+        } else if oldOwner == self.name, self.residualRoutes[key] != nil {
+            actions += self.onResidualRouteMarker(key, origin)
+        }
+        guard key.newOwner == self.name else { return actions }
+        if let orphan = self.residualRoutes.orphans[key.number] { return self.onResidualRouteMarker(orphan, origin) }
+        if self.claims[key.number]?.incoming[oldOwner] != nil {
+            actions.append(.markerForArriving(key.number, oldOwner: oldOwner, origin: origin))
+            self.claims[key.number]?.incoming[oldOwner]?.onMarker(from: origin, node: node)
+            self.awaitEarlyResiduals(key.number, oldOwner, now: now)
+            actions += self.finishIfDone(key.number, now: now)
+        } else {
+            actions += self.onLaggingPeerMarker(MigrationKey(number: key.number, oldOwner: oldOwner), origin, now: now)
+        }
+        return actions
+    }
+
+    mutating func nextNumber() -> UInt64 {
+        self.lastNumber += 1
+        return self.lastNumber
+    }
+
+    // MARK: Time
+
+    /// When to call `onTime`; nil if there is no deadline.
+    package var nextDeadline: NIODeadline? {
+        var first: NIODeadline?
+        func note(_ deadline: NIODeadline) { first = min(first ?? deadline, deadline) }
+        for claim in self.claims.values { claim.nextDeadline.map(note) }
+        for outgoing in self.outgoing.values {
+            note(outgoing.deadline)
+            if let deadline = outgoing.markerWait?.deadline { note(deadline) }
+        }
+        self.laggingPeerTracker.nextDeadline.map(note)
+        self.residualRoutes.nextDeadline.map(note)
+        self.offers?.nextDeadline.map(note)
+        self.pagingTimer.map(note)
+        return first
+    }
+
+    package mutating func onTime(_ now: NIODeadline) -> [Action] {
+        var actions: [Action] = []
+        for key in self.outgoing.sortedKeys {
+            guard let outgoing = self.outgoing[key] else { continue }
+            if let deadline = outgoing.markerWait?.deadline, deadline <= now {
+                self.outgoing[key]?.stopAwaitingMarkers()
+                // After a long stall both deadlines have passed, and the capture needs time to finish.
+                if outgoing.deadline <= now { self.outgoing[key]?.deadline = now + self.settings.giveTimeout }
+                actions += self.captureIfMarked(key)
+            } else if outgoing.deadline <= now {
+                self.outgoing[key]?.deadline = now + self.settings.giveTimeout
+                // A destination that has restarted is linked, but will never respond for its previous process.
+                let mayTakeBack = self.settings.takesBack || !outgoing.isSent || outgoing.awaitsPromotedReplica
+                if mayTakeBack || !self.peers.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
+            }
+        }
+        // Only the claims that are due, because many clients may be waiting for one node.
+        let due: [UInt64] = self.claims.sortedNumbers { $0.nextDeadline.map { $0 <= now } == true }
+        for number in due { actions += self.onTime(number, now) }
+        actions += self.onPagingTime(now)
+        return actions + self.onLaggingPeerTime(now) + self.onOrphanTime(now) + self.onOfferTime(now)
+    }
+}
+
+extension ClaimKey {
+    /// The highest boot epoch that can have made the claim. A process's claim numbers begin with its epoch.
+    var bootEpochMax: UInt64 { self.number >> 16 }
+
+    /// An arbitrary but fixed order, so that the same inputs give the same outputs.
+    static func order(_ left: ClaimKey, _ right: ClaimKey) -> Bool {
+        (left.newOwner, left.number) < (right.newOwner, right.number)
+    }
+}

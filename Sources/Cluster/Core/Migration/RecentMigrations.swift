@@ -1,0 +1,61 @@
+import DunlinClusterTypes
+import NIOCore
+
+/// The sessions that have recently migrated to this node.
+///
+/// If their source dies, its replica may date from before they left. The promoted replica must not hand them out again.
+struct RecentMigrations: Sendable {
+    /// Replicas lag by seconds at most. A session is remembered for at least this long, and at most twice as long.
+    private static let time = TimeAmount.seconds(30)
+
+    private var recent: [NodeID: [String: OfferedSession]] = [:]
+    private var older: [NodeID: [String: OfferedSession]] = [:]
+    /// By source and client, the sessions for which the source's replica may still have an unreachable peer's backlog.
+    private var postponed: [String: [String: (migration: UInt64, session: OfferedSession)]] = [:]
+    /// The same sessions, including those that are forgotten or postponed.
+    private var arrived: (recent: Set<String>, older: Set<String>) = ([], [])
+    private var since = NIODeadline.uptimeNanoseconds(0)
+
+    mutating func note(_ session: OfferedSession, from owner: NodeID, now: NIODeadline) {
+        if now - self.since >= Self.time {
+            self.older = now - self.since < Self.time * 2 ? self.recent : [:]
+            self.recent = [:]
+            self.arrived = ([], self.arrived.recent)
+            self.since = now
+        }
+        self.recent[owner, default: [:]][session.clientID] = session
+        self.arrived.recent.insert(session.clientID)
+    }
+
+    /// Whether another node's disk or replica may still have the session as it was before it came here.
+    func mayHaveStaleCopy(_ clientID: String) -> Bool {
+        self.arrived.recent.contains(clientID) || self.arrived.older.contains(clientID)
+    }
+
+    /// The client has connected to that node again, so the session is back there.
+    mutating func forget(_ clientID: String, from owner: NodeID) {
+        if self.recent.isEmpty, self.older.isEmpty, self.postponed.isEmpty { return }
+        self.recent[owner]?[clientID] = nil
+        self.older[owner]?[clientID] = nil
+        self.postponed[owner.name]?[clientID] = nil
+        if self.postponed[owner.name]?.isEmpty == true { self.postponed[owner.name] = nil }
+    }
+
+    /// Withdraws a session that was just noted, until its source has forwarded all backlogs.
+    mutating func postpone(_ clientID: String, from owner: NodeID, migration: UInt64) {
+        let session: OfferedSession? = self.recent[owner]?[clientID]
+        self.forget(clientID, from: owner)
+        if let session { self.postponed[owner.name, default: [:]][clientID] = (migration: migration, session: session) }
+    }
+
+    mutating func takePostponed(_ clientID: String, _ key: MigrationCore.MigrationKey) -> OfferedSession? {
+        guard let entry = self.postponed[key.oldOwner]?[clientID], entry.migration == key.number else { return nil }
+        self.postponed[key.oldOwner]?[clientID] = nil
+        if self.postponed[key.oldOwner]?.isEmpty == true { self.postponed[key.oldOwner] = nil }
+        return entry.session
+    }
+
+    func sessions(from owner: NodeID) -> [OfferedSession] {
+        (self.older[owner] ?? [:]).merging(self.recent[owner] ?? [:]) { $1 }.values.sorted { $0.clientID < $1.clientID }
+    }
+}

@@ -1,0 +1,138 @@
+import DunlinClusterCore
+import LocalBroker
+import Logging
+import NIOCore
+import Support
+
+/// Passes control messages to failover, and makes claims wait for promoted replicas and their wills.
+extension MigrationShell {
+    func onControl(_ body: ByteBuffer, from peer: String) throws(LinkError) {
+        let message = try MigrationMessage.decode(body)
+        self.logger.trace(
+            "received session control message",
+            metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]
+        )
+        self.core.keepsResidualQueues = self.keepsResidualQueues
+        try self.onMessage(message, from: peer)
+    }
+
+    func onMessage(_ message: MigrationMessage, from peer: String) throws(LinkError) {
+        switch message {
+        case .claims(let claims): return try self.batcher.onClaims(claims, from: peer)
+        case .claim(let claim):
+            if self.isInReplica(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
+            self.expedite(claim.clientID)
+            if !claim.isTransfer { self.reportReplicas(claim, peer) }
+        // The failover has finished, so that replica is obsolete.
+        case .replica(_, let owner) where self.failover.hasFailedOver(owner): return
+        case .givenAway(_, let owner) where self.failover.hasFailedOver(owner): return
+        case .promotedReplica(let notice): self.failover.onPromotion(notice, at: peer)
+        case .promotionEnded(let node, let isDone): self.failover.onPromotionEnded(node, isDone: isDone)
+        case .replicatedElsewhere(let batch):
+            let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
+            self.failover.hostedReplicas?.noteOtherReplicaNode(of: owner, goesOn: !self.failover.beginsAnew(peer), batch)
+        case .replicaNodes(let nodes): self.failover.promotions?.onReplicaNodes(nodes, of: peer)
+        case .noReplica(let owner): self.failover.promotions?.onNoReplica(of: owner, at: peer)
+        case .failoverRecords(let failoverRecords): self.failover.onFailoverRecords(failoverRecords, from: peer)
+        // The unresponsive peer may hold the replica of a node whose sessions are not in the directory.
+        case .bypass(let content) where content.step == .grant && !self.failover.core.pendingPromotions.isEmpty: return
+        case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
+        case .barrierPassed(let number, let wasLaggingPeer):
+            (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasLagging: wasLaggingPeer, at: peer)
+        case .residual(let claim, let laggingPeer, _, let isLast, let part) where isLast && part.readableBytes > 0:
+            return self.onLastResidualPart(message, claim: claim, laggingPeer: laggingPeer, from: peer)
+        case .residualStored(let claim, let laggingPeer, let isStored):
+            self.residualQueues.onAnswer(ClaimKey(newOwner: peer, number: claim), laggingPeer: laggingPeer, isStored: isStored)
+        case .absences(let members): self.failover.onAbsences(members)
+        case .heldReplicas(let owners): self.failover.core.heldReplicas[peer] = owners
+        case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)
+        case .ended(let sessions):
+            guard self.broker.onEndedSessions(sessions) else {
+                throw LinkError(.malformed, "invalid list of ended sessions")
+            }
+        default: break
+        }
+        self.carryOut(self.core.onMessage(message, from: peer, now: self.loop.now))
+    }
+
+    func onTime() {
+        let now: NIODeadline = self.loop.now
+        let promoting: Set<NodeID> = self.failover.core.pendingPromotions
+        self.core.prolongBridgeClaims(promoting: promoting, now: now)
+        self.carryOut(self.core.onTime(now))
+    }
+
+    func replicaPromoted(_ name: String, of owner: NodeID) {
+        self.carryOut(self.core.onPromotedReplica(name, of: owner, now: self.loop.now))
+    }
+
+    func promotedReplicaDismissed(_ name: String) {
+        self.carryOut(self.core.onPromotedReplicaDismissed(name, now: self.loop.now))
+    }
+
+    func sessionsMigrated(from owner: NodeID) {
+        self.carryOut(self.core.onSessionsMigrated(from: owner, now: self.loop.now))
+    }
+
+    func redirectResidual(_ key: ClaimKey, of node: NodeID) {
+        let done: () -> Void = { [weak self] in
+            guard let self else { return }
+            self.carryOut(self.core.onResidualRedirected(key, node: node))
+        }
+        guard self.residualQueues.residualQueue(of: key) == nil else {
+            return self.residualQueues.takeResidual(key, of: node, isOrphaned: true) { _ in done() }
+        }
+        guard let session = self.departing[key] else { return done() }
+        session.redirectResidual(done)
+    }
+
+    /// Defers other nodes' claims for these clients until `releaseClaims`, and then until their wills have been
+    /// delivered.
+    func actAsPromotedReplica(for clients: ClientIndex) {
+        self.heldClaims = []
+        self.replicatedClients = clients
+        self.willBarrier = WillBarrier(hub: self.hub, failover: self.failover) { [broker] in broker.willCount }
+    }
+
+    func releaseClaims() {
+        for (claim, peer) in self.heldClaims.take() ?? [] {
+            self.carryOut(self.core.onMessage(claim, from: peer, now: self.loop.now))
+        }
+    }
+
+    /// Tells a claimant which replicas on this node contain the session.
+    func reportReplicas(_ claim: MigrationMessage.Claim, _ peer: String) {
+        guard let promotions = self.failover.promotions else { return }
+        let owners: [NodeID] = promotions.onClient(claim.clientID)
+        guard !owners.isEmpty else { return }
+        let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
+        for owner in owners where owner != process {
+            promotions.send(.replica(claim: claim.number, owner: owner), to: peer)
+        }
+    }
+
+    /// Calls `body` when the client's will, if it has one, has reached the peers. Other clients must not wait, because
+    /// the barrier may be waiting for their migrations.
+    func afterWill(
+        of claim: MigrationMessage.Claim,
+        from claimant: String,
+        _ fenced: MigrationCore.Fenced,
+        releasedBefore: UInt64,
+        _ body: @escaping () -> Void
+    ) {
+        if self.willBarrier == nil, !claim.isTransfer, self.broker.releasedWillCount > releasedBefore {
+            return self.broker.drainShards { [weak self] in self?.adoptedWillBarrier.whenPassed(body) }
+        }
+        if self.willBarrier == nil, !claim.isTransfer, fenced != .claiming,
+            self.broker.hasRecentWill(of: claim.clientID)
+        {
+            return self.broker.drainShards { [weak self] in self?.willFlush.flush(except: claimant, body) }
+        }
+        guard self.isInReplica(claim.clientID), let barrier = self.willBarrier else { return body() }
+        barrier.whenAnswerable(claim, fenced, body)
+    }
+
+    private func isInReplica(_ clientID: String) -> Bool {
+        self.replicatedClients?.contains(StableHash.hash(clientID)) == true
+    }
+}

@@ -1,0 +1,86 @@
+import DunlinClusterCore
+import LocalBroker
+import Logging
+import NIOCore
+import Support
+
+/// Merging the two sessions of one client, and adopting offered sessions.
+///
+/// A network partition can leave a client with a session on each side. When a link is first established, or is restored
+/// after at least a second, a node therefore lists all its sessions and their epochs in `owned` messages. The node with
+/// the newer session claims the older one, which closes that session's connection. It adds the subscriptions and
+/// messages that the newer session lacks, except those that a ledger excludes and QoS 2 messages that the client has
+/// already received.
+///
+/// Both kinds of claims are transfers. No client has connected, so they neither trigger a promotion nor release a
+/// postponed will.
+extension MigrationShell {
+    /// The link to a peer other than a promoted replica is up.
+    func onMemberLinked(_ peer: String) {
+        self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
+        guard self.failover.replacedPrimary == nil else { return }
+        self.carryOut(self.core.bypass.onLinkUp(peer))
+    }
+
+    /// Lists this node's sessions to a peer.
+    func tell(_ peer: String) {
+        self.endedSessions.notify(peer)
+        self.core.bypass.onListBegun(for: peer)
+        let bound = NIOLoopBound(self, eventLoop: self.loop)
+        // This fails only if the loops are gone, and the links with them.
+        self.broker.heldSessions().whenSuccess { sessions in
+            // A session without an epoch is still arriving. Its claim or its adoption announces it.
+            for message in MigrationMessage.owned(all: sessions.filter { $0.epoch > 0 }) {
+                bound.value.hub.send(control: message.encode(), to: peer)
+            }
+            bound.value.carryOut(bound.value.core.bypass.onListSent(to: peer))
+        }
+    }
+
+    /// Makes the node with the newer of a client's two sessions claim the older one.
+    ///
+    /// - Parameter since: the time of the first attempt, if this is a retry.
+    func compare(_ session: HeldSession, _ peer: String, since: NIODeadline? = nil) {
+        guard self.queue[session.clientID]?.asks(peer) != true else { return }
+        let name = self.hub.configuration.name
+        let bound = NIOLoopBound(self, eventLoop: self.loop)
+        // After an interrupted transfer, a host may have the start of a queue and its promoted replica the remainder.
+        let winsTie: Bool = PromotedReplica.isHosted(peer, by: name) || (name > peer && !PromotedReplica.isHosted(name, by: peer))
+        self.broker.merge(session) { epoch in
+            epoch == session.epoch ? winsTie : epoch > session.epoch
+        } done: { merge in
+            switch merge {
+            case .claim(let claim):
+                bound.value.logger.log(
+                    // Every session has a provisional copy after a network partition.
+                    level: session.isProvisional ? .debug : .notice,
+                    "client has sessions on two nodes; merging them",
+                    metadata: ["client": "\(session.clientID.logged)", "peer": "\(peer.nodeDisplayName)"]
+                )
+                bound.value.merge(claim, peer)
+            case .older(let own): bound.value.hub.send(control: MigrationMessage.owned([own]).encode(), to: peer)
+            case .later:
+                // A peer that returns announces its sessions again.
+                guard bound.value.hub.peers[peer] != nil else { return }
+                let first: NIODeadline = since ?? bound.eventLoop.now
+                bound.value.mergeRetries.add([peer, session.clientID], since: first) { [weak shell = bound.value] in
+                    shell?.compare(session, peer, since: first)
+                }
+            }
+        }
+    }
+
+    /// Adopts a session that a peer offers.
+    func adopt(_ session: OfferedSession, _ peer: String) {
+        guard self.queue[session.clientID]?.asks(peer) != true else { return self.expedite(session.clientID) }
+        let bound = NIOLoopBound(self, eventLoop: self.loop)
+        self.broker.adopt(session) { claim in
+            if let claim {
+                bound.value.merge(claim, peer)
+            } else {
+                let held = HeldSession(clientID: session.clientID, epoch: session.epoch)
+                bound.value.compare(held, peer)
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+import Logging
+package import NIOCore
+import Protocol
+import Support
+import Synchronization
+
+/// A residual queue: messages that the source of a migration still owes to the session, because lagging peers sent them
+/// here.
+///
+/// They are stored as a provisional session with the same subscriptions. This process never uses that session. After a
+/// restart or failover it loads like any other, and merging delivers its messages.
+///
+/// Messages are forwarded in *chunks*, each of which is kept until it is safe elsewhere.
+///
+/// Owned by the link loop.
+package final class ResidualQueue {
+    private struct Chunk {
+        var messages: OutboundLog
+        var storedNumbers: [UInt64]
+    }
+
+    /// The number of the chunk with the messages that had not been forwarded when the routes were removed.
+    package static let finalChunk: Int = 0
+    /// The session's client may still be connected to the destination, so its expiry interval may not have begun.
+    private static let expiryPostponedSeconds: UInt32 = 3_600
+
+    package let clientID: String
+    /// Whether to store the subscriptions even before there is a message. Set it before the session leaves.
+    package var expectsBacklog: Bool = false
+    package var onFinalChunk: (ResidualQueue) -> Void = { _ in }
+    /// Called when no route or message is left, not even in a replica.
+    package var onEnded: (ResidualQueue) -> Void = { _ in }
+    private let shard: Shard
+    private let cutover: MigrationCutover
+    /// The provisional session that holds the messages in storage. It has no slot or routes. Nil until the real session
+    /// has left, and on a node without storage.
+    private var provisional: Session?
+    /// The stored numbers of the messages in `cutover.residual`.
+    private var residualNumbers: [UInt64] = []
+    private var chunks: [Int: Chunk] = [:]
+    private var hasRoutes: Bool = true
+
+    /// The caller must retain the result until `onEnded`.
+    init(of session: Session, _ cutover: MigrationCutover, shard: Shard) {
+        self.clientID = session.clientID.text
+        self.shard = shard
+        self.cutover = cutover
+        cutover.residualQueue = self
+    }
+
+    /// Whether the destination has stored the session.
+    package var hasLeft: Bool { self.cutover.isLeft }
+    var isStored: Bool { (self.provisional?.state.storedNumber ?? 0) != 0 }
+    var chunkMessages: Int { self.chunks.values.reduce(0) { $0 + $1.messages.waitingCount } }
+    var chunkBytes: Int { self.chunks.values.reduce(0) { $0 + $1.messages.byteCount } }
+
+    // MARK: Chunks
+
+    package func holds(_ chunk: Int) -> Bool { self.chunks[chunk] != nil }
+
+    /// Keeps the messages that have just been removed from `cutover.residual`, unless none has QoS 1 or 2.
+    func keep(_ messages: OutboundLog, as chunk: Int) {
+        var isNeeded: Bool = false
+        messages.forEachUnfinished { _, _ in isNeeded = true }
+        guard isNeeded else { return }
+        self.chunks[chunk] = Chunk(messages: messages, storedNumbers: exchange(&self.residualNumbers, with: []))
+    }
+
+    /// A chunk's messages as records that only the session accepts, wherever it is now.
+    package func records(of chunk: Int) -> ByteBuffer {
+        let messages: OutboundLog = self.chunks[chunk]?.messages ?? OutboundLog()
+        return self.shard.delivery.records(of: messages, markedFor: ClientID(text: self.clientID))
+    }
+
+    /// Deletes a chunk that is safe elsewhere.
+    package func confirm(_ chunk: Int) {
+        guard let removed = self.chunks.removeValue(forKey: chunk) else { return }
+        let session: UInt64 = self.provisional?.state.storedNumber ?? 0
+        for number in removed.storedNumbers { self.shard.store(.delete(.delivery(session: session, message: number))) }
+        self.endIfEmpty()
+    }
+
+    // MARK: The migration
+
+    /// Call it in the tick that deletes the session from storage, and before the deletion.
+    func onLeaving(_ session: Session) {
+        guard session.state.storedNumber != 0, session.state.expirySeconds > 0 else { return }
+        let copy: Session = self.makeProvisional(of: session)
+        self.provisional = copy
+        let mayReceive: Bool = self.expectsBacklog && !copy.state.subscriptions.isEmpty
+        guard mayReceive || !self.chunks.isEmpty || !self.cutover.residual.isEmpty else { return }
+        self.storeSession(copy)
+        for (number, chunk) in self.chunks.sorted(by: { $0.key < $1.key }) {
+            let numbers: [UInt64] = self.storeMessages(chunk.messages, in: copy)
+            self.chunks[number]?.storedNumbers = numbers
+        }
+        self.residualNumbers = self.storeMessages(self.cutover.residual, in: copy)
+    }
+
+    /// Stores the message being delivered, which was appended to `cutover.residual` after the session had left.
+    func store(_ message: MessageView, _ entry: OutboundLog.Entry) {
+        guard let copy = self.provisional else { return }
+        // This also restarts the expiry interval, which a long partition may have used up.
+        if self.residualNumbers.isEmpty { self.storeSession(copy) }
+        var entry: OutboundLog.Entry = entry
+        let number: UInt64 = self.shard.delivery.storedNumber(for: copy)
+        copy.state.log.setNumber(number, of: &entry)
+        self.residualNumbers.append(number)
+        self.shard.store(.enqueue(Stored.Delivery(entry, copy), record: self.shard.delivery.storedRecord(of: message)))
+    }
+
+    func onRoutesRemoved() {
+        self.hasRoutes = false
+        let messages: OutboundLog = exchange(&self.cutover.residual, with: OutboundLog())
+        self.keep(messages, as: Self.finalChunk)
+        if self.holds(Self.finalChunk) { self.onFinalChunk(self) } else { self.endIfEmpty() }
+    }
+
+    /// The migration was rolled back, and the session has all the messages.
+    func cancel() {
+        self.chunks = [:]
+        self.onEnded(self)
+    }
+
+    /// The client has started a new session here, which must not inherit these messages after a restart or failover.
+    package func deleteStored() {
+        guard let copy = self.provisional.take() else { return }
+        var numbers: [UInt64] = exchange(&self.residualNumbers, with: [])
+        for (number, chunk) in self.chunks {
+            numbers += chunk.storedNumbers
+            self.chunks[number]?.storedNumbers = []
+        }
+        for number in numbers.sorted() {
+            self.shard.store(.delete(.delivery(session: copy.state.storedNumber, message: number)))
+        }
+        self.shard.forgetStored(copy, hasEnded: false)
+    }
+
+    private func endIfEmpty() {
+        guard !self.hasRoutes, self.chunks.isEmpty else { return }
+        guard self.isStored, let copy = self.provisional.take() else { return self.onEnded(self) }
+        self.shard.forgetStored(copy, hasEnded: false)
+        self.shard.whenStored { [weak self] in
+            if let self { self.onEnded(self) }
+        }
+    }
+
+    // MARK: Storage
+
+    /// The migrated session descends from the copy's original. A merge therefore restores no subscription, and the copy
+    /// ends if the session has ended.
+    private func makeProvisional(of session: Session) -> Session {
+        let latest: SessionHome = SessionHome(
+            node: self.shard.shared.nodeEpoch.load(ordering: .relaxed),
+            number: session.state.storedNumber,
+            batch: .max
+        )
+        let home: SessionHome = session.state.ledger?.homes.last(where: { latest.includes($0) }) ?? latest
+        let copy: Session = Session(clientID: session.clientID, slot: .max, owner: session.owner, phase: .departing)
+        copy.state.userName = session.state.userName
+        copy.state.expirySeconds = session.state.expirySeconds
+        for (filter, held) in session.state.subscriptions where !filter.isShared {
+            copy.state.subscriptions[filter] = held
+        }
+        copy.state.provisional = ProvisionalSession(
+            original: session.state.provisional?.original ?? home,
+            expiryPostponedSeconds: Self.expiryPostponedSeconds,
+            isResidualQueue: true
+        )
+        return copy
+    }
+
+    private func storeSession(_ copy: Session) {
+        let isNew: Bool = copy.state.storedNumber == 0
+        self.shard.storeSession(copy, disconnectedAt: self.shard.nowMilliseconds)
+        guard isNew else { return }
+        for (filter, held) in copy.state.subscriptions {
+            self.shard.storeSubscription(filter.bytes, held, of: copy, retainedFrom: nil)
+        }
+        self.shard.logger.debug("session remnant stored", metadata: ["client": "\(self.clientID.logged)"])
+    }
+
+    /// - Returns: the numbers under which the messages are stored.
+    private func storeMessages(_ messages: OutboundLog, in copy: Session) -> [UInt64] {
+        var numbers: [UInt64] = []
+        messages.forEachUnfinished { entry, record in
+            var entry: OutboundLog.Entry = entry
+            let number: UInt64 = self.shard.nextMessage(behind: copy.state.log.lastMessage)
+            copy.state.log.setNumber(number, of: &entry)
+            numbers.append(number)
+            self.shard.store(.enqueue(Stored.Delivery(entry, copy), record: [UInt8](record)))
+        }
+        return numbers
+    }
+}
+
+@available(*, unavailable)
+extension ResidualQueue: Sendable {}

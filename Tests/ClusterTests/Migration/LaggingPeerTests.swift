@@ -1,0 +1,567 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import Cluster
+@testable import DunlinClusterCore
+
+/// Node `x` is a lagging peer: it is unreachable while the session of client `s` migrates.
+@Suite("Lagging peers during a migration")
+struct LaggingPeerTests {
+    private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private let x = NodeID(name: "x", epoch: 7)
+    private let residual = ByteBuffer(bytes: [1, 2])
+
+    private func core(_ name: String, knowing peers: [String], takesBack: Bool = true) -> MigrationCore {
+        var settings = MigrationCore.Settings()
+        settings.takesBack = takesBack
+        var core = MigrationCore(name: name, epoch: 0, settings: settings)
+        for peer in peers {
+            _ = core.onKnown(peer, epoch: 7, now: self.now)
+            if peer != "x" { _ = core.onLinkUp(peer, now: self.now) }
+        }
+        return core
+    }
+
+    /// Returns the core of `b` after the session has migrated to it from `a`.
+    private func newOwner() -> (core: MigrationCore, number: UInt64, actions: [MigrationCore.Action]) {
+        var core = self.core("b", knowing: ["a", "x"])
+        let (number, actions) = self.claim(&core, of: "s")
+        return (core, number, actions)
+    }
+
+    /// - Parameter others: further nodes whose responses and markers arrive in time.
+    private func claim(
+        _ core: inout MigrationCore,
+        of clientID: String,
+        others: [String] = [],
+        laggingPeer: NodeID? = nil
+    ) -> (number: UInt64, actions: [MigrationCore.Action]) {
+        let (number, _) = core.onConnect(clientID: clientID, userName: nil, discards: false, epoch: 9, now: self.now)
+        for peer in others { _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: peer, now: self.now) }
+        let subscriptions = MigrationMessage.subscriptions(
+            claim: number,
+            epoch: 3,
+            isLast: true,
+            laggingPeers: [],
+            ByteBuffer()
+        )
+        _ = core.onMessage(subscriptions, from: "a", now: self.now)
+        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
+        let key = ClaimKey(newOwner: "b", number: number)
+        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
+        for peer in ["a"] + others { _ = core.onMessage(.marker(key, oldOwner: "a"), from: peer, now: self.now) }
+        let laggingPeers = [laggingPeer ?? self.x]
+        let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: laggingPeers, ByteBuffer())
+        _ = core.onMessage(state, from: "a", now: self.now)
+        let actions = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        return (number, actions + core.onStored(number, now: self.now))
+    }
+
+    private func residual(_ number: UInt64, isMarked: Bool = true) -> MigrationMessage {
+        .residual(claim: number, laggingPeer: self.x, isMarked: isMarked, isLast: true, self.residual)
+    }
+
+    @Test(
+        "a source that was briefly declared dead still forwards a lagging peer's backlog",
+        arguments: [true, false]
+    )
+    func oldOwnerIsBack(isInTime: Bool) {
+        var core = self.core("b", knowing: ["a", "x"])
+        let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
+        let subscriptions = MigrationMessage.subscriptions(
+            claim: number,
+            epoch: 3,
+            isLast: true,
+            laggingPeers: [],
+            ByteBuffer()
+        )
+        _ = core.onMessage(subscriptions, from: "a", now: self.now)
+        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
+        let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: [self.x], ByteBuffer())
+        _ = core.onMessage(state, from: "a", now: self.now)
+        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = core.onPeerAbsent("a", now: self.now)
+        if isInTime { _ = core.onKnown("a", epoch: 7, now: self.now) }
+        let actions = core.onQuiesced(ClaimKey(newOwner: "b", number: number), oldOwner: "a", now: self.now)
+        #expect(actions.last == .finish(number, oldOwners: ["a"], nil))
+        // While the source is gone, the session must not exclude the lagging peer's messages.
+        #expect(actions.contains(.leaveOut(number, oldOwner: "a", ["x"])) == isInTime)
+        let stored = core.onStored(number, now: self.now)
+        #expect(stored == [.send(.taken(claim: number, laggingPeers: [self.x]), to: "a")])
+        _ = core.onLinkUp("a", now: self.now)
+        let residual = core.onMessage(self.residual(number), from: "a", now: self.now)
+        #expect(residual.contains(.addResidual(number, oldOwner: "a", clientID: "s", self.residual, isLast: true)))
+    }
+
+    /// Returns the core of `a` after the session has migrated from it to `b`.
+    private func oldOwner(earlier: UInt64? = nil) -> (core: MigrationCore, key: ClaimKey, actions: [MigrationCore.Action])
+    {
+        var core = self.core("a", knowing: ["b", "x"])
+        let key = ClaimKey(newOwner: "b", number: 5)
+        let actions = self.give(&core, key, earlier: earlier)
+        return (core, key, actions)
+    }
+
+    @Test("a claim that is queued at the source is told where the session has migrated")
+    func tellsWhereItIs() {
+        var core = self.core("a", knowing: ["b", "c"])
+        let key = ClaimKey(newOwner: "b", number: 5)
+        _ = self.send(&core, key)
+        let claim = MigrationMessage.Claim(number: 8, epoch: 90, discards: false, clientID: "s", userName: nil)
+        #expect(core.onMessage(.claim(claim), from: "c", now: self.now) == [.observe(epoch: 90)])
+        let actions = core.onMessage(.taken(claim: key.number, laggingPeers: []), from: "b", now: self.now)
+        let owner = NodeID(name: "b", epoch: 7)
+        #expect(
+            actions == [
+                .send(.replica(claim: 8, owner: owner), to: "c"), .leave(key, keepsRoutes: false),
+                .fence(ClaimKey(newOwner: "c", number: 8), claim),
+            ]
+        )
+    }
+
+    private func give(_ core: inout MigrationCore, _ key: ClaimKey, earlier: UInt64?) -> [MigrationCore.Action] {
+        self.send(&core, key, earlier: earlier)
+            + core.onMessage(.taken(claim: key.number, laggingPeers: [self.x]), from: key.newOwner, now: self.now)
+    }
+
+    private func send(_ core: inout MigrationCore, _ key: ClaimKey, earlier: UInt64? = nil) -> [MigrationCore.Action] {
+        let claim = MigrationMessage.Claim(
+            number: key.number,
+            epoch: 9,
+            discards: false,
+            clientID: "s",
+            userName: nil
+        )
+        _ = core.onMessage(.claim(claim), from: key.newOwner, now: self.now)
+        let actions = core.onFenced(
+            key,
+            .held(epoch: 3, subscriptions: ByteBuffer(), earlier: earlier),
+            now: self.now
+        )
+        let cut = MigrationMessage.cut(claim: key.number, oldOwner: core.name, tableSequence: 0)
+        _ = core.onMessage(cut, from: key.newOwner, now: self.now)
+        _ = core.onQuiesced(key, oldOwner: core.name, now: self.now)
+        for peer in core.peers.linked.sorted() {
+            _ = core.onMessage(.marker(key, oldOwner: core.name), from: peer, now: self.now)
+        }
+        return actions + core.onCaptured(key, ByteBuffer(), now: self.now)
+    }
+
+    @Test(
+        "the destination excludes a lagging peer, requests its marker, and holds it until the backlog arrives"
+    )
+    func claims() {
+        var (core, number, actions) = self.newOwner()
+        #expect(
+            actions == [
+                .leaveOut(number, oldOwner: "a", ["x"]), .finish(number, oldOwners: ["a"], nil),
+                .send(.taken(claim: number, laggingPeers: [self.x]), to: "a"),
+            ]
+        )
+        let key = ClaimKey(newOwner: "b", number: number)
+        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        #expect(core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now).isEmpty)
+        #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
+        #expect(core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now) == [.hold("x")])
+        #expect(
+            core.onMessage(self.residual(number), from: "a", now: self.now) == [
+                .addResidual(number, oldOwner: "a", clientID: "s", self.residual, isLast: true),
+                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, oldOwner: "a"),
+            ]
+        )
+        #expect(core.laggingCount == 0 && core.nextDeadline == nil)
+    }
+
+    @Test("a lagging peer's backlog may arrive before its marker")
+    func residualFirst() {
+        var (core, number, _) = self.newOwner()
+        _ = core.onLinkUp("x", now: self.now)
+        let add = MigrationCore.Action.addResidual(number, oldOwner: "a", clientID: "s", self.residual, isLast: true)
+        #expect(core.onMessage(self.residual(number), from: "a", now: self.now) == [add])
+        #expect(
+            core.onMessage(.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a"), from: "x", now: self.now)
+                == [
+                    .hold("x"), .takeFrom(number, node: "x"), .release("x"), .endMigration(number, oldOwner: "a"),
+                ]
+        )
+    }
+
+    @Test("messages after a marker that reached only the destination also wait for the backlog")
+    func earlyMarker() {
+        var core = self.core("b", knowing: ["a", "x"])
+        _ = core.onLinkUp("x", now: self.now)
+        let (number, early) = self.claim(&core, of: "s", others: ["x"])
+        #expect(early.isEmpty, "the session first waits for the backlog")
+        let actions = core.onTime(self.now + core.settings.markerTimeout) + core.onStored(number, now: self.now)
+        #expect(actions.prefix(2) == [.leaveOut(number, oldOwner: "a", ["x"]), .hold("x")])
+        // The source has not received the marker, or it would not announce that it is ready for one.
+        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        #expect(
+            core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now) == [.send(cut, to: "x")]
+        )
+        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        #expect(core.onMessage(marker, from: "x", now: self.now).isEmpty)
+        #expect(
+            core.onMessage(self.residual(number), from: "a", now: self.now).suffix(3) == [
+                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, oldOwner: "a"),
+            ]
+        )
+    }
+
+    @Test("a lagging peer that has restarted is asked for its marker when the source is ready for it")
+    func restarted() {
+        let x = NodeID(name: "x", epoch: 8)
+        var core = self.core("b", knowing: ["a", "c", "x"])
+        let (number, _) = self.claim(&core, of: "s", laggingPeer: x)
+        _ = core.onKnown("x", epoch: 8, now: self.now)
+        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        _ = core.onMessage(marker, from: "c", now: self.now)
+        let ended = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        #expect(ended.contains(.finish(number, oldOwners: ["a"], nil)) && !ended.contains(.hold("x")))
+        _ = core.onLinkUp("x", now: self.now)
+        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        #expect(core.onMessage(.ready(claim: number, laggingPeer: x), from: "a", now: self.now) == [.send(cut, to: "x")])
+    }
+
+    @Test("a restarted node that only the destination knows is not refused")
+    func unknownToSource() {
+        var core = self.core("b", knowing: ["a", "x"])
+        _ = core.onKnown("x", epoch: 8, now: self.now)
+        let (number, actions) = self.claim(&core, of: "s")
+        #expect(actions.contains(.markerForArriving(number, oldOwner: "a", origin: "x")))
+        #expect(!actions.contains(.leaveOut(number, oldOwner: "a", ["x"])))
+        #expect(actions.last == .send(.taken(claim: number, laggingPeers: [self.x]), to: "a"))
+    }
+
+    @Test("a marker that reached only the source is requested again on a new link")
+    func lostMarker() {
+        var (core, number, _) = self.newOwner()
+        _ = core.onMessage(self.residual(number), from: "a", now: self.now)
+        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
+    }
+
+    @Test("a backlog that is not followed by a marker completes the migration by itself")
+    func noMarker() {
+        var (core, number, _) = self.newOwner()
+        #expect(
+            core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).suffix(2) == [
+                .takeFrom(number, node: "x"), .endMigration(number, oldOwner: "a"),
+            ]
+        )
+    }
+
+    @Test("the destination stops excluding a lagging peer after its restart, a timeout or the source's loss")
+    func givesUp() throws {
+        var (core, number, _) = self.newOwner()
+        #expect(core.onKnown("x", epoch: 8, now: self.now) == [.takeFrom(number, node: "x")])
+        #expect(
+            core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).contains(
+                .endMigration(number, oldOwner: "a")
+            )
+        )
+
+        (core, number, _) = self.newOwner()
+        #expect(core.nextDeadline == nil)
+        _ = core.onLinkUp("x", now: self.now)
+        let deadline = try #require(core.nextDeadline)
+        #expect(deadline == self.now + core.settings.laggingPeerTimeout)
+        core.onLinkDown("x", now: self.now)
+        #expect(core.nextDeadline == nil)
+        _ = core.onLinkUp("x", now: self.now)
+        #expect(core.onTime(deadline) == [.takeFrom(number, node: "x")])
+
+        (core, number, _) = self.newOwner()
+        _ = core.onMessage(.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a"), from: "x", now: self.now)
+        let held = try #require(core.nextDeadline)
+        #expect(held == self.now + core.settings.holdTimeout)
+        #expect(core.onTime(held) == [.takeFrom(number, node: "x"), .release("x")])
+
+        (core, number, _) = self.newOwner()
+        #expect(core.onLost("a", now: self.now) == [.takeFrom(number, node: "x"), .endMigration(number, oldOwner: "a")])
+        #expect(core.laggingCount == 0)
+    }
+
+    @Test("the source keeps the routes, announces the peer's return, and forwards the backlog at its marker")
+    func gives() {
+        var (core, key, actions) = self.oldOwner()
+        #expect(actions.contains(.send(.state(claim: 5, isLast: true, laggingPeers: [self.x], ByteBuffer()), to: "b")))
+        #expect(actions.last == .leave(key, keepsRoutes: true))
+        #expect(core.migratingCount == 0 && core.laggingCount == 1)
+        #expect(core.onLinkUp("x", now: self.now).contains(.send(.ready(claim: 5, laggingPeer: self.x), to: "b")))
+        #expect(
+            core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now) == [
+                .markerForDeparting(key, origin: "x"), .takeResidual(key, node: self.x),
+            ]
+        )
+        #expect(
+            core.onResidualTaken(key, node: self.x, self.residual) == [.send(self.residual(5), to: "b"), .forget(key)]
+        )
+        #expect(core.laggingCount == 0)
+    }
+
+    @Test(
+        "the source waits for a returning destination to name the lagging peers, unless it has restarted",
+        arguments: [true, false]
+    )
+    func newOwnerIsBack(isSameProcess: Bool) {
+        var core = self.core("a", knowing: ["b", "x"])
+        let key = ClaimKey(newOwner: "b", number: 5)
+        _ = self.send(&core, key)
+        _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
+        _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
+        _ = core.onLinkUp("b", now: self.now)
+        let owned = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 9)]), from: "b", now: self.now)
+        #expect(owned.contains(.leave(key, keepsRoutes: true)) == !isSameProcess)
+        #expect(core.residualRoutes.orphans.isEmpty == isSameProcess)
+        let taken = core.onMessage(.taken(claim: 5, laggingPeers: [self.x]), from: "b", now: self.now)
+        #expect(taken.contains(.leave(key, keepsRoutes: true)) == isSameProcess)
+    }
+
+    @Test(
+        "the source keeps waiting for a destination that may be waiting for its replica, unless it restarted",
+        arguments: [true, false]
+    )
+    func waitsForReplicaNode(isSameProcess: Bool) throws {
+        var core = self.core("a", knowing: ["b"], takesBack: false)
+        let key = ClaimKey(newOwner: "b", number: 5)
+        _ = self.send(&core, key)
+        // In the second round the process is the same as in the first, but still not the one that claimed.
+        for _ in 0..<2 {
+            _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
+            _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
+            _ = core.onLinkUp("b", now: self.now)
+        }
+        #expect(core.onTime(try #require(core.nextDeadline)).contains(.takeBack(key)) == !isSameProcess)
+    }
+
+    @Test("if a marker arrives while the session is being encoded, the messages before it are forwarded")
+    func markerWhileCapturing() {
+        var core = self.core("a", knowing: ["b", "x"])
+        _ = core.onLinkUp("x", now: self.now)
+        let key = ClaimKey(newOwner: "b", number: 5)
+        let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
+        _ = core.onMessage(.claim(claim), from: "b", now: self.now)
+        _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer(), earlier: nil), now: self.now)
+        _ = core.onMessage(.cut(claim: 5, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
+        let marker = MigrationMessage.marker(key, oldOwner: "a")
+        _ = core.onMessage(marker, from: "b", now: self.now)
+        // x is briefly declared dead.
+        #expect(core.onPeerAbsent("x", now: self.now).contains(.capture(key)))
+        _ = core.onKnown("x", epoch: 7, now: self.now)
+        _ = core.onLinkUp("x", now: self.now)
+        _ = core.onMessage(marker, from: "x", now: self.now)
+        let state = MigrationMessage.state(claim: 5, isLast: true, laggingPeers: [self.x], ByteBuffer())
+        let captured = core.onCaptured(key, ByteBuffer(), now: self.now)
+        #expect(captured == [.send(state, to: "b"), .takeEarlyResidual(key, node: self.x)])
+        let taken = MigrationMessage.taken(claim: 5, laggingPeers: [self.x])
+        #expect(core.onMessage(taken, from: "b", now: self.now) == [.leave(key, keepsRoutes: false)])
+    }
+
+    @Test("the source ends the backlog without a marker if the lagging peer is dead or it has no routes left")
+    func givesNothing() {
+        var (core, key, _) = self.oldOwner()
+        #expect(core.onLost("x", now: self.now) == [.takeResidual(key, node: self.x)])
+        #expect(
+            core.onResidualTaken(key, node: self.x, ByteBuffer()) == [
+                .send(.residual(claim: 5, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer()), to: "b"),
+                .forget(key),
+            ]
+        )
+        let taken = MigrationMessage.taken(claim: 6, laggingPeers: [self.x])
+        #expect(
+            core.onMessage(taken, from: "b", now: self.now) == [
+                .send(.residual(claim: 6, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer()), to: "b")
+            ]
+        )
+    }
+
+    @Test("if the destination fails, the source requests the marker itself and redirects the backlog")
+    func newOwnerLost() throws {
+        var (core, key, _) = self.oldOwner()
+        #expect(core.onLost("b", now: self.now) == [])
+        #expect(!core.onLinkUp("x", now: self.now).contains(.send(.ready(claim: 5, laggingPeer: self.x), to: "b")))
+        let number = try #require(core.residualRoutes.orphans.keys.first)
+        let interval = ResidualRouteTable.orphanInterval
+        #expect(core.onTime(self.now + interval) == [])
+        #expect(
+            core.onTime(self.now + interval * 2) == [
+                .send(.cut(claim: number, oldOwner: "a", tableSequence: 0), to: "x")
+            ]
+        )
+        #expect(
+            core.onMessage(.marker(ClaimKey(newOwner: "a", number: number), oldOwner: "a"), from: "x", now: self.now)
+                == [
+                    .markerForDeparting(key, origin: "x"), .redirectResidual(key, node: self.x),
+                ]
+        )
+        #expect(core.onResidualRedirected(key, node: self.x) == [.forget(key)])
+        #expect(core.onTime(self.now + interval * 3) == [])
+        #expect(core.laggingCount == 0 && core.nextDeadline == nil)
+    }
+
+    @Test(
+        "a destination that was wrongly declared dead does not wait for redirected backlogs",
+        arguments: [false, true]
+    )
+    func newOwnerDeclaredDead(isProven: Bool) {
+        var core = self.core("a", knowing: ["b", "x"])
+        let key = ClaimKey(newOwner: "b", number: 5)
+        let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
+        _ = core.onPeerAbsent("x", now: self.now)
+        _ = core.onMessage(.claim(claim), from: "b", now: self.now)
+        _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
+        core.outgoing[key]?.beginCapture(laggingPeers: [self.x])
+        _ = core.onCaptured(key, ByteBuffer(), now: self.now)
+        _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
+        if isProven { _ = core.onLost("b", now: self.now) }
+        let actions = core.onOwnedAgain([HeldSession(clientID: "s", epoch: 9)], by: "b", now: self.now)
+        let end = MigrationMessage.residual(claim: 5, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer())
+        #expect(core.residualRoutes[key]?.isOrphaned == true)
+        #expect(actions.contains(.send(end, to: "b")) == !isProven)
+    }
+
+    @Test("a session that migrates again before its backlog arrives keeps the lagging peer's markers in order")
+    func migratesAgain() {
+        var (core, number, _) = self.newOwner()
+        _ = core.onKnown("c", epoch: 7, now: self.now)
+        _ = core.onLinkUp("c", now: self.now)
+        let key = ClaimKey(newOwner: "c", number: 8)
+        let actions = self.give(&core, key, earlier: number)
+        let offer = MigrationMessage.subscriptions(
+            claim: 8,
+            epoch: 3,
+            isLast: true,
+            laggingPeers: [self.x],
+            ByteBuffer()
+        )
+        #expect(actions.first == .send(offer, to: "c"))
+        // The marker for the second migration must not come before the one for the first.
+        let ready = MigrationCore.Action.send(.ready(claim: 8, laggingPeer: self.x), to: "c")
+        #expect(!core.onLinkUp("x", now: self.now).contains(ready))
+        _ = core.onMessage(self.residual(number), from: "a", now: self.now)
+        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        #expect(core.onMessage(marker, from: "x", now: self.now).contains(ready))
+    }
+
+    @Test("the destination requests no marker from a peer that the source lists as lagging")
+    func leavesUnsettled() {
+        var core = self.core("b", knowing: ["a", "x"])
+        _ = core.onLinkUp("x", now: self.now)
+        let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
+        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "x", now: self.now)
+        let subscriptions = MigrationMessage.subscriptions(
+            claim: number,
+            epoch: 3,
+            isLast: true,
+            laggingPeers: [self.x],
+            ByteBuffer()
+        )
+        _ = core.onMessage(subscriptions, from: "a", now: self.now)
+        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        let key = ClaimKey(newOwner: "b", number: number)
+        #expect(
+            core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now) == [
+                .send(cut, to: "a"), .quiesce(key, oldOwner: "a", tableSequence: 0),
+            ]
+        )
+    }
+
+    @Test("a lagging peer's own claim waits until its backlog has reached the session")
+    func laggingPeerClaims() {
+        var (core, number, _) = self.newOwner()
+        _ = core.onLinkUp("x", now: self.now)
+        let claim = MigrationMessage.Claim(number: 1, epoch: 99, discards: false, clientID: "s", userName: nil)
+        #expect(core.onMessage(.claim(claim), from: "x", now: self.now) == [.observe(epoch: 99)])
+        let actions = core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now)
+        #expect(actions.last == .fence(ClaimKey(newOwner: "x", number: 1), claim))
+
+        (core, number, _) = self.newOwner()
+        _ = core.onLinkUp("x", now: self.now)
+        _ = core.onMessage(.claim(claim), from: "x", now: self.now)
+        _ = core.onPeerAbsent("x", now: self.now)
+        #expect(
+            core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).last
+                == .endMigration(number, oldOwner: "a")
+        )
+    }
+
+    @Test("a lagging peer is not held if the source is gone, and only once if the source does not respond")
+    func waitsOnce() throws {
+        var (core, number, _) = self.newOwner()
+        _ = core.onPeerAbsent("a", now: self.now)
+        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        #expect(core.onMessage(marker, from: "x", now: self.now) == [.takeFrom(number, node: "x")])
+
+        (core, number, _) = self.newOwner()
+        let second = self.claim(&core, of: "t").number
+        _ = core.onLinkUp("x", now: self.now)
+        #expect(core.onMessage(marker, from: "x", now: self.now) == [.hold("x")])
+        let deadline = try #require(core.nextDeadline)
+        #expect(
+            core.onTime(deadline) == [
+                .takeFrom(number, node: "x"), .release("x"), .takeFrom(second, node: "x"),
+            ]
+        )
+    }
+
+    @Test("the source keeps residual routes for at most 16 migrations of one client")
+    func leavesBounded() {
+        var core = self.core("a", knowing: ["b", "x"])
+        var kept = 0
+        for number in 1...20 as ClosedRange<UInt64> {
+            let key = ClaimKey(newOwner: "b", number: number)
+            let actions = self.give(&core, key, earlier: nil)
+            if actions.contains(.leave(key, keepsRoutes: true)) {
+                kept += 1
+            } else {
+                #expect(actions.contains(.leave(key, keepsRoutes: false)))
+                let nothing = MigrationMessage.residual(
+                    claim: number,
+                    laggingPeer: self.x,
+                    isMarked: false,
+                    isLast: true,
+                    ByteBuffer()
+                )
+                #expect(actions.contains(.send(nothing, to: "b")))
+            }
+        }
+        #expect(kept == 16 && core.laggingCount == 16)
+        _ = core.onLost("b", now: self.now)
+        for case .redirectResidual(let key, let node) in core.onLost("x", now: self.now) {
+            _ = core.onResidualRedirected(key, node: node)
+        }
+        #expect(core.laggingCount == 0)
+        #expect(
+            self.give(&core, ClaimKey(newOwner: "b", number: 21), earlier: nil).contains {
+                $0 == .leave(ClaimKey(newOwner: "b", number: 21), keepsRoutes: true)
+            }
+        )
+    }
+
+    @Test("a marker that has arrived is applied again when its peer is attached to the broker again")
+    func markersAgain() {
+        var core = self.core("a", knowing: ["b", "x"])
+        let key = ClaimKey(newOwner: "b", number: 5)
+        let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
+        _ = core.onMessage(.claim(claim), from: "b", now: self.now)
+        _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
+        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now)
+        _ = core.onPeerAbsent("x", now: self.now)
+        #expect(core.onKnown("x", epoch: 7, now: self.now) == [.markerForDeparting(key, origin: "x")])
+    }
+
+    @Test(
+        "a lagging peer that the destination has not met is excluded, unless it appears as a new process",
+        arguments: [7, 8]
+    )
+    func unmet(epoch: UInt64) {
+        var core = self.core("b", knowing: ["a"])
+        let (number, actions) = self.claim(&core, of: "s")
+        #expect(actions.contains(.leaveOut(number, oldOwner: "a", ["x"])))
+        let met = core.onKnown("x", epoch: epoch, now: self.now)
+        #expect(met == (epoch == self.x.epoch ? [] : [.takeFrom(number, node: "x")]))
+    }
+}

@@ -1,0 +1,174 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import Cluster
+@testable import DunlinClusterCore
+
+@Suite("Decisions of the migration core")
+struct MigrationCoreTests {
+    private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private let key = ClaimKey(newOwner: "b", number: 1)
+
+    private func claim(_ number: UInt64, epoch: UInt64) -> MigrationMessage {
+        .claim(.init(number: number, epoch: epoch, discards: false, clientID: "s", userName: nil))
+    }
+
+    /// A node whose session is about to migrate to `b`.
+    private func oldOwner(_ settings: MigrationCore.Settings = MigrationCore.Settings()) -> MigrationCore {
+        var core = MigrationCore(name: "a", epoch: 0, settings: settings)
+        _ = core.onLinkUp("b", now: self.now)
+        _ = core.onMessage(self.claim(1, epoch: 8), from: "b", now: self.now)
+        _ = core.onFenced(self.key, .held(epoch: 5, subscriptions: ByteBuffer()), now: self.now)
+        return core
+    }
+
+    private func merging() -> (core: MigrationCore, number: UInt64) {
+        var core = MigrationCore(name: "a", epoch: 0)
+        _ = core.onLinkUp("b", now: self.now)
+        let (number, _) = core.onMerge(
+            clientID: "s",
+            userName: nil,
+            epoch: 8,
+            from: "b",
+            now: self.now
+        )
+        return (core, number)
+    }
+
+    @Test(
+        "an incomplete transfer is dropped if this node stops, or if its source was a promoted replica",
+        arguments: [false, true]
+    )
+    func stopDuringTransfer(isStopping: Bool) {
+        var (core, number) = self.merging()
+        if !isStopping { _ = core.onPromotedReplica("b", of: NodeID(name: "c", epoch: 1), now: self.now) }
+        let offer = MigrationMessage.subscriptions(claim: number, epoch: 5, isLast: true, laggingPeers: [], ByteBuffer())
+        _ = core.onMessage(offer, from: "b", now: self.now)
+        _ = core.onInstalled(number, oldOwner: "b", tableSequence: 1, now: self.now)
+        #expect(core.claims[number]?.incoming["b"]?.transfer != nil)
+        let actions = core.onPeerAbsent("b", isStopping: isStopping, now: self.now)
+        #expect(actions == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
+    }
+
+    @Test("a merge waits for a slow peer instead of starting again")
+    func slowMerge() {
+        var (core, number) = self.merging()
+        _ = core.onTime(self.now + .seconds(5))
+        #expect(core.migratingCount == 1)
+        let actions = core.onTime(self.now + core.settings.ownerTimeout)
+        #expect(actions.last == .finish(number, oldOwners: [], nil) && !core.claims.contains(client: "s"))
+    }
+
+    @Test("of two nodes that fetch each other's session, the lower claim is refused", arguments: [7, 9] as [UInt64])
+    func crossedMerges(epoch: UInt64) {
+        var core = self.merging().core
+        let claim = MigrationMessage.Claim(
+            number: 1,
+            epoch: epoch,
+            discards: false,
+            clientID: "s",
+            userName: nil,
+            isTransfer: true
+        )
+        let expected: MigrationCore.Action =
+            epoch < 8 ? .send(.answer(claim: 1, .refused, epoch: 8), to: "b") : .fence(self.key, claim)
+        let actions = core.onMessage(.claim(claim), from: "b", now: self.now)
+        #expect(actions.last == expected)
+    }
+
+    @Test("a cancelled claim makes the source announce that it keeps the session, in case a second one exists")
+    func tellsOfWhatStays() {
+        var core = self.oldOwner()
+        let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
+        #expect(
+            actions == [
+                .takeBack(self.key), .send(.owned([HeldSession(clientID: "s", epoch: 5)]), to: "b"),
+            ]
+        )
+        #expect(core.migratingCount == 0)
+    }
+
+    @Test("a session that stays after a cancelled claim is also announced to third nodes")
+    func tellsAllOfWhatStays() {
+        var core = self.oldOwner()
+        _ = core.onLinkUp("c", now: self.now)
+        let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
+        let owned = MigrationMessage.owned([HeldSession(clientID: "s", epoch: 5)])
+        #expect(actions == [.takeBack(self.key), .send(owned, to: "b"), .send(owned, to: "c")])
+    }
+
+    @Test("an announced session is compared if the peer may refuse the claim", arguments: [7, 9] as [UInt64])
+    func announcedDuringClaim(epoch: UInt64) {
+        var core = MigrationCore(name: "a", epoch: 0)
+        _ = core.onLinkUp("b", now: self.now)
+        _ = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
+        let session = HeldSession(clientID: "s", epoch: epoch)
+        let expected: [MigrationCore.Action] = epoch > 8 ? [.compare(session, peer: "b")] : []
+        let actions: [MigrationCore.Action] = core.onMessage(.owned([session]), from: "b", now: self.now)
+        #expect(actions == expected)
+    }
+
+    @Test("a source that was declared dead during a migration is told of the cancellation when it returns")
+    func cancelsWhatWasForsaken() {
+        var core = MigrationCore(name: "a", epoch: 0)
+        _ = core.onLinkUp("b", now: self.now)
+        let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
+        let subscriptions = MigrationMessage.subscriptions(
+            claim: number,
+            epoch: 5,
+            isLast: true,
+            laggingPeers: [],
+            ByteBuffer()
+        )
+        _ = core.onMessage(subscriptions, from: "b", now: self.now)
+        let afterLoss = core.onPeerAbsent("b", now: self.now)
+        #expect(afterLoss == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
+        #expect(core.onLinkUp("b", now: self.now) == [.send(.cancelled(claim: number), to: "b"), .tell("b")])
+    }
+
+    @Test("when a destination is gone, its queued claims are dropped and the session stays")
+    func forgetsClaimsOfAbsentPeers() {
+        var core = self.oldOwner()
+        _ = core.onMessage(self.claim(2, epoch: 9), from: "b", now: self.now)
+        #expect(core.onPeerAbsent("b", now: self.now) == [.takeBack(self.key)])
+        #expect(core.migratingCount == 0)
+    }
+
+    @Test("nothing is remembered of a peer that is lost")
+    func forgetsPeers() {
+        var core = MigrationCore(name: "a", epoch: 0)
+        _ = core.onKnown("b", epoch: 1, now: self.now)
+        _ = core.onLinkUp("b", now: self.now)
+        _ = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
+        _ = core.onMessage(.barrier(1), from: "b", now: self.now)
+        core.onLinkDown("b", now: self.now)
+        let later = self.now + core.settings.ownerTimeout
+        _ = core.onMessage(.owned([HeldSession(clientID: "t", epoch: 1)]), from: "b", now: later)
+        _ = core.onPeerAbsent("b", hasReplicas: true, now: later)
+        _ = core.onLost("b", now: later)
+        _ = core.onPeerAbsent("c", now: later + core.settings.promotedReplicaTimeout)
+        #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
+    }
+
+    @Test("a sent session is taken back only after a destination with a failing disk would have left")
+    func unconfirmedSession() {
+        var core = self.oldOwner()
+        _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        let sentAt = self.now + core.settings.markerTimeout
+        #expect(core.onTime(sentAt) == [.capture(self.key)])
+        _ = core.onCaptured(self.key, ByteBuffer(string: "state"), now: sentAt)
+        #expect(!core.onTime(sentAt + .seconds(18)).contains(.takeBack(self.key)))
+        #expect(core.onTime(sentAt + core.settings.confirmationTimeout).contains(.takeBack(self.key)))
+    }
+
+    @Test("no deadline stays due after a stall that outlasts both deadlines of an outgoing migration")
+    func longStall() {
+        var core = self.oldOwner()
+        _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        let later = self.now + core.settings.giveTimeout
+        #expect(core.violatedInvariant(now: later) == nil)
+        #expect(core.onTime(later) == [.capture(self.key)])
+        #expect(core.nextDeadline == later + core.settings.giveTimeout)
+    }
+}

@@ -1,0 +1,69 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+
+@Suite("Confirmation of forwarded backlogs")
+struct ResidualDeliveryTests {
+    private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private let a = NodeID(name: "a", epoch: 7)
+    private let x = NodeID(name: "x", epoch: 7)
+
+    @Test("the response survives encoding", arguments: [false, true])
+    func control(isStored: Bool) throws {
+        let message = MigrationMessage.residualStored(claim: 5, laggingPeer: self.x, isStored: isStored)
+        let decoded = try MigrationMessage.decode(message.encode())
+        #expect(decoded == message)
+    }
+
+    @Test("a backlog moves to the outbox if it is refused, its destination is lost, or a linked one does not respond")
+    func failure() {
+        var delivery = ResidualDelivery(sentAt: self.now)
+        func hasFailed(at seconds: Int64, _ state: ResidualDelivery.Destination = .linked) -> Bool {
+            delivery.hasFailed(state, now: self.now + .seconds(seconds))
+        }
+        #expect(!hasFailed(at: 100, .unlinked) && !hasFailed(at: 129) && hasFailed(at: 130))
+        #expect(hasFailed(at: 0, .lost))
+        delivery.onRefused()
+        #expect(hasFailed(at: 0, .unlinked))
+    }
+
+    /// Node `b` has claimed a session from `a`, while `x` is unreachable.
+    private func destination(hasAllSubscriptions isLast: Bool) -> (MigrationCore, UInt64) {
+        var core = MigrationCore(name: "b", epoch: 0)
+        core.keepsResidualQueues = true
+        for peer in ["a", "x"] { _ = core.onKnown(peer, epoch: 7, now: self.now) }
+        _ = core.onLinkUp("a", now: self.now)
+        let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
+        let part = MigrationMessage.subscriptions(claim: number, epoch: 3, isLast: isLast, laggingPeers: [], ByteBuffer())
+        _ = core.onMessage(part, from: "a", now: self.now)
+        return (core, number)
+    }
+
+    @Test("an installation counts once, and only after all subscriptions have arrived", arguments: [false, true])
+    func staleInstallation(isComplete: Bool) {
+        var (core, number) = self.destination(hasAllSubscriptions: isComplete)
+        let first = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
+        let second = core.onInstalled(number, oldOwner: "a", tableSequence: 5, now: self.now)
+        #expect(first.isEmpty != isComplete)
+        #expect(second.isEmpty)
+    }
+
+    @Test("a session is reported as moved only once its backlog has arrived", arguments: [false, true])
+    func migrated(arrives: Bool) {
+        var (core, number) = self.destination(hasAllSubscriptions: true)
+        let key = ClaimKey(newOwner: "b", number: number)
+        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
+        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
+        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "a", now: self.now)
+        let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: [self.x], ByteBuffer())
+        _ = core.onMessage(state, from: "a", now: self.now)
+        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        #expect(core.recentMigrations.sessions(from: self.a).isEmpty)
+        let residual = MigrationMessage.residual(claim: number, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer())
+        if arrives { _ = core.onMessage(residual, from: "a", now: self.now) }
+        _ = core.onLost("a", now: self.now)
+        #expect(core.recentMigrations.sessions(from: self.a).isEmpty != arrives)
+    }
+}

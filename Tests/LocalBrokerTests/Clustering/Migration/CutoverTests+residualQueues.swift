@@ -1,0 +1,77 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+extension CutoverTests {
+    @Test("a stored provisional mark records whether it belongs to a residual queue", arguments: [false, true])
+    func residualQueueMark(isResidualQueue: Bool) {
+        let client = ClientID(text: "s")
+        let mark = ProvisionalSession(original: SessionHome(node: 1, number: 2), isResidualQueue: isResidualQueue)
+        let read = ProvisionalSession(settingValue: mark.setting(ofSession: 3, client: client).value, client: client)
+        #expect(read?.isResidualQueue == isResidualQueue)
+    }
+
+    @Test("a residual queue yields to an adopted session, even after loading and migration", arguments: [false, true])
+    func residualQueueYields(isPostponed: Bool) {
+        let home = SessionHome(node: 1, number: 2)
+        let mark = ProvisionalSession(original: home, expiryPostponedSeconds: 3_600, isResidualQueue: true)
+        var buffer = ByteBuffer()
+        mark.inheriting(OutboundLog()).encode(into: &buffer)
+        var residualQueue = SessionState()
+        residualQueue.provisional = ProvisionalSession.decode(&buffer)
+        let delay: UInt32 = isPostponed ? 300 : 0
+        var other = SessionState()
+        other.provisional = ProvisionalSession(
+            original: home,
+            willPostponedSeconds: delay,
+            expiryPostponedSeconds: delay
+        )
+        let verdicts: [Bool] = [
+            residualQueue.yields(to: other), other.yields(to: SessionState()),
+            other.yields(to: residualQueue), other.yields(to: other),
+        ]
+        #expect(verdicts == [true, true, false, false])
+    }
+
+    @Test("the unconfirmed messages of a residual queue survive a restart", arguments: [false, true])
+    func residualQueueAfterRestart(hasReturned: Bool) async throws {
+        let storage = MemoryStorage()
+        let configuration = BrokerConfiguration.test { $0.storage = .custom(storage) }
+        try await TestBroker.run(configuration) { broker async throws in
+            broker.broker.setStorageReplication(TestReplication(), epoch: 1)
+            let laggingPeer = try await broker.attachPeer("c")
+            let client = try await broker.connect("s", keeps: true)
+            try await client.subscribe("t")
+            let outgoing = try #require(try await self.fence("s", at: broker))
+            _ = try await outgoing.capture()
+            let loop = outgoing.session.eventLoop
+            let residualQueue = try await loop.submit {
+                NIOLoopBound(outgoing.session.value.makeResidualQueue(), eventLoop: loop)
+            }.get()
+            for chunk in 1...2 {
+                _ = try await laggingPeer.publish("t", "\(chunk)")
+                let forwarded = loop.makePromise(of: ByteBuffer.self)
+                try await outgoing.run { $0.takeResidual(chunk: chunk) { forwarded.succeed($0) } }
+                _ = try await forwarded.futureResult.get()
+            }
+            try await outgoing.run { $0.leave(keepsRoutes: true) }
+            let outcome = try await laggingPeer.publish("t", "3")
+            #expect(!outcome.areStored)
+            try await outgoing.run { _ in residualQueue.value.confirm(1) }
+            if hasReturned { try await broker.connect("s", keeps: true).disconnect() }
+        }
+        try await TestBroker.run(configuration) { broker async throws in
+            let held: [HeldSession] = try await broker.broker.heldSessions().get()
+            let losesToAdopted: Bool = held.contains { $0.isProvisional && $0.epoch < ProvisionalSession.epoch }
+            #expect(losesToAdopted != hasReturned)
+            let (client, _) = try await broker.connected(.test("s", keeps: true))
+            for payload in ["2", "3"] { try await client.expectMessage("t", payload) }
+            try await client.expectNothing()
+        }
+        let sessions = try await storage.read(.sessions, after: nil, limit: 10)
+        #expect(sessions.count == 1)
+    }
+}

@@ -1,0 +1,44 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+extension CutoverTests {
+    @Test("a message resent while a session migrates from a promoted replica is delivered once")
+    func sentAgain() async throws {
+        try await TestBroker.run { broker in
+            let peer = try await broker.attachPeer("b")
+            let claims = Claims()
+            broker.broker.setSessionClaims(claims)
+            let client = try await broker.client()
+            try await client.send(.connect(.test("s", keeps: true)))
+            let claim = try await claims.next()
+            let session = try await self.receive(["t": 2], "s", at: broker)
+            try await session.eventLoop.submit { session.value.onMarker(from: peer.slot) }.get()
+            // The replica of node 7 has the first message but not the second. Node 6 is another failed node.
+            for (payload, node, isReplicated) in [("1", 7, true), ("2", 7, false), ("3", 6, true)]
+                as [(String, UInt64, Bool)]
+            {
+                let earlier = MessageOrigin.Earlier(node: node, batch: 0, isReplicated: isReplicated)
+                let origin = MessageOrigin(node: 8, publisher: 99, packetID: 5, batch: 1, earlier: earlier)
+                _ = try await peer.publish("t", payload, qos: .exactlyOnce, origin: origin)
+            }
+            var state = SessionState()
+            state.failedPrimary = FailedPrimary(node: 7, batch: 0, messages: [])
+            withMessage(topic: "t", payload: "1") {
+                state.log.append($0, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0)
+            }
+            let image = SessionImage.encode(state, nowMilliseconds: 5)
+            try await session.eventLoop.submit {
+                #expect(session.value.add(image) && session.value.complete())
+                broker.broker.finish(claim, arrived: [session.value], refusal: nil) {}
+            }.get()
+            guard case .connAck = try await client.next() else { throw TestClient.Failure.closed }
+            for payload in ["1", "2", "3"] {
+                #expect(try await String(buffer: client.nextMessage().payload) == payload)
+            }
+        }
+    }
+}
