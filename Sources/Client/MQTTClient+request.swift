@@ -9,12 +9,12 @@ extension MQTTClient {
     ///
     /// - Throws: ``MQTTError`` if publishing fails, the topic has no subscribers, or the response times out.
     public func request(_ message: Message, timeout: Duration = .seconds(10)) async throws(MQTTError) -> Message {
-        let answer = self.eventLoop.makePromise(of: Message.self)
+        let response = self.eventLoop.makePromise(of: Message.self)
         let deadline = self.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
-            answer.fail(MQTTError(.timeout, "the request to \(message.topic) timed out"))
+            response.fail(MQTTError(.timeout, "the request to \(message.topic) timed out"))
         }
         defer { deadline.cancel() }
-        let number = self.requests.begin(answer)
+        let number = self.requests.begin(response)
         defer { self.requests.end(number) }
         do {
             try await self.requests.open(on: self)
@@ -23,16 +23,16 @@ extension MQTTClient {
             request.properties.correlationData = withUnsafeBytes(of: number.bigEndian) { Array($0) }
             let published = try await self.publish(request)
             if published.reason == .noMatchingSubscribers {
-                answer.fail(MQTTError(.refused, "no subscribers for \(message.topic)", reason: published.reason))
+                response.fail(MQTTError(.refused, "no subscribers for \(message.topic)", reason: published.reason))
             }
             return try await withTaskCancellationHandler {
-                try await answer.futureResult.get()
+                try await response.futureResult.get()
             } onCancel: {
-                answer.fail(MQTTError.cancelled)
+                response.fail(MQTTError.cancelled)
             }
         } catch {
             // A promise must not be left without a result.
-            answer.fail(error)
+            response.fail(error)
             throw error as? MQTTError ?? .ended
         }
     }
@@ -44,10 +44,10 @@ extension MQTTClient {
         try await self.subscribe(to: subscription) { requests in
             for try await request in requests {
                 guard let topic = request.properties.responseTopic else { continue }
-                var answer = try await body(request.message)
-                answer.topic = topic
-                answer.properties.correlationData = request.properties.correlationData
-                try await self.publish(answer)
+                var response = try await body(request.message)
+                response.topic = topic
+                response.properties.correlationData = request.properties.correlationData
+                try await self.publish(response)
             }
         }
     }
@@ -57,7 +57,7 @@ extension MQTTClient {
 final class OpenRequests: Sendable {
     private struct State {
         var last: UInt64 = 0
-        var answers: [UInt64: EventLoopPromise<Message>] = [:]
+        var responses: [UInt64: EventLoopPromise<Message>] = [:]
         /// Completes when the server has granted the subscription.
         var opened: EventLoopFuture<Void>?
     }
@@ -71,16 +71,16 @@ final class OpenRequests: Sendable {
         self.topic = "responses/\(name)/\(String(UInt64.random(in: .min ... .max), radix: 36))"
     }
 
-    func begin(_ answer: EventLoopPromise<Message>) -> UInt64 {
+    func begin(_ response: EventLoopPromise<Message>) -> UInt64 {
         self.state.withLock { state in
             state.last += 1
-            state.answers[state.last] = answer
+            state.responses[state.last] = response
             return state.last
         }
     }
 
     func end(_ number: UInt64) {
-        self.state.withLock { $0.answers[number] = nil }
+        self.state.withLock { $0.responses[number] = nil }
     }
 
     /// Subscribes to the response topic on first use.
@@ -102,10 +102,10 @@ final class OpenRequests: Sendable {
 
     private func read(_ client: MQTTClient, _ opening: EventLoopPromise<Void>) async {
         do {
-            let answers = Subscription(filter: self.topic, maximumQoS: .exactlyOnce)
-            try await client.subscribe(to: answers) { answers in
+            let responses = Subscription(filter: self.topic, maximumQoS: .exactlyOnce)
+            try await client.subscribe(to: responses) { responses in
                 opening.succeed()
-                for try await answer in answers { self.onAnswer(answer.message) }
+                for try await response in responses { self.onResponse(response.message) }
             }
             opening.fail(MQTTError.ended)
         } catch {
@@ -115,9 +115,9 @@ final class OpenRequests: Sendable {
         self.state.withLock { $0.opened = nil }
     }
 
-    private func onAnswer(_ answer: Message) {
-        guard let bytes = answer.properties.correlationData, bytes.count == 8 else { return }
+    private func onResponse(_ response: Message) {
+        guard let bytes = response.properties.correlationData, bytes.count == 8 else { return }
         let number = bytes.reduce(0 as UInt64) { $0 << 8 | UInt64($1) }
-        self.state.withLock { $0.answers[number] }?.succeed(answer)
+        self.state.withLock { $0.responses[number] }?.succeed(response)
     }
 }

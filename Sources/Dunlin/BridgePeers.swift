@@ -14,17 +14,17 @@ import Foundation
 /// Connects bridge placement to the cluster's links and membership.
 struct BridgePeers: BridgeCluster {
     /// Asks a peer for its role in each bridge.
-    struct Question: ControlQuestion {
+    struct Request: ControlRequest {
         static let command: String = "bridge-placement"
 
-        struct Answer: Codable, Sendable {
+        struct Response: Codable, Sendable {
             var bridges: [String: PlacementReport]
         }
     }
 
     /// A request without fields can always be encoded.
     private static let request: ByteBuffer = ByteBuffer(
-        bytes: (try? ControlMessage.encode(ControlMessage.Question(command: Question.command, body: Question()))) ?? []
+        bytes: (try? ControlMessage.encode(ControlMessage.Request(command: Request.command, body: Request()))) ?? []
     )
 
     let cluster: ClusterService
@@ -34,7 +34,7 @@ struct BridgePeers: BridgeCluster {
     let storedMembers: Set<String>
 
     func poll() async -> (responses: [PlacementPeers.Response], absences: PeerHistory.Absences) {
-        let answers: [PeerAnswer] = await self.cluster.ask(Self.request)
+        let peerResponses: [PeerResponse] = await self.cluster.query(Self.request)
         // Membership is read after the request, so that a death during it counts at once.
         let members: [Member] = await self.ring.members()
         var absences: PeerHistory.Absences = PeerHistory.Absences(
@@ -49,7 +49,7 @@ struct BridgePeers: BridgeCluster {
                 continue
             }
             if member.state != .alive { absences.unreachable.insert(member.name) }
-            let outcome: PeerAnswer.Outcome = answers.first { $0.name == member.name }?.outcome ?? .unlinked
+            let outcome: PeerResponse.Outcome = peerResponses.first { $0.name == member.name }?.outcome ?? .unlinked
             let reports: [String: PlacementReport]? = Self.reports(in: outcome)
             // A member that still responds was declared dead by mistake.
             guard member.isReachable || reports != nil else { continue }
@@ -65,12 +65,12 @@ struct BridgePeers: BridgeCluster {
     }
 
     /// - Returns: nil if the peer did not respond.
-    static func reports(in outcome: PeerAnswer.Outcome) -> [String: PlacementReport]? {
-        typealias Response = ControlMessage.Answer<Question.Answer>
+    static func reports(in outcome: PeerResponse.Outcome) -> [String: PlacementReport]? {
+        typealias Response = ControlMessage.Response<Request.Response>
         switch outcome {
         case .silent, .unlinked:
             return nil
-        case .answer(let line):
+        case .response(let line):
             // An unreadable response counts as none. Releases without bridges return an error instead of a body.
             let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(line.readableBytesView))
             return response.map { $0.body?.bridges ?? [:] }

@@ -41,7 +41,7 @@ public struct BridgeStatus: Hashable, Sendable {
 }
 
 extension BridgeStatus {
-    init(_ item: BridgesQuestion.Item) {
+    init(_ item: BridgesRequest.Item) {
         self.name = item.name
         self.node = item.node
         self.state =

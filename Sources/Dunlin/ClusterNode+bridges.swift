@@ -29,14 +29,14 @@ extension ClusterNode {
     }
 
     /// This node's bridges, including standbys and orphaned sessions.
-    package func bridgeItems() async -> [BridgesQuestion.Item] {
-        await self.bridgeService.snapshots().map { BridgesQuestion.Item($0, node: self.name) }
+    package func bridgeItems() async -> [BridgesRequest.Item] {
+        await self.bridgeService.snapshots().map { BridgesRequest.Item($0, node: self.name) }
     }
 
-    var importableBridges: @Sendable () async -> [SessionsQuestion.Bridge] {
+    var importableBridges: @Sendable () async -> [SessionsRequest.Bridge] {
         { [service = self.bridgeService] in
             await service.snapshots().compactMap(\.plan?.configuration).map {
-                SessionsQuestion.Bridge(
+                SessionsRequest.Bridge(
                     name: $0.name,
                     clientID: $0.clientID,
                     filters: ($0.outgoing + $0.both).map(\.topics)
@@ -46,13 +46,13 @@ extension ClusterNode {
     }
 
     /// This node's part of a request for dead letters.
-    var deadLetterHandler: @Sendable (LocalDeadLettersQuestion) async -> LocalDeadLettersQuestion.Answer {
-        { [broker = self.broker, service = self.bridgeService, logger = self.logger] question in
-            let name: String = question.request.bridge
-            switch question.request.action {
+    var deadLetterHandler: @Sendable (LocalDeadLettersRequest) async -> LocalDeadLettersRequest.Response {
+        { [broker = self.broker, service = self.bridgeService, logger = self.logger] request in
+            let name: String = request.request.bridge
+            switch request.request.action {
             case .list:
-                let limit: Int = min(question.request.limit, DeadLettersQuestion.limits.upperBound)
-                return LocalDeadLettersQuestion.Answer(await broker.deadLetters(ofBridge: name, limit: limit))
+                let limit: Int = min(request.request.limit, DeadLettersRequest.limits.upperBound)
+                return LocalDeadLettersRequest.Response(await broker.deadLetters(ofBridge: name, limit: limit))
             case .retry:
                 logger.notice("retrying the bridge's dead letters on request", metadata: ["bridge": "\(name.logged)"])
                 await service.retryDeadLetters(of: name)
@@ -60,20 +60,20 @@ extension ClusterNode {
                 logger.notice("deleting the bridge's dead letters on request", metadata: ["bridge": "\(name.logged)"])
                 await broker.purgeDeadLetters(ofBridge: name)
             }
-            return LocalDeadLettersQuestion.Answer([])
+            return LocalDeadLettersRequest.Response([])
         }
     }
 
-    func addBridgePlacement(to answers: inout ControlAnswers) {
-        answers.add(BridgePeers.Question.self) { [service = self.bridgeService] _ in
-            BridgePeers.Question.Answer(bridges: await service.reports())
+    func addBridgePlacement(to router: inout ControlRouter) {
+        router.add(BridgePeers.Request.self) { [service = self.bridgeService] _ in
+            BridgePeers.Request.Response(bridges: await service.reports())
         }
     }
 }
 
-extension BridgesQuestion.Item {
+extension BridgesRequest.Item {
     fileprivate init(_ bridge: BridgeSnapshot, node: String) {
-        let state: BridgesQuestion.State =
+        let state: BridgesRequest.State =
             if let runner = bridge.runner {
                 runner.isConnected ? .connected : .connecting
             } else {

@@ -13,9 +13,9 @@ extension ClusterNode {
     package var usesDirectory: Bool { self.configuration.broker.access.usesDirectory }
 
     /// Registers the console's handlers for requests from authenticated peers.
-    package func setConsoleAnswers(_ add: @escaping @Sendable (inout ControlAnswers) -> Void) {
-        self.state.withLock { $0.consoleAnswers = add }
-        self.answerOtherNodes()
+    package func setConsoleHandlers(_ add: @escaping @Sendable (inout ControlRouter) -> Void) {
+        self.state.withLock { $0.addConsoleHandlers = add }
+        self.servePeerRequests()
     }
 
     /// The names of the other members, including dead ones, but not those that have left or been forgotten.

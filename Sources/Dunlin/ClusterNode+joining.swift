@@ -22,7 +22,7 @@ extension ClusterNode {
         let patience: TimeAmount? =
             isFirstNode
             ? .milliseconds(1) : knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipProfile.callsAwaited
-        let loadsSessions: Bool = self.configuration.asksForSessions(of: self.broker)
+        let loadsSessions: Bool = self.configuration.checksFailoverAtStartup(of: self.broker)
         let isInSync: Bool = await self.untilEnd(cluster) {
             await self.lifecycle().join(loadsSessions: loadsSessions, patience: patience)
         }

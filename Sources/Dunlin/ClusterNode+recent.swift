@@ -7,7 +7,7 @@ import Synchronization
 
 /// The node's recent events and log lines, kept for later requests.
 package struct RecentHistory: Sendable {
-    package let events = RecentEntries<EventsQuestion.Noted>(countMax: 4096, bytesMax: 1 << 20)
+    package let events = RecentEntries<EventsRequest.Noted>(countMax: 4096, bytesMax: 1 << 20)
     /// The recent log lines, if the log handler adds them.
     package let lines: RecentEntries<String>
 
@@ -27,7 +27,7 @@ extension ClusterNode {
             return true
         }
         guard isFirst else { return }
-        self.answerOtherNodes()
+        self.servePeerRequests()
         self.broker.keepStatusHistory()
         if self.cluster != nil {
             self.broker.atEachSample { [weak self] in
@@ -51,7 +51,7 @@ extension ClusterNode {
     var history: RecentHistory? { self.state.withLock(\.history) }
 }
 
-extension RecentEntries<EventsQuestion.Noted> {
+extension RecentEntries<EventsRequest.Noted> {
     fileprivate func add(_ event: BrokerEvent) {
         switch event {
         case .refused(let info, let reason):

@@ -16,7 +16,7 @@ import Darwin
 ///
 /// Its JSON encoding is the output of `node status --json`, which has more fields than this type exposes.
 public struct ClusterNodeStatus: Sendable, Encodable {
-    package let answer: StatusQuestion.Answer
+    package let response: StatusRequest.Response
 
     /// A link to another node.
     public struct Link: Sendable, Hashable {
@@ -31,14 +31,14 @@ public struct ClusterNodeStatus: Sendable, Encodable {
         public var queuedMessages: Int
     }
 
-    public var name: String { self.answer.node.name }
-    public var uptimeSeconds: Int { self.answer.node.uptimeSeconds }
+    public var name: String { self.response.node.name }
+    public var uptimeSeconds: Int { self.response.node.uptimeSeconds }
     /// The links to all peers, by name. A standalone node has none.
-    public var links: [Link] { self.answer.links?.peers.map(Link.init) ?? [] }
+    public var links: [Link] { self.response.links?.peers.map(Link.init) ?? [] }
     /// The reasons that the node is not ready for clients. The array is empty if it is ready.
-    public var obstacles: [String] { Readiness.obstacles(self.answer) }
+    public var obstacles: [String] { Readiness.obstacles(self.response) }
 
-    public func encode(to encoder: any Encoder) throws { try self.answer.encode(to: encoder) }
+    public func encode(to encoder: any Encoder) throws { try self.response.encode(to: encoder) }
 }
 
 extension ClusterNodeStatus.Link {
@@ -78,24 +78,24 @@ extension ClusterNode {
     /// Records the address of another service of this node. Call it before the node's status is first requested.
     package func add(address: String, of name: String) {
         self.state.withLock { $0.otherAddresses[name] = address }
-        self.answerOtherNodes()
+        self.servePeerRequests()
     }
 
     /// Returns the node's current status.
     ///
     /// - Throws: An error if the node has stopped.
     public func status() async throws -> ClusterNodeStatus {
-        ClusterNodeStatus(answer: try await self.statusCollector.answer())
+        ClusterNodeStatus(response: try await self.statusCollector.respond())
     }
 
     /// The alerts that this node can determine without asking its peers.
-    package func localAlerts(_ status: StatusQuestion.Answer) async -> [Alert] {
+    package func localAlerts(_ status: StatusRequest.Response) async -> [Alert] {
         await self.alertMonitor.localAlerts(status, of: self.statusCollector)
     }
 
     package var statusCollector: StatusCollector {
         StatusCollector(
-            identity: IdentityQuestion.Answer(
+            identity: IdentityRequest.Response(
                 name: self.name,
                 release: BrokerVersion.current,
                 addresses: self.addresses,

@@ -48,13 +48,13 @@ public final class ClusterNode: Service {
         /// Nil unless recent events are recorded.
         var history: RecentHistory?
         /// Empty if an application created the configuration in code.
-        var settings: [SettingsQuestion.Item] = []
+        var settings: [SettingsRequest.Item] = []
         /// The node has announced its stop and will soon redirect its clients.
         var isLeaving = false
         /// Handles a request to stop. Nil if only the application can stop the node.
         var requestStop: (@Sendable () -> Void)?
         /// Adds the console's handlers for requests from authenticated peers.
-        var consoleAnswers: (@Sendable (inout ControlAnswers) -> Void)?
+        var addConsoleHandlers: (@Sendable (inout ControlRouter) -> Void)?
         /// The task that stops the node, once it has started.
         var stop: Task<Void, Never>?
     }
@@ -148,7 +148,7 @@ public final class ClusterNode: Service {
         do {
             try configuration.checkBridgeFiles(node: broker.identity.name)
             try await Self.awaitWritableDisk(configuration, broker)
-            if configuration.replicaCount > 0, !configuration.asksForSessions(of: broker) {
+            if configuration.replicaCount > 0, !configuration.checksFailoverAtStartup(of: broker) {
                 _ = try await broker.loadSessions(taken: nil)
             }
             if configuration.hasLinks, let port = configuration.linkPort {
@@ -180,7 +180,7 @@ public final class ClusterNode: Service {
             node.monitorCertificates()
             // The next start would not know of corruption that this one has repaired.
             await node.healthService.store()
-            node.answerOtherNodes()
+            node.servePeerRequests()
             return node
         } catch {
             await cluster?.stop()

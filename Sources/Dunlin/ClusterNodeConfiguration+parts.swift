@@ -28,7 +28,7 @@ extension ClusterNodeConfiguration {
 
     /// Whether another node may have adopted the stored sessions. If so, they are loaded only after the peers have been
     /// asked.
-    func asksForSessions(of broker: Broker) -> Bool { self.replicaCount > 0 && broker.hadReplicas }
+    func checksFailoverAtStartup(of broker: Broker) -> Bool { self.replicaCount > 0 && broker.hadReplicas }
 
     var replicaConfiguration: ReplicaConfiguration {
         var replicas = ReplicaConfiguration(
@@ -72,11 +72,11 @@ extension ClusterNodeConfiguration {
             bootEpoch: broker.identity.bootEpoch,
             logger: self.linkLogger
         )
-        if self.asksForSessions(of: broker) { configuration.lastBootEpoch = broker.lastBootEpoch }
+        if self.checksFailoverAtStartup(of: broker) { configuration.lastBootEpoch = broker.lastBootEpoch }
         configuration.bindHost = self.linkHost
         configuration.linkPort = port
         configuration.links.credentials = credentials
-        configuration.verdictTimeout = self.gossipProfile.verdictTimeout
+        configuration.failureDetectionTimeout = self.gossipProfile.failureDetectionTimeout
         configuration.replicas = self.replicaConfiguration
         // Every message that clients may publish must fit through the links, with its header.
         let frameBytesMax = max(configuration.links.frameBytesMax, self.broker.maximumPacketSize + 64 * 1024)

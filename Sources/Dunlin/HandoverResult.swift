@@ -22,15 +22,15 @@ final class HandoverResult: Sendable {
         self.state.withLock { $0.handover = handover }
     }
 
-    func report(of broker: Broker) async -> HandoverQuestion.Answer {
+    func report(of broker: Broker) async -> HandoverRequest.Response {
         let count = await broker.persistentSessionCount()
         return self.state.withLock { state in
             if let handover = state.handover {
                 state.awaitedUntil = .distantPast
-                return HandoverQuestion.Answer(sessions: handover.sessionsLeft, isOver: true)
+                return HandoverRequest.Response(sessions: handover.sessionsLeft, isOver: true)
             }
             if count > 0 || state.awaitedUntil != .distantPast { state.awaitedUntil = .now() + Self.patience }
-            return HandoverQuestion.Answer(sessions: count, isOver: false)
+            return HandoverRequest.Response(sessions: count, isOver: false)
         }
     }
 

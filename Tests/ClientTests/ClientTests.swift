@@ -143,7 +143,7 @@ struct ClientTests {
     }
 
     @Test("the client stops with the server's reason code if a retry cannot succeed")
-    func finalAnswer() async throws {
+    func finalResponse() async throws {
         struct Nobody: Authenticator {
             func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
                 .refuse(.badUserNameOrPassword)
@@ -274,29 +274,29 @@ struct ClientTests {
     @Test("concurrent requests each get their own response")
     func requests() async throws {
         try await TestServer.run { server in
-            try await MQTTClient.withClient(server.client("asking")) { asking in
-                try await MQTTClient.withClient(server.client("answering")) { answering in
-                    let answers = Task {
-                        try await answering.respond(to: Subscription(filter: "sum", maximumQoS: .atLeastOnce)) {
+            try await MQTTClient.withClient(server.client("asking")) { requester in
+                try await MQTTClient.withClient(server.client("answering")) { responder in
+                    let responses = Task {
+                        try await responder.respond(to: Subscription(filter: "sum", maximumQoS: .atLeastOnce)) {
                             request in
                             Message("", "\(request.text.split(separator: "+").compactMap { Int($0) }.reduce(0, +))")
                         }
                     }
                     try await eventually("somebody listens") {
-                        let question = Message("sum", "1+2", qos: .atLeastOnce)
-                        let answer = try? await asking.request(question, timeout: .milliseconds(100))
-                        return answer?.text == "3"
+                        let sumRequest = Message("sum", "1+2", qos: .atLeastOnce)
+                        let response = try? await requester.request(sumRequest, timeout: .milliseconds(100))
+                        return response?.text == "3"
                     }
                     try await withThrowingTaskGroup { group in
                         for number in 0..<50 {
                             group.addTask {
-                                let answer = try await asking.request(Message("sum", "\(number)+1", qos: .atLeastOnce))
-                                #expect(answer.text == "\(number + 1)")
+                                let response = try await requester.request(Message("sum", "\(number)+1", qos: .atLeastOnce))
+                                #expect(response.text == "\(number + 1)")
                             }
                         }
                         try await group.waitForAll()
                     }
-                    answers.cancel()
+                    responses.cancel()
                 }
             }
         }

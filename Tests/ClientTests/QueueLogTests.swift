@@ -89,7 +89,7 @@ struct QueueLogTests {
             var written = 0
             try self.connect(hasSession: false)
             while true {
-                self.client.sendAnswers()
+                self.client.sendAcknowledgements()
                 self.client.sendWaiting(from: &self.queue, .now())
                 let requests = self.client.output
                 self.client.output = ByteBuffer()
@@ -103,11 +103,11 @@ struct QueueLogTests {
                     continue
                 }
                 if let left, let now = self.disk.bytesLeft { written += left - now }
-                let answers = self.server.output
+                let responses = self.server.output
                 self.server.output = ByteBuffer()
-                if requests.readableBytes == 0, answers.readableBytes == 0 { break }
+                if requests.readableBytes == 0, responses.readableBytes == 0 { break }
                 try self.server.read(requests)
-                _ = try self.client.read(answers.readableBytesSpan, from: 0, maximumPacketSize: .max, &self.queue)
+                _ = try self.client.read(responses.readableBytesSpan, from: 0, maximumPacketSize: .max, &self.queue)
                 for received in self.client.received.items.all {
                     self.finished.append(received.message.text)
                     if let incoming = received.incoming { self.client.finish(incoming) }

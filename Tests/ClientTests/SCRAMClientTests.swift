@@ -13,9 +13,9 @@ struct SCRAMClientTests {
     func example() throws {
         var client = SCRAMClient(userName: "user", password: "pencil", nonce: Self.nonce)
         #expect(client.firstMessage == Array("n,,n=user,r=\(Self.nonce)".utf8))
-        let answer = try client.answer(to: Array(Self.challenge.utf8))
+        let response = try client.respond(to: Array(Self.challenge.utf8))
         #expect(
-            String(decoding: answer, as: UTF8.self)
+            String(decoding: response, as: UTF8.self)
                 == "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,"
                 + "p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
         )
@@ -40,6 +40,6 @@ struct SCRAMClientTests {
     )
     func wrongServer(message: String) {
         var client = SCRAMClient(userName: "user", password: "pencil", nonce: Self.nonce)
-        #expect(throws: SCRAMClient.Failure.self) { try client.answer(to: Array(message.utf8)) }
+        #expect(throws: SCRAMClient.Failure.self) { try client.respond(to: Array(message.utf8)) }
     }
 }

@@ -44,21 +44,21 @@ struct SessionTests {
             var count = 0
             try self.connect(hasSession: false)
             while true {
-                self.client.sendAnswers()
+                self.client.sendAcknowledgements()
                 self.client.sendWaiting(from: &self.queue, .now())
                 let requests = self.client.output
                 self.client.output = ByteBuffer()
-                let answers = self.server.output
+                let responses = self.server.output
                 self.server.output = ByteBuffer()
-                if requests.readableBytes == 0, answers.readableBytes == 0 {
+                if requests.readableBytes == 0, responses.readableBytes == 0 {
                     guard !self.unfinished.isEmpty else { return count }
                     self.finishAll()
                     continue
                 }
-                count += requests.readableBytes + answers.readableBytes
+                count += requests.readableBytes + responses.readableBytes
                 // Complete packets that arrive before the break are processed.
                 try self.server.read(self.arriving(requests))
-                try self.read(self.arriving(answers))
+                try self.read(self.arriving(responses))
                 guard let bytesLeft, bytesLeft < 0 else { continue }
                 self.bytesLeft = nil
                 self.client.onDisconnected()

@@ -65,10 +65,10 @@ struct TestNode: Sendable {
 
     func connect(
         _ client: String,
-        after earlier: AnsweringClient? = nil,
+        after earlier: AcknowledgingClient? = nil,
         isClean: Bool = true
-    ) async throws -> AnsweringClient {
-        try await AnsweringClient.connect(
+    ) async throws -> AcknowledgingClient {
+        try await AcknowledgingClient.connect(
             to: try #require(self.broker.addresses.first),
             name: client,
             after: earlier,
@@ -114,7 +114,7 @@ struct ClusterServiceTests {
         let b = try await TestNode.start("b", seed: a)
         let c = try await TestNode.start("c", seed: a)
         for node in [a, b, c] { #expect(try await node.isLinked(to: 2)) }
-        var subscribers: [AnsweringClient] = []
+        var subscribers: [AcknowledgingClient] = []
         for (node, name) in [(b, "b1"), (b, "b2"), (c, "c1")] {
             let client = try await node.connect(name)
             #expect(try await client.subscribe("t/#", qos: 2))
@@ -156,7 +156,7 @@ struct ClusterServiceTests {
                 return members[..<3].contains { !$0.messages.isEmpty }
             }
         )
-        @Sendable func received(_ member: AnsweringClient) -> [String] {
+        @Sendable func received(_ member: AcknowledgingClient) -> [String] {
             member.messages.map(\.payload).filter { $0 != "probe" }
         }
         for number in 0..<300 { publisher.publish("t", "\(number)", qos: UInt8(number % 3)) }

@@ -11,7 +11,7 @@ struct ClusterHookTests {
         let all = Mutex<[Broker]>([])
     }
 
-    private struct NoVerdict: Error {}
+    private struct NoDecision: Error {}
 
     /// What the hook does with the message that has this number.
     private enum Fate {
@@ -33,7 +33,7 @@ struct ClusterHookTests {
             message[userProperty: "from"] = client.clientID
             switch Fate(number) {
             case .refused: return .refuse(.quotaExceeded)
-            case .throwing: throw NoVerdict()
+            case .throwing: throw NoDecision()
             case .hanging: try await Task.sleep(for: .seconds(60))
             case .accepted: break
             }
@@ -73,8 +73,8 @@ struct ClusterHookTests {
             var connect = Connect(version: .v5, cleanStart: false, clientIdentifier: name)
             connect.properties.sessionExpiryInterval = 600
             try await client.send(.connect(connect))
-            guard case .connAck(let answer)? = try await client.next() else { throw TestClient.Failure.closed }
-            return (client, answer.sessionPresent)
+            guard case .connAck(let response)? = try await client.next() else { throw TestClient.Failure.closed }
+            return (client, response.sessionPresent)
         }
     }
 
@@ -121,15 +121,15 @@ struct ClusterHookTests {
                     .message("judged/moving", "\(number)", .atLeastOnce, dup: true, id: id)
                 )
             }
-            guard case .ack(let answer)? = try await publisher.client.next() else { throw TestClient.Failure.closed }
+            guard case .ack(let response)? = try await publisher.client.next() else { throw TestClient.Failure.closed }
             let expected: ReasonCode =
                 switch Fate(number) {
                 case .accepted: .success
                 case .refused: .quotaExceeded
                 case .throwing, .hanging: .implementationSpecificError
                 }
-            #expect(answer.packetID == id)
-            #expect(answer.reason == expected, "of message \(number)")
+            #expect(response.packetID == id)
+            #expect(response.reason == expected, "of message \(number)")
         }
         #expect(try await reading.value == (1...count).filter { Fate($0) == .accepted })
 

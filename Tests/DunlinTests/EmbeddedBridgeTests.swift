@@ -146,12 +146,12 @@ struct EmbeddedBridgeTests {
 
     @Test("a release without bridges counts as responsive, and as running none")
     func oldRelease() async {
-        let line = await ControlAnswers(release: "old").answer(
+        let line = await ControlRouter(release: "old").respond(
             Array(#"{"version":1,"command":"bridge-placement"}"#.utf8)
         )
-        #expect(BridgePeers.reports(in: .answer(ByteBuffer(bytes: line))) == [:])
+        #expect(BridgePeers.reports(in: .response(ByteBuffer(bytes: line))) == [:])
         #expect(BridgePeers.reports(in: .silent) == nil)
-        #expect(BridgePeers.reports(in: .answer(ByteBuffer(string: "{"))) == nil)
+        #expect(BridgePeers.reports(in: .response(ByteBuffer(string: "{"))) == nil)
     }
 
     @Test("the default queue size depends on the data directory")

@@ -19,7 +19,7 @@ struct NodeFinderTests {
 
     @Test("a node is identified by its name or by any of its addresses")
     func names() {
-        let node = IdentityQuestion.Answer(
+        let node = IdentityRequest.Response(
             name: "n1",
             release: "1",
             addresses: ["gossip": "10.0.0.1:7946", "mqtt": "[::]:1883"]

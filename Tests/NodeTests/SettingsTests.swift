@@ -69,14 +69,14 @@ struct SettingsTests {
 
     @Test("DUNLIN_CONFIG names the file, and --config overrides it")
     func fileName() throws {
-        var asked: [String] = []
+        var queried: [String] = []
         for arguments in [[], ["--config=second.yaml"]] {
             _ = try Settings(arguments: arguments, environment: ["DUNLIN_CONFIG": "first.yaml"]) { path in
-                asked.append(path)
+                queried.append(path)
                 return ""
             }
         }
-        #expect(asked == ["first.yaml", "second.yaml"])
+        #expect(queried == ["first.yaml", "second.yaml"])
     }
 
     @Test("a file that cannot be read is named, with the reason")

@@ -141,7 +141,7 @@ struct DirectoryImporterTests {
                     try self.apply(.importBatch(batch))
                     if isDryRun { self.directory = before }
                     let skipped = DirectoryChange.importBatch(batch).keys.filter(before.hasHeld)
-                    return DirectoryChangeQuestion.Answer(node: "n", skipped: skipped)
+                    return DirectoryChangeRequest.Response(node: "n", skipped: skipped)
                 },
                 roles: { self.directory.roles(after: nil, limit: 100).items }
             )

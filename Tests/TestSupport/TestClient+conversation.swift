@@ -12,8 +12,8 @@ extension TestClient {
     package func subscribe(_ subscriptions: Subscription...) async throws -> [ReasonCode] {
         let id = self.nextPacketID()
         try await self.send(.subscribe(Subscribe(packetID: id, subscriptions: subscriptions)))
-        guard case .subAck(let answer) = try await self.next(), answer.packetID == id else { throw Failure.closed }
-        return answer.reasons
+        guard case .subAck(let response) = try await self.next(), response.packetID == id else { throw Failure.closed }
+        return response.reasons
     }
 
     @discardableResult

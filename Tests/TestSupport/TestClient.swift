@@ -6,7 +6,7 @@ package import Protocol
 import Synchronization
 package import Testing
 
-/// An MQTT client on a real socket. It sends only what the test tells it to, unless it is given an `answer` closure.
+/// An MQTT client on a real socket. It sends only what the test tells it to, unless it is given an `response` closure.
 package final class TestClient: Sendable {
     /// The received packets, and the task that is waiting for one.
     private final class Inbox: Sendable {
@@ -47,14 +47,14 @@ package final class TestClient: Sendable {
     private static let deadline = TimeAmount.seconds(60)
 
     /// - Parameters:
-    ///   - answer: called with each incoming packet, and returns a response to send at once. If it is set, `next`
+    ///   - response: called with each incoming packet, and returns a response to send at once. If it is set, `next`
     ///     receives no packets.
     ///   - prepare: adds the handlers for the transport under MQTT.
     package init(
         to address: SocketAddress,
         version: ProtocolVersion,
         receiveBuffer: Int? = nil,
-        answer: (@Sendable (Packet) -> Packet?)? = nil,
+        response: (@Sendable (Packet) -> Packet?)? = nil,
         prepare: @escaping @Sendable (any Channel) throws -> Void = { _ in }
     ) async throws {
         var bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -68,7 +68,7 @@ package final class TestClient: Sendable {
         self.channel = try await bootstrap.channelInitializer { [inbox] channel in
             channel.eventLoop.makeCompletedFuture {
                 try prepare(channel)
-                try channel.pipeline.syncOperations.addHandler(Handler(inbox, version, answer))
+                try channel.pipeline.syncOperations.addHandler(Handler(inbox, version, response))
             }
         }.connect(to: address).get()
     }
@@ -187,19 +187,19 @@ package final class TestClient: Sendable {
         typealias OutboundOut = ByteBuffer
         let inbox: Inbox
         let version: ProtocolVersion
-        let answer: (@Sendable (Packet) -> Packet?)?
+        let response: (@Sendable (Packet) -> Packet?)?
         var buffer = ByteBuffer()
 
-        init(_ inbox: Inbox, _ version: ProtocolVersion, _ answer: (@Sendable (Packet) -> Packet?)?) {
+        init(_ inbox: Inbox, _ version: ProtocolVersion, _ response: (@Sendable (Packet) -> Packet?)?) {
             self.inbox = inbox
             self.version = version
-            self.answer = answer
+            self.response = response
         }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             var bytes = self.unwrapInboundIn(data)
             self.buffer.writeBuffer(&bytes)
-            var answers = ByteBuffer()
+            var responses = ByteBuffer()
             do {
                 let at = try self.buffer.withUnsafeReadableBytes { bytes in
                     let span = bytes.bytes
@@ -207,8 +207,8 @@ package final class TestClient: Sendable {
                     while let frame = try FrameScanner.next(in: span, from: at, maximumPacketSize: .max) {
                         let packet = try PacketDecoder.decode(frame, in: span, version: self.version, from: .server)
                         at = frame.end
-                        if let answer = self.answer {
-                            try answer(packet)?.encode(into: &answers, version: self.version)
+                        if let response = self.response {
+                            try response(packet)?.encode(into: &responses, version: self.version)
                         } else {
                             self.inbox.onPacket(packet)
                         }
@@ -217,7 +217,7 @@ package final class TestClient: Sendable {
                 }
                 self.buffer.moveReaderIndex(forwardBy: at)
                 self.buffer.discardReadBytes()
-                if answers.readableBytes > 0 { context.writeAndFlush(self.wrapOutboundOut(answers), promise: nil) }
+                if responses.readableBytes > 0 { context.writeAndFlush(self.wrapOutboundOut(responses), promise: nil) }
             } catch {
                 Issue.record("the broker sent what is no packet: \(error)")
                 context.close(promise: nil)

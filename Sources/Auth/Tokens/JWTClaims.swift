@@ -20,7 +20,7 @@ package struct JWTClaims: JWTPayload {
     /// Does nothing: `check` checks the claims, as it knows the time and the configuration.
     package func verify(using algorithm: some JWTAlgorithm) async throws {}
 
-    package enum Verdict {
+    package enum Decision {
         case accepted(AcceptedClient)
         case refused(String)
     }
@@ -35,7 +35,7 @@ package struct JWTClaims: JWTPayload {
     /// - Parameters:
     ///   - userName: from CONNECT. Unless it is empty, the token must name the same user.
     ///   - now: seconds since the Unix epoch.
-    package func check(_ configuration: JWTConfiguration, userName: String?, now: UInt64) -> Verdict {
+    package func check(_ configuration: JWTConfiguration, userName: String?, now: UInt64) -> Decision {
         var expiresAt: UInt64?
         if let claim = self.values["exp"] {
             guard let seconds = claim.seconds else { return .refused("the token's 'exp' claim is not a timestamp") }

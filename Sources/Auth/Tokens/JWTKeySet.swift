@@ -384,7 +384,7 @@ package struct JWTKeySet: Sendable {
     package func verify(_ token: [UInt8]) async -> (claims: JWTClaims, keyID: String)? {
         guard let header = Self.header(of: token), !header.hasCriticalExtensions else { return nil }
         for key in self.keys where key.algorithm == header.alg {
-            if let kid = key.kid, let asked = header.kid, kid != asked { continue }
+            if let kid = key.kid, let requested = header.kid, kid != requested { continue }
             // This throws for a wrong signature, and for claims that are no object: both mean that the token does not
             // belong to this key.
             if let claims = try? await key.verifier.value.verify(token, as: JWTClaims.self) { return (claims, key.id) }

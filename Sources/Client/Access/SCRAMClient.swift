@@ -43,7 +43,7 @@ struct SCRAMClient {
     var firstMessage: [UInt8] { Array((Self.header + self.first).utf8) }
 
     /// Responds to `r=nonce,s=salt,i=iterations`. The server's iteration count determines how long this takes.
-    mutating func answer(to message: [UInt8]) throws(Failure) -> [UInt8] {
+    mutating func respond(to message: [UInt8]) throws(Failure) -> [UInt8] {
         let text = String(decoding: message, as: UTF8.self)
         let fields = text.split(separator: ",", omittingEmptySubsequences: false)
         guard fields.count >= 3, fields[0].hasPrefix("r="), fields[1].hasPrefix("s="), fields[2].hasPrefix("i="),

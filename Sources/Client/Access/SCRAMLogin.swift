@@ -18,7 +18,7 @@ final class SCRAMLogin: EnhancedLogin {
 
     func answer(to data: [UInt8]?) async throws -> [UInt8]? {
         // Key derivation takes about a tenth of a second, so it runs on the thread pool.
-        try await NIOThreadPool.singleton.runIfActive { try self.exchange.withLock { try $0.answer(to: data ?? []) } }
+        try await NIOThreadPool.singleton.runIfActive { try self.exchange.withLock { try $0.respond(to: data ?? []) } }
     }
 
     func finish(_ data: [UInt8]?) throws {

@@ -174,7 +174,7 @@ final class ClientConnection: ChannelInboundHandler {
 
     private func readBuffer() {
         do throws(ProtocolError) {
-            if case .waiting = self.state { try self.readAnswer() }
+            if case .waiting = self.state { try self.readConnAck() }
             if case .accepted = self.state, self.buffer.readableBytes > 0 {
                 let (count, others) = try self.shell.read(self.buffer)
                 self.buffer.moveReaderIndex(forwardBy: count)
@@ -203,7 +203,7 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     /// Reads CONNACK.
-    private func readAnswer() throws(ProtocolError) {
+    private func readConnAck() throws(ProtocolError) {
         let buffer = self.buffer
         let span = buffer.readableBytesSpan
         guard let frame = try FrameScanner.next(in: span, from: 0, maximumPacketSize: 128 * 1024) else { return }
@@ -213,7 +213,7 @@ final class ClientConnection: ChannelInboundHandler {
         let packet = try PacketDecoder.decode(frame, in: span, version: version, from: .server)
         self.buffer.moveReaderIndex(forwardBy: frame.end)
         if case .auth(let step) = packet, let login { return self.onAuth(step, login) }
-        guard case .connAck(let answer) = packet else {
+        guard case .connAck(let connAck) = packet else {
             throw ProtocolError(
                 reason: .protocolError,
                 requirement: "MQTT-3.2.0-1",
@@ -221,27 +221,27 @@ final class ClientConnection: ChannelInboundHandler {
                 message: "the first packet is not a CONNACK"
             )
         }
-        if answer.reason.isError || version != self.connect.version {
-            let text = answer.properties.reasonString.map { ": \($0)" } ?? ""
+        if connAck.reason.isError || version != self.connect.version {
+            let text = connAck.properties.reasonString.map { ": \($0)" } ?? ""
             var ending = ConnectionEnding(
-                "the server refused the connection with reason code \(answer.reason) (\(answer.reason.meaning))\(text)",
-                reason: answer.reason
+                "the server refused the connection with reason code \(connAck.reason) (\(connAck.reason.meaning))\(text)",
+                reason: connAck.reason
             )
-            ending.reference = answer.properties.serverReference
+            ending.reference = connAck.properties.serverReference
             ending.isVersionUnknown =
                 self.connect.version == .v5
-                && (version != .v5 || answer.reason == .unsupportedProtocolVersion)
-                && (answer.reason == .unsupportedProtocolVersion || answer.reason == .success)
+                && (version != .v5 || connAck.reason == .unsupportedProtocolVersion)
+                && (connAck.reason == .unsupportedProtocolVersion || connAck.reason == .success)
             self.close(ending)
             return
         }
-        guard let login else { return self.onAccepted(answer) }
-        self.state = .checking(answer)
+        guard let login else { return self.onAccepted(connAck) }
+        self.state = .checking(connAck)
         self.run(
-            { try await login.finish(answer.properties.authenticationData) },
+            { try await login.finish(connAck.properties.authenticationData) },
             then: {
-                guard case .checking(let answer) = self.state else { return }
-                self.onAccepted(answer)
+                guard case .checking(let connAck) = self.state else { return }
+                self.onAccepted(connAck)
                 self.readBuffer()
             }
         )
@@ -270,33 +270,33 @@ final class ClientConnection: ChannelInboundHandler {
     /// Responds to the server's AUTH challenge.
     private func onAuth(_ step: Auth, _ login: any EnhancedLogin) {
         let data = step.properties.authenticationData
-        self.run({ try await login.answer(to: data) }, then: { self.answer(login.method, $0) })
+        self.run({ try await login.answer(to: data) }, then: { self.respond(login.method, $0) })
     }
 
-    private func answer(_ method: String, _ data: [UInt8]?) {
+    private func respond(_ method: String, _ data: [UInt8]?) {
         guard case .waiting = self.state else { return }
-        var answer = Auth(reason: .continueAuthentication)
-        answer.properties.authenticationMethod = method
-        answer.properties.authenticationData = data
+        var auth = Auth(reason: .continueAuthentication)
+        auth.properties.authenticationMethod = method
+        auth.properties.authenticationData = data
         var bytes = ByteBuffer()
         do throws(ProtocolError) {
-            try Packet.auth(answer).encode(into: &bytes, version: .v5)
+            try Packet.auth(auth).encode(into: &bytes, version: .v5)
             self.write(bytes)
         } catch {
             self.close(ConnectionEnding("authentication failed: \(error)", reason: .badAuthenticationMethod))
         }
     }
 
-    private func onAccepted(_ answer: ConnAck) {
+    private func onAccepted(_ connAck: ConnAck) {
         self.state = .accepted(since: .now())
         let agreement = Agreement(
-            answer,
+            connAck,
             version: self.connect.version,
             keepAlive: self.connect.keepAlive,
             maximumInflight: self.configuration.maximumInflight
         )
         self.keepAlive = .seconds(Int64(agreement.keepAlive))
-        self.shell.onConnected(self, agreement, hasSession: answer.sessionPresent)
+        self.shell.onConnected(self, agreement, hasSession: connAck.sessionPresent)
     }
 
     /// Handles the packets that the session does not process.

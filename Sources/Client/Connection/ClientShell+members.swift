@@ -8,10 +8,10 @@ extension ClientShell {
     private static let topic = "$SYS/broker/servers/"
 
     /// Subscribes to the list of members, which the server publishes again when it changes.
-    func askForMembers(_ agreement: Agreement) {
+    func requestMembers(_ agreement: Agreement) {
         // Some servers of MQTT 3 close the connection instead of refusing a subscription.
-        guard self.configuration.learnsServers, agreement.version == .v5, !self.hasAskedForMembers else { return }
-        self.hasAskedForMembers = true
+        guard self.configuration.learnsServers, agreement.version == .v5, !self.hasRequestedMembers else { return }
+        self.hasRequestedMembers = true
         self.session.subscriptions.add(
             [Subscription(filter: "\(Self.topic)+", maximumQoS: .atMostOnce)],
             for: Self.memberReader

@@ -28,7 +28,7 @@ final class ClientShell {
     var strays: [Stray] = []
     /// Where other members of the server's cluster serve clients, by the names of their listeners.
     var members: [String: String] = [:]
-    var hasAskedForMembers = false
+    var hasRequestedMembers = false
     let statistics: StatisticsBox
     private(set) var connection: ClientConnection?
     private var hasBeenConnected = false
@@ -77,9 +77,9 @@ final class ClientShell {
         switch consume wish {
         case .send(let message): self.take([message])
         case .sendAll(let messages): self.take(messages)
-        case .finish(let incoming, let reason, let answer):
+        case .finish(let incoming, let reason, let completion):
             let isKnown = self.session.finish(incoming, reason: reason)
-            if let answer { self.whenStored { answer(isKnown && $0) } }
+            if let completion { self.whenStored { completion(isKnown && $0) } }
         case .call(let body): body(self)
         }
     }
@@ -101,7 +101,7 @@ final class ClientShell {
     /// Sends the acknowledgements that are due and as many queued messages as the window allows.
     func work() {
         let (count, bytes) = (self.queue.count, self.queue.bytes)
-        self.session.sendAnswers()
+        self.session.sendAcknowledgements()
         self.session.sendWaiting(from: &self.queue, .now())
         if self.queue.count != count {
             self.mailbox.onSent(count: count - self.queue.count, bytes: bytes - self.queue.bytes)
@@ -170,7 +170,7 @@ final class ClientShell {
         }
         self.hasBeenConnected = true
         self.statistics.update { $0.connections += 1 }
-        self.askForMembers(agreement)
+        self.requestMembers(agreement)
         self.session.onConnected(agreement, hasSession: hasSession)
         self.onConnectedChange(true)
         self.work()
@@ -241,7 +241,7 @@ final class ClientShell {
             switch wish {
             case .send(let message): self.leave([message], error)
             case .sendAll(let messages): self.leave(messages, error)
-            case .finish(_, _, let answer): answer?(false)
+            case .finish(_, _, let completion): completion?(false)
             case .call(let body): body(self)
             }
         }

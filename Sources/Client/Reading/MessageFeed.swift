@@ -57,8 +57,8 @@ final class MessageFeed: Sendable {
     ///
     /// - Returns: the messages that are to be acknowledged immediately.
     func append(_ items: inout MessageBatches) -> [IncomingMessage] {
-        let isAnswered = self.options.acknowledging == .onArrival && items.countQoS0 < items.count
-        let finished = isAnswered ? items.all.compactMap(\.incoming) : []
+        let isAcknowledged = self.options.acknowledging == .onArrival && items.countQoS0 < items.count
+        let finished = isAcknowledged ? items.all.compactMap(\.incoming) : []
         let countMax = max(1, self.options.bufferCount)
         let waiting = self.state.withLock { state in
             state.items.append(&items)

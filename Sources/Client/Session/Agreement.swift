@@ -16,8 +16,8 @@ struct Agreement: Equatable {
     var keepAlive: UInt16
 
     /// - Parameter maximumInflight: the client's own limit, which applies even if the server allows more.
-    init(_ answer: ConnAck, version: ProtocolVersion, keepAlive: UInt16, maximumInflight: Int) {
-        let limits = answer.properties
+    init(_ connAck: ConnAck, version: ProtocolVersion, keepAlive: UInt16, maximumInflight: Int) {
+        let limits = connAck.properties
         self.version = version
         self.sendWindow = max(1, min(maximumInflight, Int(limits.receiveMaximum ?? .max)))
         self.maximumPacketSize = limits.maximumPacketSize.map { Int($0) } ?? FrameScanner.packetSizeMax

@@ -37,12 +37,12 @@ extension ClientSession {
             default:
                 let packet = try PacketDecoder.decode(frame, in: bytes, version: version, from: .server)
                 switch packet {
-                case .subAck(let answer):
-                    guard self.requests.remove(answer.packetID) != nil, self.subscriptions.onAnswer(answer) else {
+                case .subAck(let response):
+                    guard self.requests.remove(response.packetID) != nil, self.subscriptions.onSubAck(response) else {
                         throw Self.unasked("SUBACK")
                     }
-                case .unsubAck(let answer):
-                    guard self.requests.remove(answer.packetID) != nil else { throw Self.unasked("UNSUBACK") }
+                case .unsubAck(let response):
+                    guard self.requests.remove(response.packetID) != nil else { throw Self.unasked("UNSUBACK") }
                 default: self.others.append(packet)
                 }
             }
@@ -197,13 +197,13 @@ extension ClientSession {
     }
 
     /// Sends the acknowledgements that are due.
-    mutating func sendAnswers() {
+    mutating func sendAcknowledgements() {
         guard let agreement else { return }
-        while let answer = self.incomingMessages.nextAnswer() {
+        while let ack = self.incomingMessages.nextAcknowledgement() {
             ShortPackets.write(
-                answer.kind,
-                packetID: answer.packetID,
-                reason: answer.reason,
+                ack.kind,
+                packetID: ack.packetID,
+                reason: ack.reason,
                 version: agreement.version,
                 into: &self.output
             )

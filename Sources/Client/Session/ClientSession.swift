@@ -123,7 +123,7 @@ struct ClientSession {
                 // Filters are checked before they come here.
                 if case .subscribe(let request) = packet {
                     let reasons = request.subscriptions.map { _ in error.reason }
-                    _ = self.subscriptions.onAnswer(SubAck(packetID: packetID, reasons: reasons))
+                    _ = self.subscriptions.onSubAck(SubAck(packetID: packetID, reasons: reasons))
                 }
             }
         }

@@ -89,7 +89,7 @@ struct IncomingMessages {
     }
 
     /// The next acknowledgement that may be sent.
-    mutating func nextAnswer() -> (kind: AckKind, packetID: UInt16, reason: ReasonCode)? {
+    mutating func nextAcknowledgement() -> (kind: AckKind, packetID: UInt16, reason: ReasonCode)? {
         guard !self.entries.isEmpty, self.entries[0].readers <= 0, let entry = self.entries.popFirst() else {
             return nil
         }

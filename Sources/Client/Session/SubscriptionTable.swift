@@ -6,7 +6,7 @@ struct SubscriptionTable {
     fileprivate struct Entry {
         enum State: Equatable {
             case wanted
-            case asked(packetID: UInt16)
+            case requested(packetID: UInt16)
             case granted
             case refused(ReasonCode)
         }
@@ -111,7 +111,7 @@ struct SubscriptionTable {
             switch entry.state {
             case .granted: isGranted = true
             case .refused(let reason): refused = .isRefused(filter: entry.subscription.filter, reason)
-            case .wanted, .asked: return .isWaiting
+            case .wanted, .requested: return .isWaiting
             }
         }
         if let refused, needsAll || !isGranted { return refused }
@@ -140,7 +140,7 @@ struct SubscriptionTable {
             if isFull, !packet.subscriptions.isEmpty { break }
             identifier = entry.identifier
             packet.subscriptions.append(entry.subscription)
-            self.entries[key]?.state = .asked(packetID: packetID)
+            self.entries[key]?.state = .requested(packetID: packetID)
         }
         guard let identifier else { return nil }
         if agreement.hasSubscriptionIdentifiers { packet.properties.subscriptionIdentifiers = [identifier] }
@@ -156,21 +156,21 @@ struct SubscriptionTable {
     }
 
     /// - Returns: false if no SUBSCRIBE with this packet identifier is pending.
-    mutating func onAnswer(_ answer: SubAck) -> Bool {
-        let asked = self.order.filter { self.entries[$0]?.state == .asked(packetID: answer.packetID) }
-        guard !asked.isEmpty else { return false }
-        for (key, reason) in zip(asked, answer.reasons) {
+    mutating func onSubAck(_ subAck: SubAck) -> Bool {
+        let requested = self.order.filter { self.entries[$0]?.state == .requested(packetID: subAck.packetID) }
+        guard !requested.isEmpty else { return false }
+        for (key, reason) in zip(requested, subAck.reasons) {
             self.entries[key]?.state = reason.isError ? .refused(reason) : .granted
         }
         // A filter without a reason code counts as refused.
-        for key in asked.dropFirst(answer.reasons.count) { self.entries[key]?.state = .refused(.unspecifiedError) }
+        for key in requested.dropFirst(subAck.reasons.count) { self.entries[key]?.state = .refused(.unspecifiedError) }
         return true
     }
 
     mutating func onConnected(hasSession: Bool) {
         for key in self.order {
             switch self.entries[key]?.state {
-            case .asked: self.entries[key]?.state = .wanted
+            case .requested: self.entries[key]?.state = .wanted
             case .granted where !hasSession: self.entries[key]?.state = .wanted
             default: break
             }

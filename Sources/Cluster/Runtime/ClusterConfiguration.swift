@@ -15,7 +15,7 @@ package struct ClusterConfiguration: Sendable {
     package var links: LinkConfiguration
     /// How long gossip may take to declare an unresponsive member dead. This is also the longest that a client waits
     /// for an unresponsive node that may have its session.
-    package var verdictTimeout = TimeAmount.seconds(11)
+    package var failureDetectionTimeout = TimeAmount.seconds(11)
     /// How this node's storage is replicated to other nodes.
     package var replicas = ReplicaConfiguration()
     /// The boot epoch of the previous process, if its sessions are not loaded yet. The links then wait for

@@ -95,16 +95,16 @@ struct ReplayDispatcher: Sendable {
     /// - Returns: whether the peer responded. A peer without failover replay does not, but it has reported no
     ///   subscribers either.
     private func lookUp(_ clients: [ReplaySubscriber], at peer: Process) async -> Bool {
-        let asked = self.now
+        let startTime = self.now
         guard
-            let answer = try? await self.node.ask(
+            let response = try? await self.node.send(
                 ReplayLookup(clients: clients),
                 ofPeer: peer.name,
                 within: Self.lookupTimeout
             )
         else { return false }
         self.replay.withTickets {
-            for subscriber in answer.subscribers { $0.add(subscriber, shift: asked.lead(over: answer.now)) }
+            for subscriber in response.subscribers { $0.add(subscriber, shift: startTime.lead(over: response.now)) }
         }
         return true
     }
@@ -136,10 +136,10 @@ struct ReplayDispatcher: Sendable {
             let request = mirror.request(now: self.now, uses: end == nil ? uses : [:])
             // The client's node logs an incomplete replay.
             guard .now() < deadline,
-                let answer = try? await self.node.ask(request, ofPeer: peer.name, within: deadline - .now())
+                let response = try? await self.node.send(request, ofPeer: peer.name, within: deadline - .now())
             else { return false }
-            mirror.apply(answer, bytesMax: self.replay.bytesMax, now: self.now)
-            end = end ?? answer.end
+            mirror.apply(response, bytesMax: self.replay.bytesMax, now: self.now)
+            end = end ?? response.end
         }
         return true
     }

@@ -29,15 +29,15 @@ struct ReplayMirror: Sendable {
         return ReplayFetch(position: self.position, ageMilliseconds: age, uses: uses)
     }
 
-    mutating func apply(_ answer: ReplayFetch.Answer, bytesMax: Int, now: UInt64) {
-        self.shift = min(self.shift, now.lead(over: answer.now))
-        self.contacts = answer.contacts
-        if answer.position != self.position {
+    mutating func apply(_ response: ReplayFetch.Response, bytesMax: Int, now: UInt64) {
+        self.shift = min(self.shift, now.lead(over: response.now))
+        self.contacts = response.contacts
+        if response.position != self.position {
             self.partialEntry = []
-            self.buffer.evictedThrough = max(self.buffer.evictedThrough, answer.evictedThrough)
+            self.buffer.evictedThrough = max(self.buffer.evictedThrough, response.evictedThrough)
         }
-        self.position = answer.position &+ answer.bytes.count
-        self.partialEntry += answer.bytes
+        self.position = response.position &+ response.bytes.count
+        self.partialEntry += response.bytes
         self.buffer.append(entriesOf: &self.partialEntry)
         self.buffer.trim(bytesMax: bytesMax)
     }

@@ -72,8 +72,8 @@ final class ReplayService: Sendable {
         for task in tasks { await task.value }
     }
 
-    func addRequests(to answers: inout ControlAnswers) {
-        answers.add(ReplayUpdate.self) { update in
+    func addRequests(to router: inout ControlRouter) {
+        router.add(ReplayUpdate.self) { update in
             let shift = self.broker.nowMilliseconds.lead(over: update.now)
             try self.running().withTickets { tickets in
                 if update.isFirst { tickets.removeOpen { $0 == update.process } }
@@ -82,7 +82,7 @@ final class ReplayService: Sendable {
             }
             return [:]
         }
-        answers.add(ReplayLookup.self) { lookup in
+        router.add(ReplayLookup.self) { lookup in
             let (replay, contacts, now) = (
                 try self.running(), await self.cluster.contacts(), self.broker.nowMilliseconds
             )
@@ -94,12 +94,12 @@ final class ReplayService: Sendable {
             }
             let latest = Set(found.compactMap(\.last))
             let subscribers = (Array(latest) + Set(found.joined()).subtracting(latest)).prefix(Self.candidatesMax)
-            return ReplayLookup.Answer(now: now, subscribers: Array(subscribers))
+            return ReplayLookup.Response(now: now, subscribers: Array(subscribers))
         }
-        answers.add(ReplayFetch.self) { await self.answer($0) }
+        router.add(ReplayFetch.self) { await self.respond($0) }
     }
 
-    private func answer(_ fetch: ReplayFetch) async -> ReplayFetch.Answer {
+    private func respond(_ fetch: ReplayFetch) async -> ReplayFetch.Response {
         // A node that is still starting has accepted no messages.
         let replay = self.state.withLock(\.replay)
         let buffer = await replay?.messages(of: self.broker) ?? ReplayBuffer()
@@ -110,7 +110,7 @@ final class ReplayService: Sendable {
             since: now.shifted(by: -Int64(fetch.ageMilliseconds)),
             bytesMax: ReplayFetch.bytesMax
         )
-        return ReplayFetch.Answer(
+        return ReplayFetch.Response(
             now: now,
             position: part.position,
             bytes: Data(part.bytes),
@@ -180,7 +180,7 @@ final class ReplayService: Sendable {
         // An update that was in flight when the node began to stop is repeated, because the last tickets wait behind it.
         let mayRepeat = self.state.withLock { !$0.tasks.isEmpty }
         do {
-            _ = try await node.ask(update, ofPeer: peer, within: .seconds(1))
+            _ = try await node.send(update, ofPeer: peer, within: .seconds(1))
         } catch {
             // This comes first, so that a link that opens meanwhile restarts the feed.
             self.state.withLock { $0.feed.suspend(for: peer) }

@@ -14,8 +14,8 @@ extension ClusterNode {
     ///
     /// - Throws: an error if the alert is of another kind, or a node does not confirm the dismissal.
     public func dismiss(_ alert: ClusterHealth.Alert) async throws {
-        let question = DismissQuestion(kind: alert.kind, node: alert.node, subject: alert.subject)
-        if let problem: String = try await self.dismissHandler(question).problems.first {
+        let request = DismissRequest(kind: alert.kind, node: alert.node, subject: alert.subject)
+        if let problem: String = try await self.dismissHandler(request).problems.first {
             throw ControlFailure(problem)
         }
     }
@@ -23,25 +23,25 @@ extension ClusterNode {
     /// The files whose certificates raise alerts before they expire.
     package var certificateFiles: CertificateFiles { self.alertMonitor.certificates }
 
-    var dismissHandler: @Sendable (DismissQuestion) async throws -> DismissQuestion.Answer {
-        { [service = self.healthService, status = self.statusCollector] question in
-            if let problem: String = question.problem { throw ControlFailure(problem) }
-            return try await question.forward(from: status, own: await service.dismiss(question))
+    var dismissHandler: @Sendable (DismissRequest) async throws -> DismissRequest.Response {
+        { [service = self.healthService, status = self.statusCollector] request in
+            if let problem: String = request.problem { throw ControlFailure(problem) }
+            return try await request.forward(from: status, own: await service.dismiss(request))
         }
     }
 
     /// - Parameter refusal: set if peers may not change anything on this node.
-    func addHealthRequests(to answers: inout ControlAnswers, refusal: ControlFailure?) {
-        answers.add(AlertsChangedQuestion.self) { [service = self.healthService] _ in
+    func addHealthRequests(to router: inout ControlRouter, refusal: ControlFailure?) {
+        router.add(AlertsChangedRequest.self) { [service = self.healthService] _ in
             await service.requestSurvey()
             return [:]
         }
-        answers.add(DismissQuestion.self) {
-            [service = self.healthService, losses = self.alertMonitor.losses] question in
-            guard let refusal else { return await service.dismiss(question) }
-            return DismissQuestion.Answer(
+        router.add(DismissRequest.self) {
+            [service = self.healthService, losses = self.alertMonitor.losses] request in
+            guard let refusal else { return await service.dismiss(request) }
+            return DismissRequest.Response(
                 items: [],
-                problems: losses.alerts().contains(where: question.matches) ? ["\(refusal)"] : []
+                problems: losses.alerts().contains(where: request.matches) ? ["\(refusal)"] : []
             )
         }
     }

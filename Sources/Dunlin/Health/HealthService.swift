@@ -70,13 +70,13 @@ actor HealthService {
     }
 
     /// Dismisses this node's alerts, and those that it remembers of other nodes.
-    func dismiss(_ question: DismissQuestion) async -> DismissQuestion.Answer {
-        let own: [Alert] = self.monitor.losses.alerts().filter(question.matches)
+    func dismiss(_ request: DismissRequest) async -> DismissRequest.Response {
+        let own: [Alert] = self.monitor.losses.alerts().filter(request.matches)
         self.monitor.losses.dismiss(own)
-        for alert in self.tracker.remove(where: question.matches) { self.log(.notice, "alert dismissed", alert) }
+        for alert in self.tracker.remove(where: request.matches) { self.log(.notice, "alert dismissed", alert) }
         self.requestSurvey()
-        guard let first: Alert = own.first, await !self.store() else { return DismissQuestion.Answer(items: own) }
-        return DismissQuestion.Answer(
+        guard let first: Alert = own.first, await !self.store() else { return DismissRequest.Response(items: own) }
+        return DismissRequest.Response(
             items: own,
             problems: ["\(first.node) has not stored the dismissal yet; a restart may bring the alerts back"]
         )
@@ -112,8 +112,8 @@ actor HealthService {
 
     private func evaluate(on node: ClusterNode) async throws {
         let status: StatusCollector = node.statusCollector
-        let answer = try await status.answer()
-        let own: [Alert] = await self.monitor.localAlerts(answer, of: status)
+        let response = try await status.respond()
+        let own: [Alert] = await self.monitor.localAlerts(response, of: status)
         await self.storeIfDue()
         let plan: SurveySchedule.Plan = self.surveys.plan(
             own: own,
@@ -121,7 +121,7 @@ actor HealthService {
             now: .now()
         )
         guard plan.surveys, !self.isStopped else { return }
-        async let notice: Void = plan.notifiesPeers ? AlertsChangedQuestion.send(from: status) : ()
+        async let notice: Void = plan.notifiesPeers ? AlertsChangedRequest.send(from: status) : ()
         let alerts: [Alert] = try await self.monitor.survey(
             from: status,
             own: own,
@@ -142,7 +142,7 @@ actor HealthService {
             members: await node.healthMembers(active + alerts),
             alerts: active
         )
-        health.virtualAddress = answer.virtualAddress.map { .init(address: $0.address, holders: $0.holders) }
+        health.virtualAddress = response.virtualAddress.map { .init(address: $0.address, holders: $0.holders) }
         if self.schedule.shouldSend(health.outline, now: .now()) { try await self.publish(health, on: node) }
     }
 

@@ -10,12 +10,12 @@ extension VirtualAddressService {
     /// Lets the last packets reach the clients, and lets the host answer theirs.
     private static let farewellTime: Duration = .milliseconds(30)
 
-    func answer(_ question: SwitchoverQuestion, on node: StatusCollector) async throws -> SwitchoverQuestion.Answer {
-        let status = try await node.answer()
-        func result(_ partner: String, _ clients: [VirtualClient]) -> SwitchoverQuestion.Answer {
+    func respond(_ request: SwitchoverRequest, on node: StatusCollector) async throws -> SwitchoverRequest.Response {
+        let status = try await node.respond()
+        func result(_ partner: String, _ clients: [VirtualClient]) -> SwitchoverRequest.Response {
             .init(node: status.node.name, partner: partner, address: self.address.description, clients: clients)
         }
-        guard question.step != .observe else {
+        guard request.step != .observe else {
             guard let holder = status.linkedMembers.first(where: self.isHeld(by:)) else {
                 throw ControlFailure("no other node holds \(self.address) any longer")
             }
@@ -24,20 +24,20 @@ extension VirtualAddressService {
         guard status.node.isLeaving != true else { throw Self.alreadyMoving }
         let partner = try await self.choosePartner(status, node, requiresReplicas: true)
         let clients = await self.broker.virtualClients()
-        var answer = result(partner, clients)
-        guard question.step == .move else { return answer }
+        var response = result(partner, clients)
+        guard request.step == .move else { return response }
         let start = NIODeadline.now()
         // The task is not the caller's, so that an interrupted command cannot leave the move half done.
         try await Task { try await self.move(to: partner) }.value
-        answer.elapsedMilliseconds = Int((NIODeadline.now() - start).nanoseconds / 1_000_000)
-        return answer
+        response.elapsedMilliseconds = Int((NIODeadline.now() - start).nanoseconds / 1_000_000)
+        return response
     }
 
     /// Does nothing unless this host holds the address and a partner can take it.
     func releaseBeforeStop(_ node: StatusCollector) async {
         guard self.isHeld else { return }
         do {
-            try await self.move(to: self.choosePartner(node.answer(), node, requiresReplicas: false))
+            try await self.move(to: self.choosePartner(node.respond(), node, requiresReplicas: false))
         } catch {
             self.logger.notice("stopping without passing on the virtual address: \(error)")
         }
@@ -49,7 +49,7 @@ extension VirtualAddressService {
 
     /// - Throws: why no partner can take the address.
     private func choosePartner(
-        _ status: StatusQuestion.Answer,
+        _ status: StatusRequest.Response,
         _ node: StatusCollector,
         requiresReplicas: Bool
     ) async throws -> String {
@@ -63,7 +63,7 @@ extension VirtualAddressService {
         }
         var reasons: [String] = []
         for partner in status.linkedMembers {
-            let other = try await node.ask(StatusQuestion(), ofPeer: partner, within: .seconds(2))
+            let other = try await node.send(StatusRequest(), ofPeer: partner, within: .seconds(2))
             let isInSync = !requiresReplicas || status.isReplicated && other.isReplicated
             let obstacle = other.obstacle(toHolding: self.address.description)
             guard let reason = obstacle ?? (isInSync ? nil : "the replicas are not in sync") else { return partner }
@@ -100,38 +100,38 @@ extension VirtualAddressService {
     private static func clients(of partner: String, _ node: StatusCollector) async throws -> [VirtualClient] {
         var clients: [VirtualClient] = []
         while true {
-            let page = try await node.ask(VirtualClientsQuestion(after: clients.last?.number), ofPeer: partner).items
+            let page = try await node.send(VirtualClientsRequest(after: clients.last?.number), ofPeer: partner).items
             clients += page
-            if page.count < VirtualClientsQuestion.pageSize { return clients }
+            if page.count < VirtualClientsRequest.pageSize { return clients }
         }
     }
 }
 
 extension ClusterNode {
     /// The commands of the control socket.
-    func addVirtualAddressCommands(to answers: inout ControlAnswers) {
+    func addVirtualAddressCommands(to router: inout ControlRouter) {
         let service = self.virtualAddress
         let missing = ControlFailure("this node runs without --virtual-address")
-        answers.add(SwitchoverQuestion.self) { [status = self.statusCollector] question in
+        router.add(SwitchoverRequest.self) { [status = self.statusCollector] request in
             guard let service else { throw missing }
-            return try await service.answer(question, on: status)
+            return try await service.respond(request, on: status)
         }
-        answers.add(StaleConnectionsQuestion.self) { _ in
+        router.add(StaleConnectionsRequest.self) { _ in
             guard let service else { throw missing }
-            return StaleConnectionsQuestion.Answer(items: service.staleConnections)
+            return StaleConnectionsRequest.Response(items: service.staleConnections)
         }
     }
 
     /// The requests of other nodes.
-    func addVirtualAddressRequests(to answers: inout ControlAnswers) {
+    func addVirtualAddressRequests(to router: inout ControlRouter) {
         guard let service = self.virtualAddress else { return }
-        answers.add(AddressUpdate.self) { update in
+        router.add(AddressUpdate.self) { update in
             service.apply(update)
-            return AddressUpdate.Answer()
+            return AddressUpdate.Response()
         }
-        answers.add(VirtualClientsQuestion.self) { question in
-            let rest = await service.broker.virtualClients().drop { $0.number <= question.after ?? 0 }
-            return VirtualClientsQuestion.Answer(items: Array(rest.prefix(VirtualClientsQuestion.pageSize)))
+        router.add(VirtualClientsRequest.self) { request in
+            let rest = await service.broker.virtualClients().drop { $0.number <= request.after ?? 0 }
+            return VirtualClientsRequest.Response(items: Array(rest.prefix(VirtualClientsRequest.pageSize)))
         }
     }
 }

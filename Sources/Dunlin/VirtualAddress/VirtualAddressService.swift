@@ -58,7 +58,7 @@ final class VirtualAddressService: Sendable {
         }
         node.cluster?.observeNewLinks(restart)
         // This fails only if the broker has stopped.
-        for name in (try? await node.answer())?.linkedMembers ?? [] { restart(name) }
+        for name in (try? await node.respond())?.linkedMembers ?? [] { restart(name) }
         let tasks = [
             Task { for await _ in self.interfaceChanges.stream { await self.readInterfaces() } },
             Task { for await _ in self.feedChanges.stream { await self.sendUpdates(from: node) } },
@@ -142,7 +142,7 @@ final class VirtualAddressService: Sendable {
             pause = Self.batchTime
             for (partner, update) in updates {
                 do {
-                    _ = try await node.ask(update, ofPeer: partner, within: .seconds(2))
+                    _ = try await node.send(update, ofPeer: partner, within: .seconds(2))
                 } catch {
                     pause = Self.retryTime
                     await self.onUpdateFailed(error, for: partner, node)
@@ -155,7 +155,7 @@ final class VirtualAddressService: Sendable {
         // This comes first, so that a link that opens meanwhile restarts the feed.
         self.state.withLock { $0.feed.suspend(for: partner) }
         guard !AddressUpdate.isUnsupported(error: "\(error)"),
-            (try? await node.answer())?.linkedMembers.contains(partner) == true
+            (try? await node.respond())?.linkedMembers.contains(partner) == true
         else { return }
         self.state.withLock { $0.feed.restart(for: partner) }
     }

@@ -26,8 +26,8 @@ enum Notice: Equatable, Sendable {
     case seedFailed(seed: Int, reason: String)
     /// `isPersistent` is false while the seed may still be starting.
     case seedSilent(seed: Int, attempts: Int, reason: String, isAlone: Bool, isPersistent: Bool)
-    case seedAnswered(seed: Int)
-    case answersOnlyStreams(name: String, address: String)
+    case seedResponded(seed: Int)
+    case respondsOnlyToStreams(name: String, address: String)
     case incompatible(from: String)
     case addressRefused(name: String, address: String)
     case memberLimit(Int)

@@ -113,7 +113,7 @@ package struct GossipProfile: Sendable, Equatable {
 
     /// An unresponsive member is declared dead within this time, in any cluster of up to a thousand nodes
     /// (`docs/internals/gossip.md`).
-    package var verdictTimeout: TimeAmount { self.probeInterval * 22 }
+    package var failureDetectionTimeout: TimeAmount { self.probeInterval * 22 }
 
     /// The number of members to probe in one round. It is high enough that, in a cluster of up to `allPeersMax`, each
     /// member is probed by some node in each round.

@@ -16,15 +16,15 @@ struct Acquaintance: Equatable, Sendable {
 /// Rejoin probes. The ping names its target, so a different node that now has the address ignores it.
 extension Instance {
     /// Responses that take longer are ignored.
-    private static let answerMax = TimeAmount.seconds(5)
+    private static let responseTimeout = TimeAmount.seconds(5)
     private static let acquaintancesMax = 64
     /// The attempt number of a reconnect that follows a response to a rejoin probe. It sets that reconnect apart from
     /// earlier attempts, which may still be waiting to time out.
-    private static let answeredCall = 0
+    private static let rejoinAttempt = 0
 
     mutating func callAbsentees() {
         let now = self.now
-        self.calls = self.calls.filter { now - $0.value.sentAt < Self.answerMax }
+        self.calls = self.calls.filter { now - $0.value.sentAt < Self.responseTimeout }
         let count = self.absentees.all.count
         let round = self.absentees.takeRound(callers: self.ringSize, now: now)
         if self.absentees.all.count != count { self.acquaintancesChanges += 1 }
@@ -45,10 +45,10 @@ extension Instance {
     }
 
     /// Handles a departed member's response to a rejoin probe. A push/pull exchange then sends it the member list.
-    mutating func onAbsenteeAnswered(_ name: String) {
+    mutating func onRejoinProbeAck(_ name: String) {
         guard let absentee = self.absentees[name], !self.isExchanging(with: absentee) else { return }
         if let peer = self.peers[name] {
-            self.reconnect(peer, attempt: Self.answeredCall)
+            self.reconnect(peer, attempt: Self.rejoinAttempt)
         } else if self.isAnnounced {
             self.join(absentee.address, seed: nil)
         } else {
@@ -60,7 +60,7 @@ extension Instance {
         self.streams.values.contains { purpose in
             switch purpose {
             case .nameLookup(let address, _), .join(let address, _): address == absentee.address
-            case .reconnect(let name, let attempt): name == absentee.name && attempt == Self.answeredCall
+            case .reconnect(let name, let attempt): name == absentee.name && attempt == Self.rejoinAttempt
             case .antiEntropy, .ping, .call, .holder, .incumbent: false
             }
         }

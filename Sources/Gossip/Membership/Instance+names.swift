@@ -138,9 +138,9 @@ extension Instance {
         )
     }
 
-    mutating func onNameLookup(_ answer: PushPull, _ pending: Pending) {
-        self.witness(userState: answer.userState)
-        let own = answer.entries.first { $0.alive.node == self.name }
+    mutating func onNameLookup(_ response: PushPull, _ pending: Pending) {
+        self.witness(userState: response.userState)
+        let own = response.entries.first { $0.alive.node == self.name }
         guard !self.isAnnounced, let own, let state = MemberState(rawValue: own.state),
             let address = NodeAddress(bytes: own.alive.address, port: own.alive.port)
         else { return self.announce(pending) }

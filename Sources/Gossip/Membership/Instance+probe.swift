@@ -10,7 +10,7 @@ struct Probe: Sendable {
     var nacksExpected = 0
     var nacks = 0
     /// The target responded over TCP, so it is alive and only UDP is failing.
-    var answeredStream = false
+    var hasStreamAck = false
 
     init(target: String, sentAt: NIODeadline, indirectAt: NIODeadline, deadline: NIODeadline) {
         self.target = target
@@ -98,12 +98,12 @@ extension Instance {
                 self.probes[sequence] = nil
                 continue
             }
-            if probe.indirectAt != nil { self.askOthers(sequence, probe, peer) }
+            if probe.indirectAt != nil { self.probeIndirectly(sequence, probe, peer) }
             if probe.deadline <= self.now { self.conclude(sequence, peer) }
         }
     }
 
-    private mutating func askOthers(_ sequence: UInt32, _ probe: Probe, _ peer: Peer) {
+    private mutating func probeIndirectly(_ sequence: UInt32, _ probe: Probe, _ peer: Peer) {
         var probe = probe
         probe.indirectAt = nil
         let helpers = self.randomPeers(self.profile.indirectChecks) { $0.state == .alive && $0.name != peer.name }
@@ -129,8 +129,8 @@ extension Instance {
 
     private mutating func conclude(_ sequence: UInt32, _ peer: Peer) {
         guard let probe = self.probes.removeValue(forKey: sequence) else { return }
-        if probe.answeredStream {
-            self.notice(.answersOnlyStreams(name: peer.name, address: peer.address.description))
+        if probe.hasStreamAck {
+            self.notice(.respondsOnlyToStreams(name: peer.name, address: peer.address.description))
             return
         }
         self.statistics.probesFailed += 1
@@ -153,7 +153,7 @@ extension Instance {
         } else if let relay = self.relayedPings.removeValue(forKey: sequence) {
             self.send([Message.shortAck(relay.askerSequence)], to: relay.asker, peer: nil)
         } else if let call = self.calls.removeValue(forKey: sequence) {
-            self.onAbsenteeAnswered(call.name)
+            self.onRejoinProbeAck(call.name)
         } else {
             self.statistics.unsolicited += 1
         }
@@ -168,35 +168,35 @@ extension Instance {
     }
 
     mutating func onStreamAck(_ sequence: UInt32) {
-        self.probes[sequence]?.answeredStream = true
+        self.probes[sequence]?.hasStreamAck = true
     }
 
     // MARK: Other members' pings
 
     mutating func onPing(_ ping: Ping, from source: NodeAddress) {
-        guard ping.target.isEmpty || ping.target == self.name, let asker = self.answerAddress(ping.source, source)
+        guard ping.target.isEmpty || ping.target == self.name, let asker = self.responseAddress(ping.source, source)
         else {
             self.statistics.ignored += 1
             return
         }
-        let answer = Message.shortAck(ping.sequence)
-        guard self.mayAnswer(answer.count) else { return }
-        self.send([answer], to: asker, peer: nil)
+        let response = Message.shortAck(ping.sequence)
+        guard self.mayRespond(response.count) else { return }
+        self.send([response], to: asker, peer: nil)
     }
 
     /// Whether a response to the current packet may be sent. Only one is allowed, and it must not be larger than the
     /// packet.
-    private mutating func mayAnswer(_ count: Int) -> Bool {
-        guard let most = self.answerBytesMax, count <= most else {
+    private mutating func mayRespond(_ count: Int) -> Bool {
+        guard let most = self.responseBudget, count <= most else {
             self.statistics.unanswered += 1
             return false
         }
-        self.answerBytesMax = nil
+        self.responseBudget = nil
         return true
     }
 
     mutating func onIndirectPing(_ ping: IndirectPing, from source: NodeAddress) {
-        guard let asker = self.answerAddress(ping.source, source), self.relayedPings.count < Self.relayedPingsMax,
+        guard let asker = self.responseAddress(ping.source, source), self.relayedPings.count < Self.relayedPingsMax,
             let target = NodeAddress(bytes: ping.targetAddress, port: ping.targetPort), target.port != 0,
             self.isAllowed(target)
         else {
@@ -209,7 +209,7 @@ extension Instance {
             self.statistics.unanswered += 1
             return
         }
-        guard self.mayAnswer(Message.shortAck(ping.sequence).count) else { return }
+        guard self.mayRespond(Message.shortAck(ping.sequence).count) else { return }
         let sequence = self.nextSequence()
         self.relayedPings[sequence] = RelayedPing(
             asker: asker,
@@ -230,7 +230,7 @@ extension Instance {
 
     /// The address for a response: the one that the requester names, or else the packet's source. nil if this node may
     /// not send to that address.
-    private func answerAddress(_ claimed: PingSource, _ source: NodeAddress) -> NodeAddress? {
+    private func responseAddress(_ claimed: PingSource, _ source: NodeAddress) -> NodeAddress? {
         let address = claimed.reply ?? source
         return self.isAllowed(address) && !address.isUnspecified ? address : nil
     }

@@ -8,9 +8,9 @@ struct Seed: Sendable {
     var failures = 0
     /// Streams that are open to its addresses.
     var underway = 0
-    var hasAnswered = false
+    var hasResponded = false
     /// One of the addresses answered in this attempt.
-    var answeredNow = false
+    var respondedInAttempt = false
     var silentSince: NIODeadline?
     var lastNotice: NIODeadline?
     var lastReason = ""
@@ -83,7 +83,7 @@ extension Instance {
         for index in self.seeds.indices {
             guard let attempt = self.seeds[index].nextAttempt, attempt <= self.now else { continue }
             self.seeds[index].nextAttempt = nil
-            self.seeds[index].answeredNow = false
+            self.seeds[index].respondedInAttempt = false
             self.directives.append(.resolve(seed: index))
         }
     }
@@ -142,25 +142,25 @@ extension Instance {
 
     /// Handles a seed address that turned out to be this node, as when a host resolves its own name to 127.0.1.1. The
     /// address is skipped from now on.
-    mutating func onOwnAnswer(_ address: NodeAddress, seed: Int?) {
+    mutating func onOwnResponse(_ address: NodeAddress, seed: Int?) {
         if self.ownAddresses.count < Self.ownAddressesMax { self.ownAddresses.insert(address) }
         guard let seed else { return }
         self.seeds[seed].isSelf = self.seeds[seed].isSelf ?? true
-        self.seeds[seed].answeredNow = true
+        self.seeds[seed].respondedInAttempt = true
         self.closeAttempt(seed)
     }
 
-    mutating func seedAnswered(_ index: Int) {
+    mutating func seedResponded(_ index: Int) {
         self.hasReachedSeed = true
         self.seeds[index].isSelf = false
-        if !self.seeds[index].hasAnswered {
-            self.seeds[index].hasAnswered = true
-            self.notice(.seedAnswered(seed: index))
+        if !self.seeds[index].hasResponded {
+            self.seeds[index].hasResponded = true
+            self.notice(.seedResponded(seed: index))
             // Agents use this intent's time as the time of the join, so it overrides a leave that they remember from
             // before this node's restart.
             self.broadcastIntent(.join)
         }
-        self.seeds[index].answeredNow = true
+        self.seeds[index].respondedInAttempt = true
         self.closeAttempt(index)
     }
 
@@ -180,10 +180,10 @@ extension Instance {
     private mutating func closeAttempt(_ index: Int) {
         self.seeds[index].underway = max(0, self.seeds[index].underway - 1)
         guard self.seeds[index].underway == 0, self.seeds[index].nextAttempt == nil else { return }
-        if self.seeds[index].answeredNow { return self.settle(index) }
+        if self.seeds[index].respondedInAttempt { return self.settle(index) }
         self.seeds[index].failures += 1
         let failures = self.seeds[index].failures
-        self.seeds[index].hasAnswered = false
+        self.seeds[index].hasResponded = false
         let factor = Double(1 << min(failures - 1, 6))
         let delay = min(
             Self.retryFirst.scaled(factor),

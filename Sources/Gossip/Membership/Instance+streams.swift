@@ -43,23 +43,23 @@ extension Instance {
         self.now = now
         guard let purpose = self.streams.removeValue(forKey: id), self.phase == .running else { return [] }
         switch (purpose, outcome) {
-        case (.ping(let sequence), .success(.ack(let answered, _))) where answered == sequence:
+        case (.ping(let sequence), .success(.ack(let acknowledged, _))) where acknowledged == sequence:
             self.onStreamAck(sequence)
-        case (.call(let name), .success(.ack)): self.onAbsenteeAnswered(name)
+        case (.call(let name), .success(.ack)): self.onRejoinProbeAck(name)
         case (.ping, _), (.call, _): break
         case (.holder(let address, let rival, let isEstablished, _), .success(.ack)):
             self.onRivalAlive(rival, at: address, isEstablished: isEstablished)
         case (.holder(_, let earlier, _, let pending), _): self.keepName(after: earlier, pending)
         case (.incumbent(let name), .success(.ack)): self.onIncumbentChecked(name, isAlive: true)
         case (.incumbent(let name), _): self.onIncumbentChecked(name, isAlive: false)
-        case (.nameLookup(let address, let seed), .success(.pushPull(let answer))) where self.isOwnTable(answer),
-            (.join(let address, let seed), .success(.pushPull(let answer))) where self.isOwnTable(answer):
-            self.onOwnAnswer(address, seed: seed)
-        case (.nameLookup(let address, let seed), .success(.pushPull(let answer))):
-            self.onNameLookup(answer, Pending(address: address, seed: seed))
-        case (_, .success(.pushPull(let answer))):
+        case (.nameLookup(let address, let seed), .success(.pushPull(let response))) where self.isOwnTable(response),
+            (.join(let address, let seed), .success(.pushPull(let response))) where self.isOwnTable(response):
+            self.onOwnResponse(address, seed: seed)
+        case (.nameLookup(let address, let seed), .success(.pushPull(let response))):
+            self.onNameLookup(response, Pending(address: address, seed: seed))
+        case (_, .success(.pushPull(let response))):
             self.statistics.exchanges += 1
-            self.merge(answer)
+            self.merge(response)
             self.onExchange(purpose)
         case (_, .success(.error(let text))): self.onExchangeFailed(purpose, .refused(text))
         case (_, .success): self.onExchangeFailed(purpose, .refused("unexpected response"))
@@ -77,26 +77,26 @@ extension Instance {
         _ message: Message,
         from source: NodeAddress,
         now: NIODeadline
-    ) -> (answer: [UInt8]?, directives: [Directive]) {
+    ) -> (response: [UInt8]?, directives: [Directive]) {
         self.now = now
         guard self.phase != .left, self.phase != .refused else { return (nil, []) }
-        var answer: [UInt8]?
+        var response: [UInt8]?
         switch message {
         case .pushPull(let exchange):
             // The answer is this node's table as it was before the merge.
             self.statistics.exchanges += 1
             let isBack = self.learnOfEarlierStart(exchange)
-            answer = self.table(isJoin: exchange.isJoin)
+            response = self.table(isJoin: exchange.isJoin)
             self.merge(exchange)
-            // For agents, as in `seedAnswered`.
+            // For agents, as in `seedResponded`.
             if isBack { self.broadcastIntent(.join) }
         case .ping(let ping):
             guard ping.target.isEmpty || ping.target == self.name else { break }
-            answer = Message.ack(sequence: ping.sequence, payload: []).encoded()
+            response = Message.ack(sequence: ping.sequence, payload: []).encoded()
         case .user(let payload): self.onUserMessage(payload)
         default: self.statistics.ignored += 1
         }
-        return (answer, self.finish())
+        return (response, self.finish())
     }
 
     // MARK: Push/pull
@@ -205,7 +205,7 @@ extension Instance {
 
     private mutating func onExchange(_ purpose: StreamPurpose) {
         switch purpose {
-        case .join(_, let seed?): self.seedAnswered(seed)
+        case .join(_, let seed?): self.seedResponded(seed)
         case .join(_, nil): self.broadcastIntent(.join)
         case .reconnect(let name, let attempt):
             // Both nodes have just learnt that the other considers them dead, and have raised their incarnations.

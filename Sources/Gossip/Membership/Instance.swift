@@ -120,7 +120,7 @@ struct Instance: Sendable {
     var sequence: UInt32
     /// The maximum size of a response to the current packet; nil once one has been sent. The source address may be
     /// forged, so a packet gets one response of at most its own size, however many requests it contains.
-    var answerBytesMax: Int?
+    var responseBudget: Int?
     var healthScore = 0 {
         didSet { self.statistics.healthScore = self.healthScore }
     }
@@ -258,7 +258,7 @@ struct Instance: Sendable {
         self.statistics.packetsReceived += 1
         self.statistics.bytesReceived += bytes.count
         guard self.phase != .left, self.phase != .refused else { return [] }
-        self.answerBytesMax = bytes.count
+        self.responseBudget = bytes.count
         do throws(WireError) {
             let packet = try PacketCodec.decode(bytes)
             self.statistics.malformed += packet.malformedParts

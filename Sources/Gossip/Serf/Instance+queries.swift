@@ -74,12 +74,12 @@ extension Instance {
 
     // MARK: This node's queries
 
-    /// Sends a query about keys to all members; the directive `answered` brings the outcome. Must not be called while
+    /// Sends a query about keys to all members; the directive `queryFinished` brings the outcome. Must not be called while
     /// another query runs.
-    mutating func ask(_ operation: KeyOperation, now: NIODeadline) -> [Directive] {
+    mutating func startQuery(_ operation: KeyOperation, now: NIODeadline) -> [Directive] {
         self.now = now
         precondition(self.serf.running == nil, "one query at a time")
-        guard self.phase == .running else { return [.serf(.answered([:], silent: []))] }
+        guard self.phase == .running else { return [.serf(.queryFinished([:], silent: []))] }
         var query = RunningQuery(
             operation: operation,
             deadline: now + RunningQuery.timeout,
@@ -87,15 +87,15 @@ extension Instance {
             waiting: Set(self.peers.values.filter(\.isActive).map(\.name))
         )
         if !query.waiting.isEmpty {
-            let question = self.question(&query, flags: 0)
-            self.broadcast(.query(time: question.time, id: question.id), Message.user(question.encoded()).encoded())
+            let request = self.makeQuery(&query, flags: 0)
+            self.broadcast(.query(time: request.time, id: request.id), Message.user(request.encoded()).encoded())
         }
         self.serf.running = query
         self.concludeQuery()
         return self.finish()
     }
 
-    private mutating func question(_ running: inout RunningQuery, flags: UInt32) -> SerfQuery {
+    private mutating func makeQuery(_ running: inout RunningQuery, flags: UInt32) -> SerfQuery {
         var query = SerfQuery()
         query.time = self.serf.queries.clock
         query.id = UInt32.random(in: 0...UInt32(Int32.max), using: &self.generator)
@@ -116,9 +116,9 @@ extension Instance {
     private mutating func onQueryResponse(_ response: SerfQueryResponse) {
         let entry = SeenMessages.Entry(time: response.time, id: UInt64(response.id))
         guard let running = self.serf.running, running.sent.contains(entry), !response.isAcknowledgement,
-            running.answers[response.from] == nil, self.peers[response.from] != nil
+            running.responses[response.from] == nil, self.peers[response.from] != nil
         else { return }
-        self.serf.running?.answers[response.from] = KeyAnswer(payload: response.payload)
+        self.serf.running?.responses[response.from] = KeyResponse(payload: response.payload)
         self.serf.running?.waiting.remove(response.from)
         self.concludeQuery()
     }
@@ -128,8 +128,8 @@ extension Instance {
         guard var running = self.serf.running, running.nextDeadline <= self.now else { return }
         if running.deadline > self.now {
             running.nextAttempt = self.now + RunningQuery.attemptInterval
-            let question = self.question(&running, flags: SerfQuery.noBroadcastFlag)
-            let message = Message.user(question.encoded()).encoded()
+            let request = self.makeQuery(&running, flags: SerfQuery.noBroadcastFlag)
+            let message = Message.user(request.encoded()).encoded()
             for peer in self.peers.values.sorted(by: { $0.name < $1.name })
             where peer.isActive && running.waiting.contains(peer.name) {
                 self.send([message], to: peer.address, peer: peer)
@@ -142,6 +142,6 @@ extension Instance {
     private mutating func concludeQuery() {
         guard let running = self.serf.running, running.waiting.isEmpty || running.deadline <= self.now else { return }
         self.serf.running = nil
-        self.directives.append(.serf(.answered(running.answers, silent: running.waiting.sorted())))
+        self.directives.append(.serf(.queryFinished(running.responses, silent: running.waiting.sorted())))
     }
 }

@@ -14,9 +14,9 @@ struct SerfState: Sendable {
     var intentsTaken = Allowance(most: 64, in: .seconds(1))
     /// Limits the responses of a node without a cluster key, because one forged packet makes the whole cluster respond
     /// to a single member.
-    var answers = Allowance(most: 8, in: .seconds(1))
+    var responseLimit = Allowance(most: 8, in: .seconds(1))
     /// A further limit for responses to non-members.
-    var answersToStrangers = Allowance(most: 2, in: .seconds(1))
+    var nonMemberResponseLimit = Allowance(most: 2, in: .seconds(1))
     /// This node's own query, while members answer it; one at a time.
     var running: RunningQuery?
 }
@@ -27,7 +27,7 @@ enum SerfDirective: Equatable, Sendable {
     case keys(KeyOperation, for: KeyQuery)
     /// This node's query has ended, with the responses by member name and the names of the members that did not
     /// respond.
-    case answered([String: KeyAnswer], silent: [String])
+    case queryFinished([String: KeyResponse], silent: [String])
 }
 
 /// A query of another node about this node's keys.
@@ -51,7 +51,7 @@ struct RunningQuery: Sendable {
     var sent: Set<SeenMessages.Entry> = []
     /// Members that have yet to answer.
     var waiting: Set<String>
-    var answers: [String: KeyAnswer] = [:]
+    var responses: [String: KeyResponse] = [:]
 
     var nextDeadline: NIODeadline { min(self.deadline, self.nextAttempt) }
 }

@@ -13,11 +13,11 @@ extension GossipShell {
             self.perform(operation, for: source.query.sourceNode).assumeIsolated().whenSuccess { outcome in
                 self.drive { $0.onKeys(operation, outcome, for: source, now: $1) }
             }
-        case .answered(let answers, let silent):
+        case .queryFinished(let responses, let silent):
             guard let query = self.keyQuery else { return }
             self.keyQuery = nil
-            let all = answers.merging(query.own) { answer, _ in answer }
-            query.promise.succeed(KeyReport(answers: all, silent: silent))
+            let all = responses.merging(query.own) { response, _ in response }
+            query.promise.succeed(KeyReport(responses: all, silent: silent))
         }
     }
 
@@ -97,8 +97,8 @@ extension GossipShell {
                 self.keyQuery = nil
                 promise.fail(refusal)
             case .success(let ring):
-                self.keyQuery?.own = [name: KeyAnswer(ring, to: operation)]
-                self.drive { $0.ask(operation, now: $1) }
+                self.keyQuery?.own = [name: KeyResponse(ring, to: operation)]
+                self.drive { $0.startQuery(operation, now: $1) }
             }
         }
         return promise.futureResult
@@ -114,13 +114,13 @@ extension GossipShell {
 struct PendingKeyQuery {
     let promise: EventLoopPromise<KeyReport>
     /// This node's own answer, by its name.
-    var own: [String: KeyAnswer] = [:]
+    var own: [String: KeyResponse] = [:]
 }
 
 /// The outcome of an operation on the keys of all members.
 package struct KeyReport: Sendable, Equatable {
     /// By member.
-    package var answers: [String: KeyAnswer]
+    package var responses: [String: KeyResponse]
     /// Members that did not answer in time.
     package var silent: [String]
 }

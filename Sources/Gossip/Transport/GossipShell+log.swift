@@ -46,9 +46,9 @@ extension GossipShell {
                 isAlone ? "cannot join through seed; retrying" : "seed is unresponsive; retrying",
                 metadata: ["seed": "\(self.describe(seed: index))", "reason": "\(reason)", "attempts": "\(attempts)"]
             )
-        case .seedAnswered(let index):
+        case .seedResponded(let index):
             self.logger.info("joined through seed", metadata: ["seed": "\(self.describe(seed: index))"])
-        case .answersOnlyStreams(let name, let address):
+        case .respondsOnlyToStreams(let name, let address):
             self.logger.warning(
                 "member responds over TCP but not UDP; check that the UDP gossip port is open",
                 metadata: ["name": "\(name)", "address": "\(address)"]
@@ -105,8 +105,8 @@ extension GossipShell {
         let kind: String
         switch notice {
         // The core itself limits how often these come.
-        case .seedFailed, .seedSilent, .seedAnswered: return true
-        case .answersOnlyStreams: kind = "answersOnlyStreams"
+        case .seedFailed, .seedSilent, .seedResponded: return true
+        case .respondsOnlyToStreams: kind = "answersOnlyStreams"
         case .incompatible: kind = "incompatible"
         case .addressRefused: kind = "addressRefused"
         case .memberLimit: kind = "memberLimit"

@@ -16,9 +16,9 @@ extension GossipShell {
         return sealed
     }
 
-    func seal(stream: [UInt8], isAnswer: Bool) -> [UInt8] {
+    func seal(stream: [UInt8], isResponse: Bool) -> [UInt8] {
         let content = self.configuration.compresses ? PacketCodec.compressed(stream) : stream
-        return self.sealing.seal(stream: content, isAnswer: isAnswer, using: &self.generator)
+        return self.sealing.seal(stream: content, isResponse: isResponse, using: &self.generator)
     }
 
     /// - Returns: nil if the packet is dropped; it has been counted then.
@@ -94,7 +94,7 @@ extension WireError {
     }
 
     /// The error response for the peer that opened the stream, in memberlist's familiar wording; nil if none is sent.
-    var answer: Message? {
+    var response: Message? {
         switch self {
         case .encrypted: .error("Remote state is encrypted and encryption is not configured")
         case .notEncrypted: .error("Encryption is configured but remote state is not encrypted")

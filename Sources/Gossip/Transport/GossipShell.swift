@@ -261,13 +261,13 @@ final class GossipShell {
     }
 
     func received(_ message: Message, from source: NodeAddress) -> [UInt8]? {
-        var answer: [UInt8]?
+        var response: [UInt8]?
         self.drive { instance, now in
             let result = instance.onStreamMessage(message, from: source, now: now)
-            answer = result.answer
+            response = result.response
             return result.directives
         }
-        return answer
+        return response
     }
 
     private func open(_ id: StreamID, _ address: NodeAddress, _ bytes: [UInt8], _ timeout: TimeAmount) {

@@ -53,17 +53,17 @@ struct Listener {
     /// - Throws: what `bind` would.
     static func check(_ address: NodeAddress, isPortSkipped: Bool, loop: any EventLoop) async throws {
         let port = Int(address.port)
-        let asked = isPortSkipped ? 0 : port
+        let requested = isPortSkipped ? 0 : port
         do {
             try await ServerBootstrap(group: loop)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .serverChannelOption(.autoRead, value: false)
-                .bind(host: address.host, port: asked).get().close()
+                .bind(host: address.host, port: requested).get().close()
         } catch {
             throw self.describe(error, "tcp", address, port: port)
         }
         do {
-            try await DatagramBootstrap(group: loop).bind(host: address.host, port: asked).get().close()
+            try await DatagramBootstrap(group: loop).bind(host: address.host, port: requested).get().close()
         } catch {
             throw self.describe(error, "udp", address, port: port)
         }

@@ -31,7 +31,7 @@ struct OwnAddress: Equatable, Sendable {
         interfaces: [NodeAddress],
         isEncrypted: Bool
     ) -> OwnAddress {
-        guard bind.isUnspecified else { return Self.judge(bind, bind: bind, isEncrypted: isEncrypted) }
+        guard bind.isUnspecified else { return Self.evaluate(bind, bind: bind, isEncrypted: isEncrypted) }
         let known = interfaces.filter { bind.speaks($0) && !$0.isUnspecified }
         // An IPv6 link-local address needs a zone, which others cannot be told. An IPv4 one works on its own network.
         let usable = known.filter { !$0.isLoopback && !($0.isLinkLocal && !$0.isIPv4) }
@@ -43,12 +43,12 @@ struct OwnAddress: Equatable, Sendable {
             ?? preferred.first { $0.isPrivate && !$0.isLinkLocal }
             ?? preferred.first { !$0.isPrivate }
             ?? preferred.first
-        if let found { return Self.judge(found, bind: bind, isEncrypted: isEncrypted) }
+        if let found { return Self.evaluate(found, bind: bind, isEncrypted: isEncrypted) }
         return OwnAddress(address: .loopback(ipv4: bind.isIPv4), doubt: .loopback)
     }
 
     /// Checks whether other nodes may be unable to reach a configured or chosen address.
-    static func judge(_ address: NodeAddress, bind: NodeAddress, isEncrypted: Bool) -> OwnAddress {
+    static func evaluate(_ address: NodeAddress, bind: NodeAddress, isEncrypted: Bool) -> OwnAddress {
         if !bind.speaks(address) { return OwnAddress(address: address, doubt: .family) }
         return OwnAddress(address: address, doubt: address.isPrivate || isEncrypted ? nil : .publicWithoutKey)
     }
@@ -66,7 +66,7 @@ struct OwnAddress: Equatable, Sendable {
         if let advertise = configuration.advertise {
             let addresses = try await Resolver.addresses(advertise.host, advertise.port ?? port, loop)
             let address = addresses.first(where: bind.speaks) ?? addresses[0]
-            return Self.judge(address, bind: bind, isEncrypted: isEncrypted)
+            return Self.evaluate(address, bind: bind, isEncrypted: isEncrypted)
         }
         let routes = bind.isUnspecified ? await Self.routes(to: configuration.seeds, bind: bind, loop) : []
         let chosen = Self.choose(

@@ -42,13 +42,13 @@ final class InboundStreamHandler: ChannelInboundHandler {
                 if !isWithinBudget { self.end(context, nil) }
                 return
             }
-            let answer = self.shell.received(message, from: source)
-            self.end(context, answer)
+            let response = self.shell.received(message, from: source)
+            self.end(context, response)
         } catch {
             _ = self.shell.streamBytesChanged(source, by: self.decoder.bufferedBytes - before)
             self.shell.malformedStream(error, from: context.channel.remoteAddress)
             if error.isKeyMismatch { self.shell.keyMismatches.onMismatchedRequest() }
-            self.end(context, error.answer?.encoded())
+            self.end(context, error.response?.encoded())
         }
     }
 
@@ -64,14 +64,14 @@ final class InboundStreamHandler: ChannelInboundHandler {
         context.close(promise: nil)
     }
 
-    private func end(_ context: ChannelHandlerContext, _ answer: [UInt8]?) {
+    private func end(_ context: ChannelHandlerContext, _ response: [UInt8]?) {
         self.isDone = true
-        guard let answer else {
+        guard let response else {
             context.close(promise: nil)
             return
         }
         let channel = context.channel
-        let bytes = self.shell.seal(stream: answer, isAnswer: true)
+        let bytes = self.shell.seal(stream: response, isResponse: true)
         context.writeAndFlush(self.wrapOutboundOut(ByteBuffer(bytes: bytes))).whenComplete { _ in
             channel.close(promise: nil)
         }
@@ -104,11 +104,11 @@ final class OutboundStreamHandler: ChannelInboundHandler {
         self.address = address
         self.bytes = bytes
         self.onOutcome = onOutcome
-        self.decoder = StreamDecoder(sealing: shell.sealing, isAnswer: true)
+        self.decoder = StreamDecoder(sealing: shell.sealing, isResponse: true)
     }
 
     func channelActive(context: ChannelHandlerContext) {
-        let bytes = self.shell.seal(stream: self.bytes, isAnswer: false)
+        let bytes = self.shell.seal(stream: self.bytes, isResponse: false)
         context.writeAndFlush(self.wrapOutboundOut(ByteBuffer(bytes: bytes)), promise: nil)
     }
 

@@ -68,8 +68,8 @@ struct Sealing: Sendable, Equatable {
 
     /// Seals all that one side of a stream writes. Only the side that opened it sends the label, but the label is
     /// authenticated in both directions.
-    func seal(stream: [UInt8], isAnswer: Bool, using generator: inout some RandomNumberGenerator) -> [UInt8] {
-        let prefix = isAnswer ? [] : self.prefix
+    func seal(stream: [UInt8], isResponse: Bool, using generator: inout some RandomNumberGenerator) -> [UInt8] {
+        let prefix = isResponse ? [] : self.prefix
         guard let ring = self.ring else { return prefix.isEmpty ? stream : prefix + stream }
         let length = UInt32(stream.count + KeyRing.overhead)
         let header =

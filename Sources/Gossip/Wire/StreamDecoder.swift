@@ -28,13 +28,13 @@ struct StreamDecoder {
     /// Whether the buffer holds the complete content of a layer, so that waiting for more bytes is pointless.
     private var isLayerContent = false
 
-    /// - Parameter isAnswer: Whether the message comes from the side that did not open the stream; that one sends no
+    /// - Parameter isResponse: Whether the message comes from the side that did not open the stream; that one sends no
     ///   label.
-    init(limits: WireLimits = .stream, sealing: Sealing = Sealing(), isAnswer: Bool = false) {
+    init(limits: WireLimits = .stream, sealing: Sealing = Sealing(), isResponse: Bool = false) {
         self.limits = limits
         self.sealing = sealing
         self.depth = limits.nestingDepth
-        self.state = isAnswer || sealing.label.isEmpty ? Self.unlabelled(sealing) : .label
+        self.state = isResponse || sealing.label.isEmpty ? Self.unlabelled(sealing) : .label
     }
 
     private static func unlabelled(_ sealing: Sealing) -> State { sealing.ring == nil ? .start : .frame }

@@ -54,12 +54,12 @@ extension Broker {
     package func deadLetters(ofBridge name: String, limit: Int) async -> [DeadLetter] {
         let clientID: ClientID = Self.deadLetterID(name)
         guard limit > 0, let owner = self.shared.directory.owner(of: clientID) else { return [] }
-        let letters: [DeadLetter]? = await self.shared.questions.ask {
-            (answer: @escaping @Sendable ([DeadLetter]) -> Void) in
+        let letters: [DeadLetter]? = await self.shared.requests.request {
+            (respond: @escaping @Sendable ([DeadLetter]) -> Void) in
             self.shared.mailboxes[owner.shard].post(
                 .command { shard in
-                    guard let session: Session = shard.sessions.find(clientID, owner) else { return answer([]) }
-                    Self.readDeadLetters(of: session, on: shard, limit: limit, answer)
+                    guard let session: Session = shard.sessions.find(clientID, owner) else { return respond([]) }
+                    Self.readDeadLetters(of: session, on: shard, limit: limit, respond)
                 }
             )
         }
@@ -79,13 +79,13 @@ extension Broker {
         of session: Session,
         on shard: Shard,
         limit: Int,
-        _ answer: @escaping @Sendable ([DeadLetter]) -> Void
+        _ respond: @escaping @Sendable ([DeadLetter]) -> Void
     ) {
         var letters: [DeadLetter] = []
         session.state.log.forEachWaiting { _, record in
             if letters.count < limit, let letter = DeadLetter(record: record) { letters.append(letter) }
         }
-        guard letters.count < limit, session.state.log.tail.count > 0 else { return answer(letters) }
+        guard letters.count < limit, session.state.log.tail.count > 0 else { return respond(letters) }
         shard.read(
             TailRead(
                 session: session.state.storedNumber,
@@ -95,7 +95,7 @@ extension Broker {
                 includesPostponed: true
             ) { [letters] page in
                 // A dead letter copies what it needs from the record.
-                answer(letters + page.compactMap { $0.record.withUnsafeBytes { DeadLetter(record: $0) } })
+                respond(letters + page.compactMap { $0.record.withUnsafeBytes { DeadLetter(record: $0) } })
             }
         )
     }

@@ -18,7 +18,7 @@ struct OwedReleases {
     func onConnected() {
         guard self.session.state.owedReleases.count > 0, !self.session.isBridge else { return }
         let (key, now): (UInt64, NIODeadline) = (self.clientKey, self.shard.now)
-        guard self.shard.shared.unansweredReleases.withLock({ $0.add(key, now: now).count }) > Self.attemptsMax else {
+        guard self.shard.shared.unacknowledgedReleases.withLock({ $0.add(key, now: now).count }) > Self.attemptsMax else {
             return
         }
         for packetID in self.session.state.owedReleases.all { self.remove(packetID) }
@@ -33,7 +33,7 @@ struct OwedReleases {
     func remove(_ packetID: UInt16) {
         guard self.session.state.owedReleases.remove(packetID) else { return }
         let key: UInt64 = self.clientKey
-        self.shard.shared.unansweredReleases.withLock { $0.remove(key) }
+        self.shard.shared.unacknowledgedReleases.withLock { $0.remove(key) }
         if self.isStored { self.deleteStored(packetID) }
     }
 

@@ -8,16 +8,16 @@ final class ReplicationFeed: Sendable {
         /// The last batch that was reported has reached no replica.
         var isBehind = false
         var hasPosition = false
-        /// `BatchPosition.answered` as it was last written.
-        var storedAnswered: UInt64 = 0
+        /// `BatchPosition.acknowledged` as it was last written.
+        var storedAcknowledged: UInt64 = 0
         /// The batches that the replicas have yet to confirm, with their tickets.
         var waiting = CircularBuffer<(batch: UInt64, tickets: [StorageWriter.Ticket])>()
         /// How many calls are reporting tickets at the moment.
-        var answering = 0
+        var reportingCount = 0
         /// The caller of `finish`, which waits until `isIdle`.
         var end: CheckedContinuation<Void, Never>?
 
-        var isIdle: Bool { self.waiting.isEmpty && self.answering == 0 }
+        var isIdle: Bool { self.waiting.isEmpty && self.reportingCount == 0 }
     }
 
     let replication: any StorageReplication
@@ -39,8 +39,8 @@ final class ReplicationFeed: Sendable {
     /// The position is also outdated once batches are acknowledged without their replica. The next process would take
     /// that replica for complete, and discard those batches.
     var hasPosition: Bool {
-        let isAlone: Bool = self.replication.answered == nil
-        return self.state.withLock { $0.hasPosition && !(isAlone && $0.storedAnswered < $0.lastBatch) }
+        let isAlone: Bool = self.replication.acknowledged == nil
+        return self.state.withLock { $0.hasPosition && !(isAlone && $0.storedAcknowledged < $0.lastBatch) }
     }
 
     /// Creates the replication batch for a write, and adds the batch's position to `changes`. Returns nil if there is
@@ -53,9 +53,9 @@ final class ReplicationFeed: Sendable {
         let isBatch = !replicated.isEmpty || isAwaited && self.state.withLock({ $0.isBehind })
         guard isBatch || !self.hasPosition else { return nil }
         let number = self.lastBatch + (isBatch ? 1 : 0)
-        let answered = self.replication.answered ?? number
-        self.state.withLock { $0.storedAnswered = answered }
-        let position = BatchPosition(bootEpoch: self.bootEpoch, number: number, answered: answered)
+        let acknowledged = self.replication.acknowledged ?? number
+        self.state.withLock { $0.storedAcknowledged = acknowledged }
+        let position = BatchPosition(bootEpoch: self.bootEpoch, number: number, acknowledged: acknowledged)
         changes.append(.put(.setting(position.setting)))
         return isBatch ? StoredBatch(number: number, changes: replicated) : nil
     }
@@ -64,12 +64,12 @@ final class ReplicationFeed: Sendable {
     ///
     /// - Parameters:
     ///   - batch: nil if none of the changes are replicated. The tickets still wait for earlier batches.
-    ///   - answer: called when the replicas have everything that the tickets wait for, or with false if no replica will
+    ///   - report: called when the replicas have everything that the tickets wait for, or with false if no replica will
     ///     have it soon.
     func onWritten(
         _ batch: StoredBatch?,
         _ tickets: [StorageWriter.Ticket],
-        _ answer: @escaping @Sendable ([StorageWriter.Ticket], _ isReplicated: Bool) -> Void
+        _ report: @escaping @Sendable ([StorageWriter.Ticket], _ isReplicated: Bool) -> Void
     ) async {
         self.state.withLock { $0.hasPosition = true }
         guard let batch else {
@@ -78,23 +78,23 @@ final class ReplicationFeed: Sendable {
                 state.waiting[state.waiting.index(before: state.waiting.endIndex)].tickets += tickets
                 return true
             }
-            if !mustWait, !tickets.isEmpty { answer(tickets, true) }
+            if !mustWait, !tickets.isEmpty { report(tickets, true) }
             return
         }
         self.state.withLock { state in
             state.lastBatch = batch.number
             state.waiting.append((batch.number, tickets))
         }
-        await self.replication.onWritten(batch) { self.onReplicated(batch.number, isReplicated: $0, answer) }
+        await self.replication.onWritten(batch) { self.onReplicated(batch.number, isReplicated: $0, report) }
     }
 
     private func onReplicated(
         _ number: UInt64,
         isReplicated: Bool,
-        _ answer: ([StorageWriter.Ticket], _ isReplicated: Bool) -> Void
+        _ report: ([StorageWriter.Ticket], _ isReplicated: Bool) -> Void
     ) {
         let tickets = self.state.withLock { state in
-            state.answering += 1
+            state.reportingCount += 1
             state.isBehind = !isReplicated
             var tickets: [StorageWriter.Ticket] = []
             while let first = state.waiting.first, first.batch <= number {
@@ -103,9 +103,9 @@ final class ReplicationFeed: Sendable {
             }
             return tickets
         }
-        if !tickets.isEmpty { answer(tickets, isReplicated) }
+        if !tickets.isEmpty { report(tickets, isReplicated) }
         let end = self.state.withLock { state in
-            state.answering -= 1
+            state.reportingCount -= 1
             return state.isIdle ? state.end.take() : nil
         }
         end?.resume()
@@ -132,12 +132,12 @@ struct BatchPosition {
     var number: UInt64
     /// The last batch that may have been acknowledged when this one was written. A replica with that batch has
     /// everything that was acknowledged, except in the last moments of the process.
-    var answered: UInt64
+    var acknowledged: UInt64
 
-    init(bootEpoch: UInt64, number: UInt64, answered: UInt64) {
+    init(bootEpoch: UInt64, number: UInt64, acknowledged: UInt64) {
         self.bootEpoch = bootEpoch
         self.number = number
-        self.answered = answered
+        self.acknowledged = acknowledged
     }
 
     /// Nil if the setting is malformed.
@@ -145,11 +145,11 @@ struct BatchPosition {
         let numbers = setting.value.split(separator: " ").compactMap { UInt64($0) }
         // The limit ensures that later numbers cannot overflow.
         guard numbers.count == 3, numbers[1] < 1 << 63 else { return nil }
-        self.init(bootEpoch: numbers[0], number: numbers[1], answered: numbers[2])
+        self.init(bootEpoch: numbers[0], number: numbers[1], acknowledged: numbers[2])
     }
 
     var setting: Stored.Setting {
-        Stored.Setting(name: Self.settingName, value: "\(self.bootEpoch) \(self.number) \(self.answered)")
+        Stored.Setting(name: Self.settingName, value: "\(self.bootEpoch) \(self.number) \(self.acknowledged)")
     }
 
     /// The number from which a new process continues. If the last process assigned none, it may have made changes

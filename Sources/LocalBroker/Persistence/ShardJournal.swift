@@ -29,7 +29,7 @@ import Protocol
 /// ## Deferred deliveries
 ///
 /// A QoS 1 delivery to a subscriber with a short round trip is *deferred*: it stays in `DeferredDeliveries` for up to
-/// 20 ms. If the subscriber acknowledges it in time, nothing is written, and `Shard.answerDelivered` fulfills the
+/// 20 ms. If the subscriber acknowledges it in time, nothing is written, and `Shard.acknowledgeDelivered` fulfills the
 /// promise. An *ordered* change, one that is added with `Shard.store`, must not overtake these deliveries, so it ends
 /// all deferrals. So does a read.
 ///
@@ -312,7 +312,7 @@ extension Shard {
     }
 
     /// Fulfills the promises whose deferred deliveries have all been acknowledged by their subscribers.
-    func answerDelivered() {
+    func acknowledgeDelivered() {
         guard !self.journal.deferred.isEmpty else { return }
         while let promise = self.journal.deferred.takeSatisfied() {
             // The promise also covers the ordered changes that were submitted before it.

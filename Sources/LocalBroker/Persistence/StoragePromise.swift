@@ -41,7 +41,7 @@ final class StoragePromise {
 
     func releaseConnections() {
         guard self.outcomeForClients != .open else { return }
-        for connection in exchange(&self.connections, with: []) { connection.releaseAnswers() }
+        for connection in exchange(&self.connections, with: []) { connection.releaseAcknowledgements() }
     }
 }
 

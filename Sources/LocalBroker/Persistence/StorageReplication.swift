@@ -14,7 +14,7 @@ package protocol StorageReplication: Sendable {
     func onWritten(_ batch: StoredBatch, replicated: @escaping @Sendable (Bool) -> Void) async
 
     /// The last batch that may have been acknowledged; nil while acknowledgements wait for no replica.
-    var answered: UInt64? { get }
+    var acknowledged: UInt64? { get }
 
     /// The next page to read in order to fill or verify a replica; nil if none is needed now. The writer calls this
     /// after each write and after `Broker.wakeStorage`, possibly several times before it delivers the page.
@@ -111,7 +111,7 @@ extension Broker {
         }
         self.linkLoop.scheduleTask(in: limit) { done.succeed() }
         // By the second round, each shard has received the messages that the others had posted.
-        self.askShards { self.askShards { done.succeed() } }
+        self.requestShardWrites { self.requestShardWrites { done.succeed() } }
         return done.futureResult
     }
 
@@ -126,7 +126,7 @@ extension Broker {
     }
 
     /// Calls `done` when each shard has made one attempt to store its changes.
-    private func askShards(_ done: @escaping @Sendable () -> Void) {
+    private func requestShardWrites(_ done: @escaping @Sendable () -> Void) {
         let remaining = Countdown(self.shards.count)
         for shard in self.shards {
             shard.eventLoop.execute {

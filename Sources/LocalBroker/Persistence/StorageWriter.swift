@@ -243,7 +243,7 @@ final class StorageWriter: Sendable {
                 if batch.needsSync, !isStored { self.requestSync() }
                 if isDurable { lastDurable = loop.now }
                 if isStored { isDirty = isWrite && !isDurable }
-                await self.answer(batch, isStored: isStored, onDone)
+                await self.reportTickets(batch, isStored: isStored, onDone)
                 reader.add(batch.reads)
                 if self.mayRead(reader) || !isStored { await self.read(with: &reader, isStored: isStored) }
                 guard isStored else {
@@ -259,7 +259,7 @@ final class StorageWriter: Sendable {
         } while await bell.next(isolation: #isolation) != nil
         if isDirty, self.sync != .os, let batch = self.takeBatch(syncs: true, reads: false) {
             let isStored = await self.write(batch.changes, isDurable: true)
-            await self.answer(batch, isStored: isStored, onDone)
+            await self.reportTickets(batch, isStored: isStored, onDone)
         }
     }
 
@@ -363,7 +363,7 @@ final class StorageWriter: Sendable {
     }
 
     /// Reports a batch's tickets. With replication, a successful write is reported once the replicas have it too.
-    private func answer(
+    private func reportTickets(
         _ batch: Batch,
         isStored: Bool,
         _ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void

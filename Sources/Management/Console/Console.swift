@@ -30,14 +30,14 @@ public final class Console: Service {
         var tls: ConsoleTLS?
         var node: ClusterNode?
         /// The number of `/api` requests in progress.
-        var openAnswers = 0
+        var openRequests = 0
         /// Limits the rate of log lines about refused requests.
         var lines = Allowance(most: 10, in: .seconds(10))
         /// The number of responses by status class, such as `2xx`.
         var responses: [String: Int] = [:]
     }
 
-    private static let answersMax = 8
+    private static let requestsMax = 8
 
     private let configuration: ConsoleConfiguration
     private let state: Mutex<State>
@@ -112,7 +112,7 @@ public final class Console: Service {
                     guard let self else { throw stopping }
                     return try await self.openWebSocket(request)
                 },
-                answer: { [weak self] in await self?.answer($0) ?? ConsoleResponse(stopping) }
+                handler: { [weak self] in await self?.respond($0) ?? ConsoleResponse(stopping) }
             )
             self.state.withLock { $0.server = server }
         } catch {
@@ -272,7 +272,7 @@ public final class Console: Service {
     private static func tell(_ visitor: Visitor, token: String? = nil) -> ConsoleResponse {
         let seconds = token == nil ? nil : ConsoleSessions.secondsMax
         return ConsoleResponse(
-            json: ConsoleLogin.Answer(token: token, user: visitor.name, right: visitor.right.rawValue, seconds: seconds)
+            json: ConsoleLogin.Response(token: token, user: visitor.name, right: visitor.right.rawValue, seconds: seconds)
         )
     }
 
@@ -288,7 +288,7 @@ public final class Console: Service {
 
     // MARK: Responses
 
-    func answer(_ request: ConsoleRequest) async -> ConsoleResponse {
+    func respond(_ request: ConsoleRequest) async -> ConsoleResponse {
         var response: ConsoleResponse
         do throws(ConsoleProblem) {
             response = try await self.respond(to: request)
@@ -396,8 +396,8 @@ public final class Console: Service {
         return try await self.inTurn { () throws(ConsoleProblem) in
             let api = ConsoleAPI(node)
             guard method != .get else {
-                let answer: ConsoleResponse = try await api.answer(route, parameters, request)
-                return try self.admitStream(answer, self.grant(right, request))
+                let response: ConsoleResponse = try await api.respond(route, parameters, request)
+                return try self.admitStream(response, self.grant(right, request))
             }
             let response = try await api.carryOut(route, parameters, request, by: visitor)
             self.log("\(request.method) \(route.rawValue) \(parameters.logged)", visitor, request)
@@ -430,10 +430,10 @@ public final class Console: Service {
         _ body: () async throws(ConsoleProblem) -> ConsoleResponse
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         let isFree = self.state.withLock { state in
-            state.openAnswers += 1
-            return state.openAnswers <= Self.answersMax
+            state.openRequests += 1
+            return state.openRequests <= Self.requestsMax
         }
-        defer { self.state.withLock { $0.openAnswers -= 1 } }
+        defer { self.state.withLock { $0.openRequests -= 1 } }
         guard isFree else { throw ConsoleProblem(.tooMany, "Try again in a second.") }
         return try await body()
     }
@@ -467,7 +467,7 @@ public final class Console: Service {
                 return obstacles
             }
             // It fails only if the broker has stopped.
-            guard let status = try? await node.statusCollector.answer() else { return ["draining"] }
+            guard let status = try? await node.statusCollector.respond() else { return ["draining"] }
             return obstacles + Readiness.findings(status).filter { $0 != .takesNoClients }.map(\.rawValue)
         }
     }
@@ -475,7 +475,7 @@ public final class Console: Service {
     /// Nil if the node has stopped.
     private func metrics(of node: ClusterNode) async -> NodeMetrics? {
         guard let delay = await self.watch.delay(of: node.broker.eventLoops),
-            let status = try? await node.statusCollector.answer()
+            let status = try? await node.statusCollector.respond()
         else { return nil }
         return NodeMetrics(
             status: status,
@@ -487,7 +487,7 @@ public final class Console: Service {
             certificateExpiry: node.broker.certificateExpirySeconds,
             responses: self.state.withLock(\.responses),
             alerts: await node.localAlerts(status),
-            groups: GroupMetrics(items: await GroupsQuestion().answer(by: node.broker).groups)
+            groups: GroupMetrics(items: await GroupsRequest().respond(by: node.broker).groups)
         )
     }
 }

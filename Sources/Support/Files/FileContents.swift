@@ -65,8 +65,8 @@ package enum FileContents {
     /// - Returns: false after the timeout.
     @discardableResult
     private static func wait(for descriptor: Int32, milliseconds: Int32) -> Bool {
-        var question = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
-        return poll(&question, 1, milliseconds) != 0
+        var pollRequest = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        return poll(&pollRequest, 1, milliseconds) != 0
     }
 
     private static func failure(_ code: Int32) -> AccessFileError {

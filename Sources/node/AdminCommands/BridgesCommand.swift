@@ -11,7 +11,7 @@ struct BridgesCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        let answer: BridgeListQuestion.Answer = try self.options.ask(BridgeListQuestion())
-        try self.options.show(answer, text: answer.text)
+        let response: BridgeListRequest.Response = try self.options.send(BridgeListRequest())
+        try self.options.show(response, text: response.text)
     }
 }

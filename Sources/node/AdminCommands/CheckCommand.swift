@@ -19,14 +19,14 @@ struct CheckCommand: ParsableCommand {
     var strict: Bool = false
 
     func run() throws {
-        let answer: CheckQuestion.Answer
+        let response: CheckRequest.Response
         do {
-            answer = try self.options.ask(CheckQuestion(standalone: true), within: .seconds(20))
+            response = try self.options.send(CheckRequest(standalone: true), within: .seconds(20))
         } catch is ExitCode {
             throw Self.couldNotCheck
         }
-        try self.options.show(answer, text: answer.text)
-        guard answer.isEqual else { throw ExitCode.failure }
-        if self.strict, answer.alerts?.isEmpty == false { throw ExitCode.failure }
+        try self.options.show(response, text: response.text)
+        guard response.isEqual else { throw ExitCode.failure }
+        if self.strict, response.alerts?.isEmpty == false { throw ExitCode.failure }
     }
 }

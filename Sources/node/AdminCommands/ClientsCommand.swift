@@ -26,13 +26,13 @@ struct ClientsCommand: ParsableCommand {
     var search: String?
 
     @Option(help: "Show only clients in this state.")
-    var state: ClientsQuestion.State?
+    var state: ClientsRequest.State?
 
     @Flag(help: "Show only subscribers that would miss messages in a failover.")
     var unprotected: Bool = false
 
     @Option(help: ArgumentHelp("Maximum number of clients to list.", valueName: "count"))
-    var limit = ClientsQuestion.limitDefault
+    var limit = ClientsRequest.limitDefault
 
     @Option(help: ArgumentHelp("Pagination cursor: the `next` value from the previous page.", valueName: "next"))
     var after: String?
@@ -40,38 +40,38 @@ struct ClientsCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func validate() throws {
-        let limits = ClientsQuestion.limits
+        let limits = ClientsRequest.limits
         guard limits.contains(self.limit) else {
             throw ValidationError("'--limit' must be from \(limits.lowerBound) to \(limits.upperBound)")
         }
-        guard self.search?.utf8.count ?? 0 <= ClientsQuestion.searchBytesMax else {
-            throw ValidationError("'--search' must be at most \(ClientsQuestion.searchBytesMax) bytes")
+        guard self.search?.utf8.count ?? 0 <= ClientsRequest.searchBytesMax else {
+            throw ValidationError("'--search' must be at most \(ClientsRequest.searchBytesMax) bytes")
         }
-        guard self.after.map({ ClientsQuestion.identifier(ofCursor: $0) != nil }) ?? true else {
+        guard self.after.map({ ClientsRequest.identifier(ofCursor: $0) != nil }) ?? true else {
             throw ValidationError("'--after' must be the 'next' value from the previous page")
         }
     }
 
     func run() throws {
-        var question = ClientsQuestion(search: self.search, state: self.state, limit: self.limit, after: self.after)
-        if self.unprotected { question.failover = .messages }
-        let answer = try self.options.ask(question, within: .seconds(60))
-        guard question.isHonored(by: answer) else {
+        var request = ClientsRequest(search: self.search, state: self.state, limit: self.limit, after: self.after)
+        if self.unprotected { request.failover = .messages }
+        let response = try self.options.send(request, within: .seconds(60))
+        guard request.isHonored(by: response) else {
             try NodeCommandOptions.fail("this node does not support --unprotected; restart it with this release")
         }
-        try self.options.show(answer, text: answer.table)
-        if !self.options.json, answer.items.isEmpty {
+        try self.options.show(response, text: response.table)
+        if !self.options.json, response.items.isEmpty {
             let hint: String =
                 "This node has no such clients. In a cluster, ask the other nodes or use the web console.\n"
             Output.write(hint, to: STDERR_FILENO)
         }
-        guard !self.options.json, let next = answer.next else { return }
+        guard !self.options.json, let next = response.next else { return }
         // If the table goes into a pipe, the user must still see that it is incomplete.
         Output.write("There are more clients; use --after \(next) for the next page.\n", to: STDERR_FILENO)
     }
 }
 
-extension ClientsQuestion.State: ExpressibleByArgument {
+extension ClientsRequest.State: ExpressibleByArgument {
     /// Also accepts "away" for offline clients.
     init?(argument: String) {
         self.init(rawValue: argument == "away" ? Self.disconnected.rawValue : argument)

@@ -13,12 +13,12 @@ struct Confirmation: ParsableArguments {
     var yes: Bool = false
 
     /// - Throws: the exit status 1 unless the user agrees.
-    func require(_ question: String) throws {
+    func require(_ request: String) throws {
         guard !self.yes else { return }
         guard isatty(STDIN_FILENO) == 1 else {
             try NodeCommandOptions.fail("this command deletes messages; add --yes to confirm")
         }
-        Output.write("\(question) [y/N] ", to: STDERR_FILENO)
+        Output.write("\(request) [y/N] ", to: STDERR_FILENO)
         guard ["y", "yes"].contains(readLine()?.lowercased()) else {
             try NodeCommandOptions.fail("nothing was deleted")
         }

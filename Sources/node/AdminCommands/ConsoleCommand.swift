@@ -15,7 +15,7 @@ struct ConsoleCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        let answer = try self.options.ask(ConsoleQuestion())
-        try self.options.show(answer, text: answer.address + "\n")
+        let response = try self.options.send(ConsoleLinkRequest())
+        try self.options.show(response, text: response.address + "\n")
     }
 }

@@ -16,19 +16,19 @@ struct DeadLettersCommand: ParsableCommand {
 
         @OptionGroup var options: NodeCommandOptions
 
-        func ask(
-            _ action: DeadLettersQuestion.Action,
-            limit: Int = DeadLettersQuestion.limitDefault
-        ) throws -> DeadLettersQuestion.Answer {
-            try self.options.ask(
-                DeadLettersQuestion(bridge: self.bridge, action: action, limit: limit),
+        func send(
+            _ action: DeadLettersRequest.Action,
+            limit: Int = DeadLettersRequest.limitDefault
+        ) throws -> DeadLettersRequest.Response {
+            try self.options.send(
+                DeadLettersRequest(bridge: self.bridge, action: action, limit: limit),
                 within: .seconds(30)
             )
         }
 
-        func run(_ action: DeadLettersQuestion.Action, limit: Int = DeadLettersQuestion.limitDefault) throws {
-            let answer: DeadLettersQuestion.Answer = try self.ask(action, limit: limit)
-            try self.options.show(answer, text: answer.text(after: action))
+        func run(_ action: DeadLettersRequest.Action, limit: Int = DeadLettersRequest.limitDefault) throws {
+            let response: DeadLettersRequest.Response = try self.send(action, limit: limit)
+            try self.options.show(response, text: response.text(after: action))
         }
     }
 
@@ -41,7 +41,7 @@ struct DeadLettersCommand: ParsableCommand {
         @OptionGroup var target: Target
 
         @Option(help: ArgumentHelp("Maximum number of messages to show, up to 500.", valueName: "count"))
-        var limit: Int = DeadLettersQuestion.limitDefault
+        var limit: Int = DeadLettersRequest.limitDefault
 
         func run() throws { try self.target.run(.list, limit: self.limit) }
     }
@@ -67,7 +67,7 @@ struct DeadLettersCommand: ParsableCommand {
         @OptionGroup var confirmation: Confirmation
 
         func run() throws {
-            let count: Int = try self.target.ask(.list, limit: 1).count
+            let count: Int = try self.target.send(.list, limit: 1).count
             if count > 0 { try self.confirmation.require("Delete the bridge's dead letters (\(count))?") }
             try self.target.run(.purge)
         }

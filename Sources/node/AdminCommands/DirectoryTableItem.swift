@@ -4,9 +4,9 @@ import Support
 
 /// A user, role or ban as the `list` commands print it.
 protocol DirectoryTableItem: Encodable {
-    static var list: DirectoryListQuestion.Kind { get }
+    static var list: DirectoryListRequest.Kind { get }
     static var heading: [String] { get }
-    static func items(in page: DirectoryListQuestion.Answer) -> [Self]
+    static func items(in page: DirectoryListRequest.Response) -> [Self]
 
     /// Unescaped cells, which are empty where a value does not apply.
     var rows: [[String]] { get }
@@ -23,9 +23,9 @@ extension DirectoryTableItem {
 }
 
 extension ListedUser: DirectoryTableItem {
-    static let list: DirectoryListQuestion.Kind = .users
+    static let list: DirectoryListRequest.Kind = .users
     static let heading: [String] = ["name", "state", "client id", "conflict", "roles"]
-    static func items(in page: DirectoryListQuestion.Answer) -> [ListedUser] { page.users }
+    static func items(in page: DirectoryListRequest.Response) -> [ListedUser] { page.users }
 
     var rows: [[String]] {
         let state: String = self.disabled ? "disabled" : "enabled"
@@ -35,9 +35,9 @@ extension ListedUser: DirectoryTableItem {
 }
 
 extension ListedRole: DirectoryTableItem {
-    static let list: DirectoryListQuestion.Kind = .roles
+    static let list: DirectoryListRequest.Kind = .roles
     static let heading: [String] = ["name", "conflict", "rule", "filter"]
-    static func items(in page: DirectoryListQuestion.Answer) -> [ListedRole] { page.roles }
+    static func items(in page: DirectoryListRequest.Response) -> [ListedRole] { page.roles }
 
     var rows: [[String]] {
         let conflict: String = self.conflict ? "yes" : "no"
@@ -50,9 +50,9 @@ extension ListedRole: DirectoryTableItem {
 }
 
 extension ListedBan: DirectoryTableItem {
-    static let list: DirectoryListQuestion.Kind = .bans
+    static let list: DirectoryListRequest.Kind = .bans
     static let heading: [String] = ["kind", "value", "expires", "conflict", "reason"]
-    static func items(in page: DirectoryListQuestion.Answer) -> [ListedBan] { page.bans }
+    static func items(in page: DirectoryListRequest.Response) -> [ListedBan] { page.bans }
 
     var rows: [[String]] {
         let expiry: String = self.seconds.map { "in \($0) s" } ?? "never"

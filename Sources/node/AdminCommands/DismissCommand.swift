@@ -23,9 +23,9 @@ struct DismissCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        let question = DismissQuestion(kind: self.kind, subject: self.subject)
-        let answer: DismissQuestion.Answer = try self.options.ask(question, within: .seconds(20))
-        try self.options.show(answer, text: answer.text)
-        if !answer.problems.isEmpty { try NodeCommandOptions.fail(answer.problems.joined(separator: "; ")) }
+        let request = DismissRequest(kind: self.kind, subject: self.subject)
+        let response: DismissRequest.Response = try self.options.send(request, within: .seconds(20))
+        try self.options.show(response, text: response.text)
+        if !response.problems.isEmpty { try NodeCommandOptions.fail(response.problems.joined(separator: "; ")) }
     }
 }

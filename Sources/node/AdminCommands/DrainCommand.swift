@@ -22,15 +22,15 @@ struct DrainCommand: ParsableCommand {
     func run() throws {
         // Earlier releases do not report the outcome. Other errors recur in the next request.
         let node = self.wait == false ? nil : try? NodeFinder(wanted: self.options.node).find()
-        let before = try? node?.ask(HandoverQuestion())
-        let answer = try self.options.ask(DrainQuestion())
-        try self.options.show(answer, text: answer.text)
+        let before = try? node?.send(HandoverRequest())
+        let response = try self.options.send(DrainRequest())
+        try self.options.show(response, text: response.text)
         guard let node, var progress = before, progress.sessions > 0 else { return }
         guard self.wait ?? (progress.plannedSeconds <= Self.unaskedWaitSecondsMax) else { return }
         while !progress.isOver {
             _ = DispatchSemaphore(value: 0).wait(timeout: .now() + .milliseconds(200))
             do throws(ControlFailure) {
-                progress = try node.ask(HandoverQuestion())
+                progress = try node.send(HandoverRequest())
             } catch {
                 try NodeCommandOptions.fail(
                     "cannot tell whether all sessions have moved: \(error); keep the node's data directory"
@@ -38,7 +38,7 @@ struct DrainCommand: ParsableCommand {
             }
         }
         // The last node of a cluster is expected to keep its sessions.
-        guard progress.sessions > 0, answer.servers > 0 else { return }
-        try NodeCommandOptions.fail(HandoverQuestion.failure(sessions: progress.sessions))
+        guard progress.sessions > 0, response.servers > 0 else { return }
+        try NodeCommandOptions.fail(HandoverRequest.failure(sessions: progress.sessions))
     }
 }

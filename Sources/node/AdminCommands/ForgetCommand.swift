@@ -36,19 +36,19 @@ struct ForgetCommand: ParsableCommand {
                 "Sessions that only \(self.name.escaped) has lose their part of \(counted(count, "queued message")).\n"
             if isatty(STDIN_FILENO) == 1 { try self.confirmation.require("\(warning)Forget it?") }
         }
-        let answer: ForgetQuestion.Answer = try self.options.ask(ForgetQuestion(name: self.name), within: .seconds(30))
-        try self.options.show(answer, text: answer.text + warning)
-        if let failure: String = answer.failure { try NodeCommandOptions.fail(failure) }
+        let response: ForgetRequest.Response = try self.options.send(ForgetRequest(name: self.name), within: .seconds(30))
+        try self.options.show(response, text: response.text + warning)
+        if let failure: String = response.failure { try NodeCommandOptions.fail(failure) }
     }
 
     /// - Returns: nil if the node runs a release that cannot count.
     private func countBacklog() throws -> Int? {
         signal(SIGPIPE, SIG_IGN)
-        let question = BacklogQuestion(name: self.name)
+        let request = BacklogRequest(name: self.name)
         do throws(ControlFailure) {
-            return try NodeFinder(wanted: self.options.node).find().ask(question, within: .seconds(30)).messages
+            return try NodeFinder(wanted: self.options.node).find().send(request, within: .seconds(30)).messages
         } catch {
-            if BacklogQuestion.isUnsupported(error: error.description) { return nil }
+            if BacklogRequest.isUnsupported(error: error.description) { return nil }
             try NodeCommandOptions.fail("\(error)")
         }
     }

@@ -38,12 +38,12 @@ extension NodeCommandOptions {
 
     /// Makes a change with one new password, and prints the password.
     func submit(_ change: DirectoryChange, for login: GeneratedLogin) throws {
-        let answer: DirectoryChangeQuestion.Answer = try self.apply(change)
+        let response: DirectoryChangeRequest.Response = try self.apply(change)
         try self.show(
-            GeneratedList(node: answer.node, pending: answer.pending, items: [login]),
+            GeneratedList(node: response.node, pending: response.pending, items: [login]),
             text: "\(login.password)\n"
         )
-        try Self.finish(pending: answer.pending)
+        try Self.finish(pending: response.pending)
     }
 
     /// Adds the users that a file names, and prints `NAME:PASSWORD` for each. Existing users are left as they are.
@@ -57,11 +57,11 @@ extension NodeCommandOptions {
         // The passwords of the users that were added must be printed even if a later batch fails.
         let outcome = Result {
             for batch in batches {
-                let answer: DirectoryChangeQuestion.Answer = try self.apply(
+                let response: DirectoryChangeRequest.Response = try self.apply(
                     Self.change(batch, roles: roles, hash: \.hash)
                 )
-                let skipped = Set(answer.skipped)
-                (list.node, list.pending) = (answer.node, answer.pending)
+                let skipped = Set(response.skipped)
+                (list.node, list.pending) = (response.node, response.pending)
                 list.items += batch.filter { !skipped.contains(.user($0.name)) }
                 list.skipped += batch.map(\.name).filter { skipped.contains(.user($0)) }
             }

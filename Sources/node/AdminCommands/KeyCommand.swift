@@ -55,7 +55,7 @@ struct KeyCommand: ParsableCommand {
             do {
                 text =
                     try isatty(STDIN_FILENO) == 1
-                    ? PasswordPrompt.ask("Cluster secret: ")
+                    ? PasswordPrompt.prompt("Cluster secret: ")
                     : TextFile.readLine(descriptor: STDIN_FILENO, bytesMax: Self.secretBytesMax)
             } catch {
                 try NodeCommandOptions.fail("standard input: \(error)")
@@ -77,9 +77,9 @@ struct KeyCommand: ParsableCommand {
         @OptionGroup var options: NodeCommandOptions
 
         func run() throws {
-            let answer = try self.options.ask(KeyQuestion(action: .list), within: KeyCommand.timeout)
-            try self.options.show(answer, text: answer.table)
-            try KeyCommand.report(answer)
+            let response = try self.options.send(KeyRequest(action: .list), within: KeyCommand.timeout)
+            try self.options.show(response, text: response.table)
+            try KeyCommand.report(response)
         }
     }
 
@@ -145,16 +145,16 @@ struct KeyCommand: ParsableCommand {
     private static let keyBytesMax = 1024
 
     private static func change(
-        _ action: KeyQuestion.Action,
+        _ action: KeyRequest.Action,
         key: String,
         isForced: Bool = false,
         options: NodeCommandOptions
     ) throws {
         let text = try key == "-" ? Self.readKey() : key
-        let question = KeyQuestion(action: action, key: text, isForced: isForced)
-        let answer = try options.ask(question, within: Self.timeout)
-        try options.show(answer, text: answer.summary(action))
-        try Self.report(answer)
+        let request = KeyRequest(action: action, key: text, isForced: isForced)
+        let response = try options.send(request, within: Self.timeout)
+        try options.show(response, text: response.summary(action))
+        try Self.report(response)
     }
 
     /// Reads the first line of standard input. On the command line other users could see the key.
@@ -168,8 +168,8 @@ struct KeyCommand: ParsableCommand {
     }
 
     /// - Throws: the exit status 1 if a member failed.
-    private static func report(_ answer: KeyQuestion.Answer) throws {
-        Output.write(answer.messages.map { "\($0)\n" }.joined(), to: STDERR_FILENO)
-        guard answer.isComplete else { throw ExitCode.failure }
+    private static func report(_ response: KeyRequest.Response) throws {
+        Output.write(response.messages.map { "\($0)\n" }.joined(), to: STDERR_FILENO)
+        guard response.isComplete else { throw ExitCode.failure }
     }
 }

@@ -11,7 +11,7 @@ struct MembersCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        let answer = try self.options.ask(MembersQuestion())
-        try self.options.show(answer, text: answer.table)
+        let response = try self.options.send(MembersRequest())
+        try self.options.show(response, text: response.table)
     }
 }

@@ -32,25 +32,25 @@ extension NodeCommandOptions {
     static var account: String { "uid \(getuid())" }
 
     /// - Throws: the exit status 1 if the change is refused.
-    func apply(_ change: DirectoryChange, isDryRun: Bool = false) throws -> DirectoryChangeQuestion.Answer {
-        let question = DirectoryChangeQuestion(change: change, author: Self.author, isDryRun: isDryRun)
-        let answer: DirectoryChangeQuestion.Answer = try self.ask(question, within: DirectoryChangeQuestion.timeout)
-        if let refusal: DirectoryRefusal = answer.refusal { try Self.fail(refusal.message.escaped) }
-        return answer
+    func apply(_ change: DirectoryChange, isDryRun: Bool = false) throws -> DirectoryChangeRequest.Response {
+        let request = DirectoryChangeRequest(change: change, author: Self.author, isDryRun: isDryRun)
+        let response: DirectoryChangeRequest.Response = try self.send(request, within: DirectoryChangeRequest.timeout)
+        if let refusal: DirectoryRefusal = response.refusal { try Self.fail(refusal.message.escaped) }
+        return response
     }
 
     /// Makes a change and prints the result.
     ///
     /// - Throws: the exit status 1 if the change is refused, and 2 if it is pending.
     func submit(_ change: DirectoryChange, summary: String) throws {
-        let answer: DirectoryChangeQuestion.Answer = try self.apply(change)
-        let node: String = answer.node
-        try self.show(ChangeResult(node: node, pending: answer.pending), text: "\(summary.escaped)\n")
-        if answer.pending.contains(node) {
+        let response: DirectoryChangeRequest.Response = try self.apply(change)
+        let node: String = response.node
+        try self.show(ChangeResult(node: node, pending: response.pending), text: "\(summary.escaped)\n")
+        if response.pending.contains(node) {
             let warning: String = "\(node) has not yet stored the change and may lose it if restarted; see its log"
             Output.write("Warning: \(warning)\n", to: STDERR_FILENO)
         }
-        try Self.finish(pending: answer.pending)
+        try Self.finish(pending: response.pending)
     }
 
     /// Names the members that have not confirmed a change.
@@ -68,19 +68,19 @@ extension NodeCommandOptions {
 
     /// Prints all pages of a list.
     func list<Item: DirectoryTableItem>(_: Item.Type) throws {
-        var question: DirectoryListQuestion = DirectoryListQuestion(
+        var request: DirectoryListRequest = DirectoryListRequest(
             kind: Item.list,
-            limit: DirectoryListQuestion.limitMax
+            limit: DirectoryListRequest.limitMax
         )
         var items: [Item] = []
         var node: String = ""
         repeat {
-            let page: DirectoryListQuestion.Answer = try self.ask(question, within: .seconds(60))
+            let page: DirectoryListRequest.Response = try self.send(request, within: .seconds(60))
             if let refusal: DirectoryRefusal = page.refusal { try Self.fail(refusal.message.escaped) }
             items += Item.items(in: page)
             node = page.node
-            question.after = page.next
-        } while question.after != nil
+            request.after = page.next
+        } while request.after != nil
         try self.show(ListResult(node: node, items: items), text: Item.table(items))
     }
 }

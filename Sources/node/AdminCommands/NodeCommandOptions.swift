@@ -33,25 +33,25 @@ package struct NodeCommandOptions: ParsableArguments {
     /// Sends a request to the node, and prints the reason if it fails.
     ///
     /// - Throws: the exit status 1.
-    package func ask<Question: ControlQuestion>(
-        _ question: Question,
+    package func send<Request: ControlRequest>(
+        _ request: Request,
         within timeout: TimeAmount = .seconds(10)
-    ) throws -> Question.Answer {
+    ) throws -> Request.Response {
         // If the node exits meanwhile, report an error instead of being killed by SIGPIPE.
         signal(SIGPIPE, SIG_IGN)
         do throws(ControlFailure) {
-            return try NodeFinder(wanted: self.node).find().ask(question, within: timeout)
+            return try NodeFinder(wanted: self.node).find().send(request, within: timeout)
         } catch {
             try Self.fail("\(error)")
         }
     }
 
     /// Prints a response as text or JSON.
-    package func show(_ answer: some Encodable, text: @autoclosure () -> String) throws {
+    package func show(_ response: some Encodable, text: @autoclosure () -> String) throws {
         guard self.json else { return Output.write(text(), to: STDOUT_FILENO) }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-        let text = String(decoding: try encoder.encode(answer), as: UTF8.self)
+        let text = String(decoding: try encoder.encode(response), as: UTF8.self)
         Output.write(text.escapedJSON + "\n", to: STDOUT_FILENO)
     }
 

@@ -35,7 +35,7 @@ package struct NodeFinder {
 
     private struct Found {
         let client: ControlClient
-        let identity: IdentityQuestion.Answer
+        let identity: IdentityRequest.Response
     }
 
     package func find() throws(ControlFailure) -> ControlClient {
@@ -47,7 +47,7 @@ package struct NodeFinder {
         for path in paths {
             let client = ControlClient(path: path)
             do throws(ControlFailure) {
-                found.append(Found(client: client, identity: try client.ask(IdentityQuestion(), within: .seconds(3))))
+                found.append(Found(client: client, identity: try client.send(IdentityRequest(), within: .seconds(3))))
             } catch {
                 failures.append("\(error)")
             }
@@ -99,7 +99,7 @@ package struct NodeFinder {
     }
 }
 
-extension IdentityQuestion.Answer {
+extension IdentityRequest.Response {
     /// Whether this is the node's name or one of its addresses.
     func goes(by wanted: String) -> Bool {
         if wanted == self.name { return true }

@@ -17,13 +17,13 @@ enum PasswordPrompt {
         guard isatty(STDIN_FILENO) == 1 else {
             return try Self.nonEmpty(try TextFile.readLine(descriptor: STDIN_FILENO, bytesMax: Self.bytesMax))
         }
-        let first = try Self.ask("Password for \(user): ")
-        guard try Self.ask("Confirm password: ") == first else { throw PasswdError.mismatch }
+        let first = try Self.prompt("Password for \(user): ")
+        guard try Self.prompt("Confirm password: ") == first else { throw PasswdError.mismatch }
         return first
     }
 
     /// Asks once on the terminal, without showing the input.
-    static func ask(_ question: String) throws -> String {
+    static func prompt(_ text: String) throws -> String {
         var settings = termios()
         guard tcgetattr(STDIN_FILENO, &settings) == 0 else { throw TextFile.Failure.last }
         var silent = settings
@@ -35,7 +35,7 @@ enum PasswordPrompt {
             TerminalGuard.end(previous)
             Output.write("\n", to: STDERR_FILENO)
         }
-        Output.write(question, to: STDERR_FILENO)
+        Output.write(text, to: STDERR_FILENO)
         return try Self.nonEmpty(try TextFile.readLine(descriptor: STDIN_FILENO, bytesMax: Self.bytesMax))
     }
 

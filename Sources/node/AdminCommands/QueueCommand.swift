@@ -36,25 +36,25 @@ struct QueueCommand: ParsableCommand {
         @OptionGroup var options: NodeCommandOptions
 
         /// Repeats the request until it is complete, or `limit` messages are listed.
-        func ask(purges: Bool, limit: Int) throws -> QueueQuestion.Answer {
-            var question = QueueQuestion(
+        func fetch(purges: Bool, limit: Int) throws -> QueueRequest.Response {
+            var request = QueueRequest(
                 queue: self.queue,
                 purges: purges,
                 topic: self.topic,
                 olderThanSeconds: self.olderThan
             )
-            question.limit = min(limit, QueueQuestion.limits.upperBound)
-            var answer: QueueQuestion.Answer = try self.options.ask(question, within: .seconds(60))
-            while answer.next != nil, answer.items.count < limit {
-                question.after = answer.next
-                question.limit = min(limit - answer.items.count, QueueQuestion.limits.upperBound)
-                answer.append(try self.options.ask(question, within: .seconds(60)))
+            request.limit = min(limit, QueueRequest.limits.upperBound)
+            var response: QueueRequest.Response = try self.options.send(request, within: .seconds(60))
+            while response.next != nil, response.items.count < limit {
+                request.after = response.next
+                request.limit = min(limit - response.items.count, QueueRequest.limits.upperBound)
+                response.append(try self.options.send(request, within: .seconds(60)))
             }
-            return answer
+            return response
         }
 
         @Sendable static func seconds(_ text: String) throws -> Int {
-            guard let seconds: Int = TimeValue.seconds(text), QueueQuestion.ages.contains(seconds)
+            guard let seconds: Int = TimeValue.seconds(text), QueueRequest.ages.contains(seconds)
             else { throw ValidationError("expected a time such as 90s, 15m, 12h or 7d") }
             return seconds
         }
@@ -69,19 +69,19 @@ struct QueueCommand: ParsableCommand {
         @OptionGroup var selection: Selection
 
         @Option(help: ArgumentHelp("Maximum number of messages to show.", valueName: "count"))
-        var limit: Int = QueueQuestion.limitDefault
+        var limit: Int = QueueRequest.limitDefault
 
         func validate() throws {
             guard self.limit > 0 else { throw ValidationError("'--limit' must be at least 1") }
         }
 
         func run() throws {
-            let answer: QueueQuestion.Answer = try self.selection.ask(purges: false, limit: self.limit)
-            let table: String = answer.items.isEmpty ? "" : TextTable.render([answer.heading] + answer.rows) + "\n"
+            let response: QueueRequest.Response = try self.selection.fetch(purges: false, limit: self.limit)
+            let table: String = response.items.isEmpty ? "" : TextTable.render([response.heading] + response.rows) + "\n"
             let more: String =
-                answer.next != nil && answer.items.count < answer.count ?? 0 ? " Raise --limit to see more." : ""
-            let summary: String = "Showing \(answer.items.count) of \(counted(answer.count ?? 0, "message")).\(more)\n"
-            try self.selection.options.show(answer, text: table + summary + answer.warnings)
+                response.next != nil && response.items.count < response.count ?? 0 ? " Raise --limit to see more." : ""
+            let summary: String = "Showing \(response.items.count) of \(counted(response.count ?? 0, "message")).\(more)\n"
+            try self.selection.options.show(response, text: table + summary + response.warnings)
         }
     }
 
@@ -98,30 +98,30 @@ struct QueueCommand: ParsableCommand {
 
         func run() throws {
             if !self.confirmation.yes {
-                let first: QueueQuestion.Answer = try self.selection.ask(purges: false, limit: 1)
+                let first: QueueRequest.Response = try self.selection.fetch(purges: false, limit: 1)
                 let which: String =
                     self.selection.topic == nil && self.selection.olderThan == nil ? "all" : "the matching ones of"
-                let question: String =
+                let prompt: String =
                     "Delete \(which) \(counted(first.count ?? 0, "message")) of \(first.queue.logged)?"
                 if !first.items.isEmpty {
-                    try self.confirmation.require(question)
+                    try self.confirmation.require(prompt)
                 } else {
                     return try self.report(first)
                 }
             }
-            try self.report(try self.selection.ask(purges: true, limit: 1))
+            try self.report(try self.selection.fetch(purges: true, limit: 1))
         }
 
-        private func report(_ answer: QueueQuestion.Answer) throws {
+        private func report(_ response: QueueRequest.Response) throws {
             let kept: String =
-                answer.kept == 0
+                response.kept == 0
                 ? ""
-                : "Kept \(counted(answer.kept, "message")) in flight. To delete those too, purge while the client is offline.\n"
+                : "Kept \(counted(response.kept, "message")) in flight. To delete those too, purge while the client is offline.\n"
             try self.selection.options.show(
-                answer,
-                text: "Deleted \(counted(answer.deleted, "message")).\n\(kept)\(answer.warnings)"
+                response,
+                text: "Deleted \(counted(response.deleted, "message")).\n\(kept)\(response.warnings)"
             )
-            if !answer.nodes.isEmpty { throw ExitCode(2) }
+            if !response.nodes.isEmpty { throw ExitCode(2) }
         }
     }
 }

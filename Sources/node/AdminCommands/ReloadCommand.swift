@@ -17,27 +17,27 @@ struct ReloadCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        let answer: ReloadQuestion.Answer = try self.options.ask(ReloadQuestion(), within: .seconds(60))
+        let response: ReloadRequest.Response = try self.options.send(ReloadRequest(), within: .seconds(60))
         var text: String = ""
-        var applied: [String] = answer.applied
-        for name in answer.removed ?? [] {
+        var applied: [String] = response.applied
+        for name in response.removed ?? [] {
             applied.removeAll { $0.hasPrefix("bridges.\(name).") }
             text += "Removed bridge \(name.escaped). Its queue is kept, but gets no new messages.\n"
         }
         if !applied.isEmpty { text += "Applied: \(applied.joined(separator: ", ").escaped)\n" }
-        if !answer.restart.isEmpty {
-            text += "Restart required for: \(answer.restart.joined(separator: ", ").escaped)\n"
+        if !response.restart.isEmpty {
+            text += "Restart required for: \(response.restart.joined(separator: ", ").escaped)\n"
         }
-        if answer.errors.isEmpty { text += Self.verdict(answer) + "\n" }
-        try self.options.show(answer, text: text)
-        if !answer.errors.isEmpty {
-            try NodeCommandOptions.fail(answer.errors.map(\.escaped).joined(separator: "\nError: "))
+        if response.errors.isEmpty { text += Self.summary(response) + "\n" }
+        try self.options.show(response, text: text)
+        if !response.errors.isEmpty {
+            try NodeCommandOptions.fail(response.errors.map(\.escaped).joined(separator: "\nError: "))
         }
     }
 
-    private static func verdict(_ answer: ReloadQuestion.Answer) -> String {
-        if !answer.restart.isEmpty { return "Reloaded, but the node must be restarted to apply all changes." }
-        if !answer.applied.isEmpty { return "Reloaded. The changes are in effect." }
+    private static func summary(_ response: ReloadRequest.Response) -> String {
+        if !response.restart.isEmpty { return "Reloaded, but the node must be restarted to apply all changes." }
+        if !response.applied.isEmpty { return "Reloaded. The changes are in effect." }
         return "Reloaded. No setting has changed; changes to dunlin.env, variables and flags need a restart."
     }
 }

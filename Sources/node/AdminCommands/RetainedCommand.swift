@@ -28,17 +28,17 @@ struct RetainedCommand: ParsableCommand {
     private static let filterHelp = ArgumentHelp("A topic filter, such as 'plant/#'.", valueName: "filter")
 
     private static func forEachPage(
-        _ action: RetainedQuestion.Action,
+        _ action: RetainedRequest.Action,
         _ filter: String,
         _ options: NodeCommandOptions,
-        _ body: (RetainedQuestion.Answer) throws -> Void
+        _ body: (RetainedRequest.Response) throws -> Void
     ) throws {
-        var question = RetainedQuestion(filter: filter, action: action)
+        var request = RetainedRequest(filter: filter, action: action)
         repeat {
-            let answer: RetainedQuestion.Answer = try options.ask(question, within: .seconds(60))
-            try body(answer)
-            question.after = answer.next
-        } while question.after != nil
+            let response: RetainedRequest.Response = try options.send(request, within: .seconds(60))
+            try body(response)
+            request.after = response.next
+        } while request.after != nil
     }
 
     struct List: ParsableCommand {
@@ -53,7 +53,7 @@ struct RetainedCommand: ParsableCommand {
         @OptionGroup var options: NodeCommandOptions
 
         func run() throws {
-            var items: [RetainedQuestion.Summary] = []
+            var items: [RetainedRequest.Summary] = []
             try RetainedCommand.forEachPage(.list, self.filter, self.options) { items += $0.summaries }
             let rows: [[String]] = items.map { [$0.published, "\($0.qos)", "\($0.bytes)", $0.topic.escaped] }
             try self.options.show(

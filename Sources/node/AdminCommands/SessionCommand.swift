@@ -25,27 +25,27 @@ struct SessionCommand: ParsableCommand {
         @OptionGroup var options: NodeCommandOptions
 
         func run() throws {
-            var answer: DeleteSessionQuestion.Answer = try self.ask(isDryRun: true)
-            guard answer.sessions > 0 || !answer.nodes.isEmpty else {
+            var response: DeleteSessionRequest.Response = try self.send(isDryRun: true)
+            guard response.sessions > 0 || !response.nodes.isEmpty else {
                 try NodeCommandOptions.fail(
                     "there is no session for '\(self.id.logged)'; give a client ID or $bridge/NAME"
                 )
             }
-            if answer.sessions > 0 {
-                try self.confirmation.require("Delete \(answer.summary)?")
-                answer = try self.ask(isDryRun: false)
+            if response.sessions > 0 {
+                try self.confirmation.require("Delete \(response.summary)?")
+                response = try self.send(isDryRun: false)
             }
-            try self.options.show(answer, text: "Deleted \(answer.summary).\n")
-            if !answer.nodes.isEmpty { throw ExitCode(2) }
+            try self.options.show(response, text: "Deleted \(response.summary).\n")
+            if !response.nodes.isEmpty { throw ExitCode(2) }
         }
 
-        private func ask(isDryRun: Bool) throws -> DeleteSessionQuestion.Answer {
-            try self.options.ask(DeleteSessionQuestion(id: self.id, isDryRun: isDryRun), within: .seconds(30))
+        private func send(isDryRun: Bool) throws -> DeleteSessionRequest.Response {
+            try self.options.send(DeleteSessionRequest(id: self.id, isDryRun: isDryRun), within: .seconds(30))
         }
     }
 }
 
-extension DeleteSessionQuestion.Answer {
+extension DeleteSessionRequest.Response {
     var summary: String {
         let missing: String = self.nodes.map(\.name.escaped).joined(separator: ", ")
         return "\(counted(self.sessions, "session")) with \(counted(self.messages, "queued message"))"

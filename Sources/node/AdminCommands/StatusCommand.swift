@@ -22,14 +22,14 @@ struct StatusCommand: ParsableCommand {
 
     func run() throws {
         guard !self.ready else {
-            let status = try self.options.ask(StatusQuestion(readiness: true), within: Self.readyTimeMax)
+            let status = try self.options.send(StatusRequest(readiness: true), within: Self.readyTimeMax)
             let obstacles = Readiness.obstacles(status)
             guard obstacles.isEmpty else {
                 try NodeCommandOptions.fail("\(status.node.name) is not ready: \(obstacles.joined(separator: "; "))")
             }
             return
         }
-        let answer = try self.options.ask(StatusQuestion())
-        try self.options.show(answer, text: answer.text)
+        let response = try self.options.send(StatusRequest())
+        try self.options.show(response, text: response.text)
     }
 }

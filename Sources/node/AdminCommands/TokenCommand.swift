@@ -12,7 +12,7 @@ struct TokenCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        let answer = try self.options.ask(TokenQuestion(author: NodeCommandOptions.account))
-        try self.options.show(answer, text: answer.token + "\n")
+        let response = try self.options.send(TokenRequest(author: NodeCommandOptions.account))
+        try self.options.show(response, text: response.token + "\n")
     }
 }

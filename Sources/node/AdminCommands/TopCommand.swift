@@ -25,7 +25,7 @@ struct TopCommand: ParsableCommand {
     private static let clear = "\u{1B}[H\u{1B}[J"
 
     @Option(help: "Sort by bytes received from or sent to the client, or by queued or dropped messages.")
-    var sort = ClientsQuestion.Sort.received
+    var sort = ClientsRequest.Sort.received
 
     @Option(help: ArgumentHelp("Maximum number of clients to show.", valueName: "count"))
     var limit = 20
@@ -36,9 +36,9 @@ struct TopCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func validate() throws {
-        guard ClientsQuestion.limits.contains(self.limit) else {
+        guard ClientsRequest.limits.contains(self.limit) else {
             throw ValidationError(
-                "'--limit' must be from \(ClientsQuestion.limits.lowerBound) to \(ClientsQuestion.limits.upperBound)"
+                "'--limit' must be from \(ClientsRequest.limits.lowerBound) to \(ClientsRequest.limits.upperBound)"
             )
         }
         guard (1...3600).contains(self.every.value) else {
@@ -47,17 +47,17 @@ struct TopCommand: ParsableCommand {
     }
 
     func run() throws {
-        let question = ClientsQuestion(state: .connected, limit: self.limit, sort: self.sort)
+        let request = ClientsRequest(state: .connected, limit: self.limit, sort: self.sort)
         guard !self.options.json, isatty(STDOUT_FILENO) == 1 else {
-            let answer = try self.options.ask(question, within: .seconds(60))
-            return try self.options.show(answer, text: answer.trafficTable)
+            let response = try self.options.send(request, within: .seconds(60))
+            return try self.options.show(response, text: response.trafficTable)
         }
         while true {
-            let answer = try self.options.ask(question, within: .seconds(60))
-            Output.write(Self.clear + answer.trafficTable, to: STDOUT_FILENO)
+            let response = try self.options.send(request, within: .seconds(60))
+            Output.write(Self.clear + response.trafficTable, to: STDOUT_FILENO)
             sleep(UInt32(self.every.value))
         }
     }
 }
 
-extension ClientsQuestion.Sort: ExpressibleByArgument {}
+extension ClientsRequest.Sort: ExpressibleByArgument {}

@@ -38,7 +38,7 @@ struct TraceCommand: ParsableCommand {
 
     func run() throws {
         // The first request starts the trace.
-        let start = try self.options.ask(ClusterTraceQuestion(id: self.id))
+        let start = try self.options.send(ClusterTraceRequest(id: self.id))
         var next = start.next
         for warning in start.warnings { Output.write("\(warning), and is not being traced.\n", to: STDERR_FILENO) }
         if start.isConnected == false {
@@ -46,7 +46,7 @@ struct TraceCommand: ParsableCommand {
         }
         var left = self.count ?? .max
         while left > 0 {
-            let part = try self.options.ask(ClusterTraceQuestion(id: self.id, after: next))
+            let part = try self.options.send(ClusterTraceRequest(id: self.id, after: next))
             next = part.next
             for item in part.items.prefix(left) { Output.write(try self.text(item) + "\n", to: STDOUT_FILENO) }
             left -= min(left, part.items.count)
@@ -57,7 +57,7 @@ struct TraceCommand: ParsableCommand {
         }
     }
 
-    private func text(_ item: TraceQuestion.Item) throws -> String {
+    private func text(_ item: TraceRequest.Item) throws -> String {
         guard self.options.json else { return item.line }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

@@ -158,8 +158,8 @@ struct UserCommand: ParsableCommand {
         func run() throws {
             signal(SIGPIPE, SIG_IGN)
             // A revocation must not depend on the count, which a node of an earlier release cannot give.
-            let found: UserSessionsQuestion.Answer? = try? NodeFinder(wanted: self.options.node).find().ask(
-                UserSessionsQuestion(user: self.name),
+            let found: UserSessionsRequest.Response? = try? NodeFinder(wanted: self.options.node).find().send(
+                UserSessionsRequest(user: self.name),
                 within: .seconds(10)
             )
             let loss: String = found.flatMap { $0.messages > 0 ? " and \($0.summary)" : nil } ?? ""

@@ -29,7 +29,7 @@ struct UserPasswordOptions: ParsableArguments {
     /// - Throws: the exit status 1, after a message, if there is no node or no password.
     func readHash(for user: String, _ options: NodeCommandOptions) throws -> String {
         // Report a missing node before anybody types a password.
-        _ = try options.ask(IdentityQuestion())
+        _ = try options.send(IdentityRequest())
         let password: String
         do {
             password = try PasswordPrompt.read(user: user.escaped)

@@ -59,7 +59,7 @@ extension NodeProcess {
     }
 
     /// The running node that a node with these settings would replace, if it responds.
-    private var predecessor: IdentityQuestion.Answer? {
+    private var predecessor: IdentityRequest.Response? {
         // The real user is the node's, even after root's rights were restored.
         let paths: [String] =
             switch self.controlPlace(userID: getuid()) {
@@ -71,9 +71,9 @@ extension NodeProcess {
         return paths.lazy.compactMap(self.predecessor(at:)).first
     }
 
-    private func predecessor(at path: String) -> IdentityQuestion.Answer? {
+    private func predecessor(at path: String) -> IdentityRequest.Response? {
         // This throws if there is no node or it does not respond. The port then counts as used by another program.
-        guard let node = try? ControlClient(path: path).ask(IdentityQuestion(), within: .seconds(3)) else { return nil }
+        guard let node = try? ControlClient(path: path).send(IdentityRequest(), within: .seconds(3)) else { return nil }
         let isNameGiven = self.configuration.name != nil
         let name = self.configuration.name ?? ClusterNode.defaultName(bind: self.configuration.bindHost)
         return node.precedes(name: name, isNameGiven: isNameGiven, data: self.configuration.dataDirectory) ? node : nil

@@ -44,9 +44,9 @@ extension NodeProcess {
         // Gossip's address is unique on this host, even if several nodes listen on all addresses.
         let name = addresses["gossip"] ?? addresses["mqtt"] ?? addresses.values.min() ?? "node-\(getpid())"
         do {
-            var answers = self.answers(node, console)
-            answers.add(ReloadQuestion.self) { _ in await reloader.reload(cause: "a reload command") }
-            let server = try await ControlServer.start(at: place, name: name, answers: answers)
+            var router = self.makeRouter(node, console)
+            router.add(ReloadRequest.self) { _ in await reloader.reload(cause: "a reload command") }
+            let server = try await ControlServer.start(at: place, name: name, router: router)
             self.logger.info("control socket listening at \(server.path)")
             return server
         } catch let failure as ControlFailure {
@@ -60,36 +60,36 @@ extension NodeProcess {
         }
     }
 
-    private func answers(_ node: ClusterNode, _ console: Console?) -> ControlAnswers {
+    private func makeRouter(_ node: ClusterNode, _ console: Console?) -> ControlRouter {
         let name = node.name
-        var answers = node.answers
-        let data = DataQuestion.Answer(node: name, data: self.options.storage.data?.path)
-        answers.add(DataQuestion.self) { _ in data }
+        var router = node.router
+        let data = DataRequest.Response(node: name, data: self.options.storage.data?.path)
+        router.add(DataRequest.self) { _ in data }
         let importer = ImportReceiver(node.statusCollector)
-        answers.add(ImportQuestion.self) { try await importer.answer($0) }
-        answers.add(RetainedQuestion.self) { [broker = node.broker] in try await $0.answer(by: broker) }
-        answers.add(ClusterTraceQuestion.self) { [status = node.statusCollector] in try await $0.answer(on: status) }
+        router.add(ImportRequest.self) { try await importer.respond($0) }
+        router.add(RetainedRequest.self) { [broker = node.broker] in try await $0.respond(by: broker) }
+        router.add(ClusterTraceRequest.self) { [status = node.statusCollector] in try await $0.respond(on: status) }
         let hasSecret: Bool = self.options.cluster.clusterSecret != nil
-        answers.add(KeyQuestion.self) { [ring = node.ring] question in
+        router.add(KeyRequest.self) { [ring = node.ring] request in
             guard let ring else { throw ControlFailure.isAlone }
-            if hasSecret, question.action != .list {
+            if hasSecret, request.action != .list {
                 throw ControlFailure("nothing was changed: \(ClusterSecret.keyChangeRefusal)")
             }
-            return try await KeyQuestionHandler(node: name, ring: ring).answer(question)
+            return try await KeyRequestHandler(node: name, ring: ring).respond(request)
         }
-        answers.add(TokenQuestion.self) { question in
+        router.add(TokenRequest.self) { request in
             guard let console, let address = HostPortText.of(console.address) else {
                 throw ControlFailure("the HTTP API is disabled on this node; enable it with --console-port")
             }
-            let (token, seconds) = await console.makeToken(issuer: question.author)
-            return TokenQuestion.Answer(node: name, address: address, token: token, seconds: seconds)
+            let (token, seconds) = await console.makeToken(issuer: request.author)
+            return TokenRequest.Response(node: name, address: address, token: token, seconds: seconds)
         }
-        answers.add(ConsoleQuestion.self) { _ in
+        router.add(ConsoleLinkRequest.self) { _ in
             guard let (address, seconds) = console?.makeLink() else {
                 throw ControlFailure("the web console is disabled on this node; enable it with --console-port")
             }
-            return ConsoleQuestion.Answer(node: name, address: address, seconds: seconds)
+            return ConsoleLinkRequest.Response(node: name, address: address, seconds: seconds)
         }
-        return answers
+        return router
     }
 }

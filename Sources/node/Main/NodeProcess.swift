@@ -191,7 +191,7 @@ enum NodeError: Error, CustomStringConvertible {
         switch self {
         case .noControlSocket(let reason): "cannot open the control socket: \(reason)"
         case .noTokens(let reason), .noBridgeFile(let reason), .noHTTPAccess(let reason): reason
-        case .sessionsLeft(let count): HandoverQuestion.failure(sessions: count)
+        case .sessionsLeft(let count): HandoverRequest.failure(sessions: count)
         case .noListeners:
             """
             no MQTT listener is enabled, so clients cannot connect; enable one under listeners (a converted file \

@@ -32,7 +32,7 @@ struct RemoteSessionTests {
     @Test mutating func aLostConnAckRenewsTheSubscriptions() {
         self.accept(present: true, .resume)
         self.session.onSubscribed()
-        self.session.onUnanswered()
+        self.session.onConnAckMissing()
         self.accept(present: true, .resume)
         #expect(self.session.needsSubscriptions)
     }

@@ -26,9 +26,9 @@ struct RetryScheduleTests {
 
         @discardableResult
         func refuse(_ reason: ReasonCode, reference: String? = nil) -> RetrySchedule.Step {
-            var answer = ConnAck(sessionPresent: false, reason: reason)
-            answer.properties.serverReference = reference
-            return self.fail(.refused(answer))
+            var response = ConnAck(sessionPresent: false, reason: reason)
+            response.properties.serverReference = reference
+            return self.fail(.refused(response))
         }
 
         @discardableResult
@@ -124,7 +124,7 @@ struct RetryScheduleTests {
         #expect(driver.attempt.server.host == "a")
     }
 
-    @Test func theNetworkFailsOnlyIfNoAddressAnswers() throws {
+    @Test func theNetworkFailsOnlyIfNoAddressResponds() throws {
         let driver = try Driver(["mqtt://a", "mqtt://b"])
         for time: UInt64 in 5...8 { driver.fail(at: time) }
         #expect(driver.schedule.networkFailingSince == .uptimeNanoseconds(5))

@@ -24,22 +24,22 @@ struct RecoveryIncomingTests {
             let side = Int.random(in: 0..<count, using: &generator)
             replicas[side].fingerprints.onConnected()
             var requests: [(message: UInt64, isRelease: Bool)] = []
-            var answers = requests
+            var acknowledgements = requests
             var next = completed
             for _ in 0..<Int.random(in: 0..<40, using: &generator) where completed < Self.count {
                 while next < min(completed + 3, Self.count) {
                     requests.append((next, received.contains(next)))
                     next += 1
                 }
-                if requests.isEmpty || !answers.isEmpty && Bool.random(using: &generator) {
-                    let answer = answers.removeFirst()
-                    received.insert(answer.message)
-                    if answer.isRelease { completed += 1 } else { requests.append((answer.message, true)) }
+                if requests.isEmpty || !acknowledgements.isEmpty && Bool.random(using: &generator) {
+                    let acknowledgement = acknowledgements.removeFirst()
+                    received.insert(acknowledgement.message)
+                    if acknowledgement.isRelease { completed += 1 } else { requests.append((acknowledgement.message, true)) }
                     continue
                 }
                 let request = requests.removeFirst()
                 let packetID = UInt16(request.message % 7 + 1)
-                answers.append(request)
+                acknowledgements.append(request)
                 if request.isRelease {
                     replicas[side].receipts.remove(packetID)
                     guard replicas[side].fingerprints.onRelease(packetID), recovers else { continue }

@@ -101,14 +101,14 @@ struct RecoveryOutgoingModel {
         let changeStep = change == nil ? 0 : 1 + self.random(below: 60)
         // A request without a message is a PUBREL.
         var requests: [(packetID: UInt16, message: Int?)] = []
-        var answers: [(packetID: UInt16, isComplete: Bool)] = []
+        var acknowledgements: [(packetID: UInt16, isComplete: Bool)] = []
         var bytes = ByteBuffer()
         sweep?.write(into: &bytes)
         while let packet = bytes.readInteger(as: UInt32.self) { requests.append((UInt16(packet & 0xFFFF), nil)) }
         var sent = 0
         var step = 0
         // A sweep without any response means that the remote refuses sweeps, which is tested separately.
-        while step < steps || sweep?.hasAnswer == false {
+        while step < steps || sweep?.hasResponse == false {
             step += 1
             if let change, step == changeStep {
                 replica.peers = change
@@ -128,27 +128,27 @@ struct RecoveryOutgoingModel {
                 requests.append((entry.packetID, entry.isReceived ? nil : entry.message))
                 sent += 1
             }
-            if requests.isEmpty, answers.isEmpty { break }
-            if answers.isEmpty || !requests.isEmpty && self.random(below: 2) == 0 {
+            if requests.isEmpty, acknowledgements.isEmpty { break }
+            if acknowledgements.isEmpty || !requests.isEmpty && self.random(below: 2) == 0 {
                 let request = requests.removeFirst()
                 if let message = request.message, lowered.remove(request.packetID) != nil {
                     self.delivered.append(message)
-                    answers.append((request.packetID, true))
+                    acknowledgements.append((request.packetID, true))
                     continue
                 }
                 self.receive(request.message, packetID: request.packetID)
-                answers.append((request.packetID, request.message == nil))
+                acknowledgements.append((request.packetID, request.message == nil))
                 continue
             }
-            let answer = answers.removeFirst()
-            if answer.isComplete, sweep?.onComplete(answer.packetID) == true { continue }
-            guard let index = replica.queue.firstIndex(where: { $0.packetID == answer.packetID }) else { continue }
-            if answer.isComplete {
+            let acknowledgement = acknowledgements.removeFirst()
+            if acknowledgement.isComplete, sweep?.onComplete(acknowledgement.packetID) == true { continue }
+            guard let index = replica.queue.firstIndex(where: { $0.packetID == acknowledgement.packetID }) else { continue }
+            if acknowledgement.isComplete {
                 replica.queue.remove(at: index)
                 sent -= 1
             } else {
                 replica.queue[index].isReceived = true
-                requests.append((answer.packetID, nil))
+                requests.append((acknowledgement.packetID, nil))
             }
         }
         replica.recovery.onDisconnected(sweep: sweep, lastHeard: self.now)

@@ -14,7 +14,7 @@ struct SessionRecoveryTests {
             _ peers: PeerActivity = PeerActivity(),
             seconds: ClosedRange<Int64> = 0...0,
             isPresent: Bool = true,
-            answers: Int = .max
+            acknowledgements: Int = .max
         ) -> [UInt16] {
             let now = SessionRecoveryTests.time(seconds.lowerBound)
             var sweep = self.recovery.onConnected(
@@ -24,7 +24,7 @@ struct SessionRecoveryTests {
                 now: now
             )
             let released = SessionRecoveryTests.take(from: &sweep)
-            for packetID in released.prefix(answers) { sweep?.onComplete(packetID) }
+            for packetID in released.prefix(acknowledgements) { sweep?.onComplete(packetID) }
             self.recovery.onDisconnected(sweep: sweep, lastHeard: SessionRecoveryTests.time(seconds.upperBound))
             return released
         }
@@ -64,9 +64,9 @@ struct SessionRecoveryTests {
     func takeover() {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true, isTakeover: true, isPeerUnreachable: true)
-        #expect(bridge.connect(peers, answers: 1) == self.foreign)
+        #expect(bridge.connect(peers, acknowledgements: 1) == self.foreign)
         #expect(bridge.connect(peers) == self.foreign)
-        #expect(bridge.connect(peers, answers: 1) == self.all)
+        #expect(bridge.connect(peers, acknowledgements: 1) == self.all)
         #expect(bridge.connect() == self.all)
         #expect(bridge.connect() == [])
     }
@@ -95,7 +95,7 @@ struct SessionRecoveryTests {
         var bridge = Bridge()
         let peers = PeerActivity(hasPeers: true)
         #expect(!bridge.recovery.needsCleanStart(isPaired: false))
-        for _ in 0..<3 { #expect(bridge.connect(peers, answers: 0) == self.foreign) }
+        for _ in 0..<3 { #expect(bridge.connect(peers, acknowledgements: 0) == self.foreign) }
         #expect(bridge.recovery.needsCleanStart(isPaired: false))
         #expect(!bridge.recovery.needsCleanStart(isPaired: true))
         #expect(bridge.connect(peers) == [])

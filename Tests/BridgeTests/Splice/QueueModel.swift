@@ -4,7 +4,7 @@ import Protocol
 
 /// A local queue and a scripted remote broker around a splice, with a round trip of 50 ms.
 final class QueueModel: SpliceSuite {
-    enum Answer: Equatable {
+    enum Response: Equatable {
         case accept
         case refuse(ReasonCode)
         case close
@@ -14,7 +14,7 @@ final class QueueModel: SpliceSuite {
     }
 
     let rig: SpliceRig
-    var remote: (UInt16) -> Answer = { _ in .accept }
+    var remote: (UInt16) -> Response = { _ in .accept }
     private(set) var accepted: [UInt16] = []
     private(set) var transmissions = 0
     private(set) var connections = 1
@@ -39,7 +39,7 @@ final class QueueModel: SpliceSuite {
             guard !self.queue.isEmpty else { return }
             self.pump()
             self.rig.advance(.milliseconds(50))
-            self.answer()
+            self.respond()
             self.pump()
             guard self.rig.ending != nil else { continue }
             self.connections += 1
@@ -62,7 +62,7 @@ final class QueueModel: SpliceSuite {
         }
     }
 
-    private func answer() {
+    private func respond() {
         for packet in self.rig.toRemote() where self.rig.ending == nil {
             if packet == .pingReq { self.rig.fromRemote(.pingResp) }
             guard case .publish(let publish) = packet else { continue }

@@ -54,7 +54,7 @@ import Testing
         #expect(rig.ending == .acknowledgementTimeout)
     }
 
-    @Test func limitsTheMessagesThatOvertakeAnUnansweredOne() throws {
+    @Test func limitsTheMessagesThatOvertakeAnUnacknowledgedOne() throws {
         let rig = try SpliceRig()
         for id: UInt16 in 1...16_384 {
             rig.fromLocal(self.message("out/a", id))

@@ -177,11 +177,11 @@ import Testing
         #expect(rig.ending == .stopped)
     }
 
-    @Test func passesLocalAnswersAndDisconnectionsToTheShell() throws {
+    @Test func passesLocalResponsesAndDisconnectionsToTheShell() throws {
         let rig = try SpliceRig()
-        let answer = Packet.subAck(SubAck(packetID: 1, reasons: [.success]))
-        rig.fromLocal(answer, .disconnect(Disconnect(reason: .sessionTakenOver)))
-        #expect(rig.notices == [.localPacket(answer)])
+        let response = Packet.subAck(SubAck(packetID: 1, reasons: [.success]))
+        rig.fromLocal(response, .disconnect(Disconnect(reason: .sessionTakenOver)))
+        #expect(rig.notices == [.localPacket(response)])
         #expect(rig.ending == .localDisconnected(.sessionTakenOver))
         rig.reconnect()
         var moved = Disconnect(reason: .serverMoved)

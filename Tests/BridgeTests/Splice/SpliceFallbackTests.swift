@@ -50,21 +50,21 @@ import Testing
     private func serve(_ rig: SpliceRig, closingOn denied: String) -> Set<String>? {
         var names: Set<String> = []
         while case let batch = rig.toRemote(), !batch.isEmpty {
-            var answers: [Packet] = []
+            var acknowledgements: [Packet] = []
             for packet in batch {
                 switch packet {
                 case .publish(let publish):
                     names.insert(publish.topic)
-                    if publish.qos != .atMostOnce { answers.append(self.ack(.pubAck, publish.packetID)) }
+                    if publish.qos != .atMostOnce { acknowledgements.append(self.ack(.pubAck, publish.packetID)) }
                 case .subscribe(let request):
                     names.formUnion(request.subscriptions.map(\.filter))
-                    answers.append(
+                    acknowledgements.append(
                         .subAck(
                             SubAck(packetID: request.packetID, reasons: request.subscriptions.map { _ in .success })
                         )
                     )
                 default:
-                    answers.append(.pingResp)
+                    acknowledgements.append(.pingResp)
                 }
             }
             if names.contains(denied) {
@@ -73,7 +73,7 @@ import Testing
                 rig.splice = Splice(plan: rig.plan, setup: rig.setup, memory: rig.splice.memory, now: rig.now)
                 return nil
             }
-            for answer in answers { rig.fromRemote(answer) }
+            for acknowledgement in acknowledgements { rig.fromRemote(acknowledgement) }
         }
         return names
     }

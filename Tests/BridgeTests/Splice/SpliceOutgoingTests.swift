@@ -40,7 +40,7 @@ import Testing
         #expect(rig.toRemote() == [self.message("site/a", 5, .exactlyOnce)])
     }
 
-    @Test func answersAnUnknownReceiptAndIgnoresOtherUnknownAcknowledgements() throws {
+    @Test func respondsToAnUnknownReceiptAndIgnoresOtherUnknownAcknowledgements() throws {
         let rig = try SpliceRig { settings, _ in settings.outgoing = ["out/#"] }
         rig.fromLocal(self.message("out/a", 1))
         _ = rig.toRemote()

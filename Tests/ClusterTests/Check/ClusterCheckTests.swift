@@ -28,15 +28,15 @@ struct ClusterCheckTests {
         return TableState(sequence: sequence, count: sequence - number, digest: sequence * 1_000 + number)
     }
 
-    private static func answers(_ reports: [String: CheckReport]) -> [CheckAnswer] {
+    private static func responses(_ reports: [String: CheckReport]) -> [CheckResponse] {
         names.map { name in
-            CheckAnswer(name: name, epoch: 1, outcome: reports[name].map { .report($0) } ?? .silent)
+            CheckResponse(name: name, epoch: 1, outcome: reports[name].map { .report($0) } ?? .silent)
         }
     }
 
     private static func check(_ rounds: [String: CheckReport]...) -> ClusterCheck {
         var check = ClusterCheck()
-        for reports in rounds { check.add(answers(reports)) }
+        for reports in rounds { check.add(responses(reports)) }
         return check
     }
 
@@ -54,7 +54,7 @@ struct ClusterCheckTests {
     @Test("a single node has no findings")
     func alone() {
         var check = ClusterCheck()
-        check.add([CheckAnswer(name: "a", epoch: 1, outcome: .report(CheckReport(request: 1)))])
+        check.add([CheckResponse(name: "a", epoch: 1, outcome: .report(CheckReport(request: 1)))])
         #expect(check.findings == [] && check.tallies.members.all == 1 && check.tallies.replicas.all == 0)
     }
 

@@ -79,7 +79,7 @@ struct LinkCheckTests {
     }
 
     @Test("a check reports an unlinked member, and does not wait for an unresponsive one")
-    func unanswered() async throws {
+    func noResponse() async throws {
         let nodes = try await self.cluster(["a", "b"])
         // Nothing listens at this address once the node has stopped.
         let absent = try await RunningNode.start("gone")

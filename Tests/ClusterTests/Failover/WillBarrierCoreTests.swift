@@ -14,39 +14,39 @@ struct WillBarrierCoreTests {
         wills: UInt64 = 2,
         peers: Set<String> = ["a", "b"],
         areDelivered: Bool = true
-    ) -> WillBarrierCore.Question? {
+    ) -> WillBarrierCore.Request? {
         self.core.advance(wills: wills, peers: peers, areDelivered: areDelivered, now: self.now)
     }
 
-    private mutating func answer(_ number: UInt64, from peers: String..., wasLaggingPeer: Bool = false) {
-        for peer in peers { #expect(self.core.onAnswer(number, wasLagging: wasLaggingPeer, from: peer) == true) }
+    private mutating func respond(_ number: UInt64, from peers: String..., wasLaggingPeer: Bool = false) {
+        for peer in peers { #expect(self.core.onResponse(number, wasLagging: wasLaggingPeer, from: peer) == true) }
     }
 
     @Test("the barrier is sent once the peers have the wills, and passes when all have responded")
-    mutating func asks() {
+    mutating func sendsRequests() {
         #expect(self.advance(areDelivered: false) == nil)
         #expect(self.advance() == .init(number: 1, peers: ["a", "b"]))
-        self.answer(1, from: "a")
+        self.respond(1, from: "a")
         #expect(self.advance() == nil && self.core.passed == 0)
-        self.answer(1, from: "b")
+        self.respond(1, from: "b")
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
     @Test("the barrier is repeated if a session received wills from the source of its migration")
     mutating func laggingPeer() {
         self.advance()
-        self.answer(1, from: "a", wasLaggingPeer: true)
-        self.answer(1, from: "b")
+        self.respond(1, from: "a", wasLaggingPeer: true)
+        self.respond(1, from: "b")
         #expect(self.advance() == .init(number: 2, peers: ["a", "b"]) && self.core.passed == 0)
-        #expect(self.core.onAnswer(1, wasLagging: false, from: "a") == false)
-        self.answer(2, from: "a", "b")
+        #expect(self.core.onResponse(1, wasLagging: false, from: "a") == false)
+        self.respond(2, from: "a", "b")
         #expect(self.advance() == nil && self.core.passed == 2)
     }
 
     @Test("wills that are published during a round need another round")
     mutating func laterWills() {
         self.advance()
-        self.answer(1, from: "a", "b")
+        self.respond(1, from: "a", "b")
         #expect(self.advance(wills: 3) == nil && self.core.passed == 2)
         #expect(self.advance(wills: 3)?.number == 2)
     }
@@ -54,7 +54,7 @@ struct WillBarrierCoreTests {
     @Test("a peer that has lost its link is not waited for")
     mutating func lostPeer() {
         self.advance()
-        self.answer(1, from: "a")
+        self.respond(1, from: "a")
         #expect(self.advance(peers: ["a"]) == nil && self.core.passed == 2)
     }
 
@@ -72,9 +72,9 @@ struct WillBarrierCoreTests {
         var core = WillBarrierCore()
         let claim = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)
         let held = MigrationCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer())
-        core.onAnswered(claim, .notAuthorized)
+        core.onResponded(claim, .notAuthorized)
         #expect(core.delays(claim, .none))
-        core.onAnswered(claim, held)
+        core.onResponded(claim, held)
         #expect(!core.delays(claim, .none))
         // The migration failed, and the session is here again.
         #expect(core.delays(claim, held))

@@ -40,9 +40,9 @@ enum GoldenFrames {
                 + "00 00 00 00 00 00 00 03 01 61 02 62 63"
         ),
         (
-            .helloAnswer(
-                LinkHelloAnswer(
-                    verdict: .accepted,
+            .helloResponse(
+                LinkHelloResponse(
+                    decision: .accepted,
                     version: 1,
                     compression: .zstd,
                     name: "bc",
@@ -124,8 +124,8 @@ enum GoldenFrames {
         ),
         (.goodbye(.superseded), "02 0f 01"),
         (.checkRequest(300), "03 80 ac 02"),
-        (.question(number: 300, ByteBuffer(string: "?")), "04 82 ac 02 3f"),
-        (.answer(number: 300, isLast: true, ByteBuffer(string: "!")), "05 83 ac 02 01 21"),
+        (.request(number: 300, ByteBuffer(string: "?")), "04 82 ac 02 3f"),
+        (.response(number: 300, isLast: true, ByteBuffer(string: "!")), "05 83 ac 02 01 21"),
         (
             .checkReport(report),
             [
@@ -139,7 +139,7 @@ enum GoldenFrames {
             .relay(RelayCall(origin: "a", originEpoch: 1, target: "bc", targetEpoch: 9)),
             "1a 11 44 4e 4c 4b 00 00 00 00 00 00 00 01 00 00 00 00 00 00 00 09 01 61 02 62 63"
         ),
-        (.relayAnswer(.noLink), "02 12 02"),
+        (.relayResponse(.noLink), "02 12 02"),
         (.clocks(LinkClocks(steady: 258, wall: 3)), "11 13 00 00 00 00 00 00 01 02 00 00 00 00 00 00 00 03"),
         (
             .replication(ReplicationMessage(generation: 2, batch: 300, page: .init(number: 7, isLast: true))),

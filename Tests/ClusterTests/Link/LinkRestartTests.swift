@@ -17,8 +17,8 @@ struct LinkRestartTests {
         sender.onDisconnected()
 
         var receiver = stored.map { LinkReceiver(stream: 1, highest: $0) } ?? LinkReceiver()
-        let answer = receiver.onHello(stream: 1)
-        let next = try sender.onConnected(peerSequence: try #require(answer))
+        let response = receiver.onHello(stream: 1)
+        let next = try sender.onConnected(peerSequence: try #require(response))
         #expect(next == 4)
         try sender.onAcknowledged(receiver.acknowledgeable)
         try receiver.onPosition(nextSequence: next)

@@ -23,9 +23,9 @@ struct OwnLoopTests {
         defer { hold.end() }
         node.broker.linkLoop.execute { hold.wait() }
         #expect(try await eventually { hold.hasBegun })
-        let answers = Answers()
+        let responses = Responses()
         let sender = try await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .channelInitializer { $0.pipeline.addHandler(answers) }
+            .channelInitializer { $0.pipeline.addHandler(responses) }
             .bind(host: "127.0.0.1", port: 0).get()
         let target = try SocketAddress(ipAddress: "127.0.0.1", port: node.ring.boundPort)
         for number in 1...50 {
@@ -33,7 +33,7 @@ struct OwnLoopTests {
             let ping: [UInt8] = [0x00, 0x82, 0xa4] + Array("Node".utf8) + [0xa1, 0x61, 0xa5] + Array("SeqNo".utf8)
             let packet = AddressedEnvelope(remoteAddress: target, data: ByteBuffer(bytes: ping + [UInt8(number)]))
             try await sender.writeAndFlush(packet)
-            #expect(try await eventually { answers.count == number })
+            #expect(try await eventually { responses.count == number })
         }
         #expect(!hold.isOver)
         hold.end()
@@ -59,7 +59,7 @@ private final class Hold: Sendable {
     }
 }
 
-private final class Answers: ChannelInboundHandler, Sendable {
+private final class Responses: ChannelInboundHandler, Sendable {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
     private let received = Atomic(0)
 

@@ -91,7 +91,7 @@ struct ClaimBatchTests {
     }
 
     @Test("a batched response has the same effect as single responses", arguments: [1, 20])
-    func answers(others: Int) {
+    func responses(others: Int) {
         let now = self.at(0)
         let peers = ["b", "c", "d", "e", "f"]
         var core = MigrationCore(name: "a", epoch: 1)
@@ -102,19 +102,19 @@ struct ClaimBatchTests {
         #expect(!core.isUninvolved(with: "x") && core.isUninvolved(with: "z"))
         let taken = ["x", "z"].map { core.takeUnrelatedClaim(self.claim(1, $0), from: NodeID(name: "b", epoch: 1)) }
         #expect(taken == [false, true])
-        _ = core.onAnswer(numbers[others / 2], .none, epoch: 0, from: "d", now: now)
+        _ = core.onResponse(numbers[others / 2], .none, epoch: 0, from: "d", now: now)
         var single = core
         for peer in ["b"] + peers {
             let actions = core.onMessage(.noSessions(claims: numbers), from: peer, now: now)
-            let expected = numbers.flatMap { single.onAnswer($0, .none, epoch: 0, from: peer, now: now) }
+            let expected = numbers.flatMap { single.onResponse($0, .none, epoch: 0, from: peer, now: now) }
             #expect(actions == expected)
             #expect(
                 core.claims.sortedNumbers.map { core.claims[$0]?.awaited }
                     == single.claims.sortedNumbers.map { single.claims[$0]?.awaited }
             )
             #expect(
-                core.claims.sortedNumbers.map { core.claims[$0]?.answered }
-                    == single.claims.sortedNumbers.map { single.claims[$0]?.answered }
+                core.claims.sortedNumbers.map { core.claims[$0]?.responded }
+                    == single.claims.sortedNumbers.map { single.claims[$0]?.responded }
             )
         }
         #expect(core.claims.count == 0)

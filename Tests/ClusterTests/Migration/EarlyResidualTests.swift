@@ -28,7 +28,7 @@ struct EarlyResidualTests {
         var core = self.core("b", peer: "a")
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         let key = ClaimKey(newOwner: "b", number: number)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "x", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "x", now: self.now)
         let offer = MigrationMessage.subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer())
         _ = core.onMessage(offer, from: "a", now: self.now)
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)

@@ -38,7 +38,7 @@ struct LaggingPeerTests {
         laggingPeer: NodeID? = nil
     ) -> (number: UInt64, actions: [MigrationCore.Action]) {
         let (number, _) = core.onConnect(clientID: clientID, userName: nil, discards: false, epoch: 9, now: self.now)
-        for peer in others { _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: peer, now: self.now) }
+        for peer in others { _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: peer, now: self.now) }
         let subscriptions = MigrationMessage.subscriptions(
             claim: number,
             epoch: 3,
@@ -217,7 +217,7 @@ struct LaggingPeerTests {
         _ = core.onKnown("x", epoch: 8, now: self.now)
         let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
         _ = core.onMessage(marker, from: "c", now: self.now)
-        let ended = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        let ended = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         #expect(ended.contains(.finish(number, oldOwners: ["a"], nil)) && !ended.contains(.hold("x")))
         _ = core.onLinkUp("x", now: self.now)
         let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
@@ -451,7 +451,7 @@ struct LaggingPeerTests {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onLinkUp("x", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "x", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "x", now: self.now)
         let subscriptions = MigrationMessage.subscriptions(
             claim: number,
             epoch: 3,

@@ -24,7 +24,7 @@ struct LateOldOwnerTests {
     @Test("a source that responds too late keeps its session, which is then compared with the new one")
     func late() throws {
         var (core, number) = self.claiming()
-        #expect(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now).count == 1)
+        #expect(core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now).count == 1)
         let deadline = try #require(core.nextDeadline)
         #expect(core.onTime(deadline) == [.finish(number, oldOwners: [], nil)])
         #expect(
@@ -41,7 +41,7 @@ struct LateOldOwnerTests {
         var (core, number) = self.claiming()
         _ = core.onTime(try #require(core.nextDeadline))
         #expect(core.late.count == 1)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.now)
         _ = core.onPeerAbsent("c", now: self.now)
         #expect(core.late.count == 0)
     }
@@ -49,7 +49,7 @@ struct LateOldOwnerTests {
     @Test("a migration continues if its source dies after the subscriptions are installed")
     func oldOwnerDies() {
         var (core, number) = self.claiming()
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 1, now: self.now)
         let key = ClaimKey(newOwner: "b", number: number)
@@ -62,7 +62,7 @@ struct LateOldOwnerTests {
     @Test("a migration is abandoned if its source dies before the subscriptions are installed")
     func oldOwnerDiesEarly() {
         var (core, number) = self.claiming()
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         let actions = core.onPeerAbsent("a", now: self.now)
         #expect(actions == [.abandon(number, oldOwner: "a"), .finish(number, oldOwners: [], nil)])
@@ -78,21 +78,21 @@ struct LateOldOwnerTests {
         _ = oldOwner.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
         #expect(oldOwner.onPeerAbsent("b", now: self.now).contains(.takeBack(key)))
         let told = oldOwner.onLinkUp("b", now: self.now)
-        #expect(told.first == .send(.answer(claim: 1, .none, epoch: 1), to: "b"))
+        #expect(told.first == .send(.response(claim: 1, .none, epoch: 1), to: "b"))
 
         var (core, number) = self.claiming()
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 1, now: self.now)
-        let actions = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.now)
+        let actions = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.now)
         #expect(actions.suffix(2) == [.abandon(number, oldOwner: "a"), .finish(number, oldOwners: [], .interrupted)])
     }
 
     @Test("a claim is interrupted if the source withdraws before any of the session has arrived")
     func oneSidedEarly() {
         var (core, number) = self.claiming()
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
-        let actions = core.onMessage(.answer(claim: number, .none, epoch: 1), from: "a", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        let actions = core.onMessage(.response(claim: number, .none, epoch: 1), from: "a", now: self.now)
         #expect(actions.last == .finish(number, oldOwners: [], .interrupted))
     }
 
@@ -100,7 +100,7 @@ struct LateOldOwnerTests {
     func promotedReplica() {
         var (core, number) = self.claiming()
         _ = core.onKnown("a", epoch: 7, now: self.now)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         #expect(core.onPeerAbsent("a", hasReplicas: true, now: self.now) == [.abandon(number, oldOwner: "a")])
         _ = core.onPromotedReplica("a~7", of: NodeID(name: "a", epoch: 7), now: self.now)
@@ -124,7 +124,7 @@ struct LateOldOwnerTests {
         let held = HeldSession(clientID: "s", epoch: 3)
         _ = core.onMessage(.owned([held]), from: wasThere ? "a" : "c", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         let isOver = core.onPeerAbsent("a", hasReplicas: true, now: self.now).contains(.finish(number, oldOwners: [], nil))
         #expect(isOver == !wasThere)
         // Neither the node nor a promoted replica of it appears.
@@ -133,7 +133,7 @@ struct LateOldOwnerTests {
     }
 
     @Test("a session is accepted from a returning node that responds before its link is up again")
-    func answersAfterAll() {
+    func respondsLate() {
         var core = MigrationCore(name: "b", epoch: 0)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onLinkUp("a", now: self.now)
@@ -151,16 +151,16 @@ struct LateOldOwnerTests {
     func twoSided() {
         var (core, number) = self.claiming()
         _ = core.onKnown("a", epoch: 7, now: self.now)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
-        let actions = core.onMessage(.answer(claim: number, .none, epoch: 3), from: "a", now: self.now)
+        let actions = core.onMessage(.response(claim: number, .none, epoch: 3), from: "a", now: self.now)
         #expect(actions.last == .finish(number, oldOwners: [], .interrupted))
     }
 
     @Test("a source that receives a claim again restarts the migration")
-    func asksAgain() {
+    func repeatsRequest() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
         let key = ClaimKey(newOwner: "b", number: 1)
@@ -176,26 +176,26 @@ struct LateOldOwnerTests {
     }
 
     @Test("a source does not withdraw a claim that was repeated before the link came back")
-    func asksAgainEarly() {
+    func repeatsRequestEarly() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let key = ClaimKey(newOwner: "b", number: 1)
         let claim = MigrationMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
         let held = MigrationCore.Fenced.held(epoch: 3, subscriptions: ByteBuffer())
-        let answer = MigrationCore.Action.send(.answer(claim: 1, .none, epoch: 1), to: "b")
-        for isAsked in [false, true] {
+        let response = MigrationCore.Action.send(.response(claim: 1, .none, epoch: 1), to: "b")
+        for isRequested in [false, true] {
             _ = core.onMessage(.claim(claim), from: "b", now: self.now)
             _ = core.onFenced(key, held, now: self.now)
             _ = core.onPeerAbsent("b", now: self.now)
             _ = core.onKnown("b", epoch: 7, now: self.now)
-            if isAsked { _ = core.onMessage(.claim(claim), from: "b", now: self.now) }
-            #expect(core.onLinkUp("b", now: self.now).contains(answer) != isAsked)
+            if isRequested { _ = core.onMessage(.claim(claim), from: "b", now: self.now) }
+            #expect(core.onLinkUp("b", now: self.now).contains(response) != isRequested)
         }
     }
 
     @Test("a queued claim from a node that was declared dead gets a response when that node returns")
-    func unanswered() {
+    func noResponse() {
         var core = MigrationCore(name: "a", epoch: 0)
         for peer in ["b", "c"] { _ = core.onLinkUp(peer, now: self.now) }
         for (number, peer) in [(1, "c"), (2, "b")] as [(UInt64, String)] {
@@ -209,7 +209,7 @@ struct LateOldOwnerTests {
             _ = core.onMessage(.claim(claim), from: peer, now: self.now)
         }
         _ = core.onPeerAbsent("b", now: self.now)
-        #expect(core.onLinkUp("b", now: self.now).first == .send(.answer(claim: 2, .none, epoch: 1), to: "b"))
+        #expect(core.onLinkUp("b", now: self.now).first == .send(.response(claim: 2, .none, epoch: 1), to: "b"))
     }
 
     @Test("the first part of a session is discarded when the source restarts the migration")
@@ -230,9 +230,9 @@ struct LateOldOwnerTests {
         // The client is about to be connected here: its own claim comes a moment later.
         #expect(core.onFenced(key, .claiming, now: self.now) == [.retry(claim, from: "a")])
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.now)
         #expect(
-            core.onRetry(claim, from: "a", now: self.now) == [.send(.answer(claim: 1, .refused, epoch: 9), to: "a")]
+            core.onRetry(claim, from: "a", now: self.now) == [.send(.response(claim: 1, .refused, epoch: 9), to: "a")]
         )
         // A claim for a later connection elsewhere does disconnect the client.
         let later = MigrationMessage.Claim(number: 2, epoch: 10, discards: false, clientID: "s", userName: nil)

@@ -72,7 +72,7 @@ struct MigrationCoreTests {
             isTransfer: true
         )
         let expected: MigrationCore.Action =
-            epoch < 8 ? .send(.answer(claim: 1, .refused, epoch: 8), to: "b") : .fence(self.key, claim)
+            epoch < 8 ? .send(.response(claim: 1, .refused, epoch: 8), to: "b") : .fence(self.key, claim)
         let actions = core.onMessage(.claim(claim), from: "b", now: self.now)
         #expect(actions.last == expected)
     }

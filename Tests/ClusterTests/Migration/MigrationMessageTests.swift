@@ -20,7 +20,7 @@ struct MigrationMessageTests {
             .claim(.init(number: 1, epoch: 2, discards: false, clientID: "ab", userName: nil)),
             "01 01 00 00 00 00 00 00 00 02 00 02 61 62"
         ),
-        (.answer(claim: 3, .refused, epoch: 9), "02 03 01 00 00 00 00 00 00 00 09"),
+        (.response(claim: 3, .refused, epoch: 9), "02 03 01 00 00 00 00 00 00 00 09"),
         (
             .subscriptions(claim: 3, epoch: 9, isLast: true, laggingPeers: [Self.laggingPeer], ByteBuffer(bytes: [7, 8])),
             "03 03 00 00 00 00 00 00 00 09 01 01 00 00 00 00 00 00 00 05 01 78 07 08"

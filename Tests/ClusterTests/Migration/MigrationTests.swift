@@ -24,7 +24,7 @@ struct MigrationTests {
         let isOver = Mutex(false)
 
         /// Publishes rising numbers at QoS 1 and 2 to three topics until it is stopped, and returns how many.
-        func publish(_ index: Int, by publisher: AnsweringClient) async -> Int {
+        func publish(_ index: Int, by publisher: AcknowledgingClient) async -> Int {
             var number = 0
             while !self.isOver.withLock({ $0 }) {
                 for qos in [1, 2] as [UInt8] { publisher.publish("t/\(number % 3)/\(index)", "\(number)", qos: qos) }
@@ -36,7 +36,7 @@ struct MigrationTests {
         }
     }
 
-    private func numbers(_ client: AnsweringClient, qos: UInt8) -> [Int] {
+    private func numbers(_ client: AcknowledgingClient, qos: UInt8) -> [Int] {
         client.messages.filter { $0.qos == qos }.compactMap { Int($0.payload) }
     }
 
@@ -97,7 +97,7 @@ struct MigrationTests {
         var client = try await nodes[0].connect("s", isClean: false)
         #expect(try await client.subscribe("t/#", qos: 2))
         for node in nodes[1...] { #expect(try await node.knows(filters: 1, of: "a")) }
-        var publishers: [AnsweringClient] = []
+        var publishers: [AcknowledgingClient] = []
         for (index, node) in nodes.enumerated() { publishers.append(try await node.connect("p\(index)")) }
         let load = Load()
         let sent = await withTaskGroup(of: (Int, Int).self) { group in

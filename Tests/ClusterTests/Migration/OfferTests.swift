@@ -133,7 +133,7 @@ struct OfferTests {
         "a claim restarts if the session moved to a node that had responded, even if the source stops first",
         arguments: [true, false]
     )
-    func givenBehindAnswer(oldOwnerAnswers: Bool) {
+    func handedOffAfterResponse(sourceResponds: Bool) {
         var oldOwner = self.core(linked: ["b", "c"])
         _ = oldOwner.onKnown("c", epoch: 7, now: self.now)
         _ = oldOwner.offer(self.sessions(1), to: ["c"], now: self.now)
@@ -142,12 +142,12 @@ struct OfferTests {
         for peer in ["a", "c"] { _ = claimant.onLinkUp(peer, now: self.now) }
         _ = claimant.onKnown("c", epoch: 7, now: self.now)
         let claim = claimant.onConnect(clientID: "s0", userName: nil, discards: false, epoch: 9, now: self.now)
-        _ = claimant.onMessage(.answer(claim: claim.number, .none, epoch: 0), from: "c", now: self.now)
+        _ = claimant.onMessage(.response(claim: claim.number, .none, epoch: 0), from: "c", now: self.now)
 
         _ = self.send("s0", number: 1, to: "c", from: &oldOwner)
         for case .send(let message, "a") in claim.actions { _ = oldOwner.onMessage(message, from: "b", now: self.now) }
         var replies = oldOwner.onMessage(.taken(claim: 1, laggingPeers: []), from: "c", now: self.now)
-        if oldOwnerAnswers {
+        if sourceResponds {
             replies += oldOwner.onFenced(ClaimKey(newOwner: "b", number: claim.number), .none, now: self.now)
         }
 

@@ -63,7 +63,7 @@ struct PromotionWaitTests {
             replicas: [self.owner],
             now: start
         )
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: start)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: start)
         // The wait for the node has ended, and only the wait for its replica remains.
         let later = self.now + core.settings.ownerTimeout
         #expect(!self.finishes(core.onTime(later), number))
@@ -104,7 +104,7 @@ struct PromotionWaitTests {
         _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         let number = self.connect(&core)
-        let none = MigrationMessage.answer(claim: number, .none, epoch: 0)
+        let none = MigrationMessage.response(claim: number, .none, epoch: 0)
         _ = core.onMessage(none, from: "b", now: self.now)
         _ = core.onMessage(.replica(claim: number, owner: NodeID(name: "b", epoch: 7)), from: "a~7", now: self.now)
         #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, oldOwners: [], .interrupted))
@@ -117,7 +117,7 @@ struct PromotionWaitTests {
         _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onLost("a", now: self.now)
         let number = self.connect(&core)
-        #expect(!self.finishes(core.onTime(self.now + core.settings.answerTimeout), number))
+        #expect(!self.finishes(core.onTime(self.now + core.settings.responseTimeout), number))
         #expect(self.finishes(core.onTime(self.now + core.settings.promotedReplicaTimeout), number))
     }
 
@@ -147,18 +147,18 @@ struct PromotionWaitTests {
         let number = self.connect(&core)
         _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         #expect(
-            !self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
+            !self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
         #expect(!self.finishes(core.onPeerAbsent("a", now: self.now), number))
         _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
-        let asked = core.onLinkUp("a~7", now: self.now).compactMap { action -> String? in
+        let requested = core.onLinkUp("a~7", now: self.now).compactMap { action -> String? in
             if case .send(.claim, let peer) = action { peer } else { nil }
         }
-        #expect(asked == ["a~7"])
+        #expect(requested == ["a~7"])
         // A promoted replica may take longer to respond than other nodes.
         #expect(!self.finishes(core.onTime(self.now + .seconds(2)), number))
         let later = self.now + .seconds(3)
-        #expect(self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a~7", now: later), number))
+        #expect(self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "a~7", now: later), number))
     }
 
     @Test("a client that connects to the replica node also waits for the promoted replica")
@@ -169,7 +169,7 @@ struct PromotionWaitTests {
         _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         #expect(
-            self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a~7", now: self.now), number)
+            self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "a~7", now: self.now), number)
         )
     }
 
@@ -178,7 +178,7 @@ struct PromotionWaitTests {
         var core = self.core()
         let number = self.connect(&core)
         _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now)
         _ = core.onPeerAbsent("a", now: self.now)
         _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
@@ -186,12 +186,12 @@ struct PromotionWaitTests {
         #expect(!self.finishes(core.onLost("a~7", now: self.now), number))
         #expect(!self.finishes(core.onPeerAbsent("a~7", now: self.now), number))
         _ = core.onKnown("a", epoch: 7, now: self.now)
-        let asked = core.onLinkUp("a", now: self.now).compactMap { action -> String? in
+        let requested = core.onLinkUp("a", now: self.now).compactMap { action -> String? in
             if case .send(.claim, let peer) = action { peer } else { nil }
         }
-        #expect(asked == ["a"])
-        let answer = MigrationMessage.answer(claim: number, .none, epoch: 0)
-        #expect(self.finishes(core.onMessage(answer, from: "a", now: self.now), number))
+        #expect(requested == ["a"])
+        let response = MigrationMessage.response(claim: number, .none, epoch: 0)
+        #expect(self.finishes(core.onMessage(response, from: "a", now: self.now), number))
     }
 
     @Test("a source that was declared dead during a migration restarts it, and the first part is discarded")
@@ -225,7 +225,7 @@ struct PromotionWaitTests {
         let number = self.connect(&core)
         _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         #expect(
-            self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
+            self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
     }
 
@@ -233,10 +233,10 @@ struct PromotionWaitTests {
     func owners() {
         var core = self.core()
         let number = self.connect(&core)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.now)
         _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
         #expect(
-            self.finishes(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
+            self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
     }
 
@@ -245,7 +245,7 @@ struct PromotionWaitTests {
         var core = self.core()
         let number = self.connect(&core)
         _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: self.now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now)
         let died = self.now + .seconds(1)
         _ = core.onPeerAbsent("a", now: died)
         #expect(!self.finishes(core.onTime(died + .milliseconds(4_999)), number))

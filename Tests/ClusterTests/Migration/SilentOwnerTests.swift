@@ -46,7 +46,7 @@ struct SilentOwnerTests {
             now: now
         )
         #expect(actions.count == 2)
-        #expect(core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: now).count == 1)
+        #expect(core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: now).count == 1)
         return number
     }
 
@@ -108,7 +108,7 @@ struct SilentOwnerTests {
         let third = self.connect("u", to: &core, at: end)
         #expect(core.onTime(end + .seconds(1)) == [.finish(third, oldOwners: [], nil)])
         // The node responds after all, so later claims wait for it again.
-        _ = core.onMessage(.answer(claim: third, .none, epoch: 0), from: "a", now: end + .seconds(2))
+        _ = core.onMessage(.response(claim: third, .none, epoch: 0), from: "a", now: end + .seconds(2))
         self.visit("u", "a", epoch: 20, core: &core)
         _ = self.connect("u", to: &core, at: end + .seconds(3))
         #expect(core.onTime(end + .seconds(4)) == [.noteSilence(of: "a", isOver: false)])
@@ -123,12 +123,12 @@ struct SilentOwnerTests {
         let (number, actions) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: now)
         let claim = MigrationMessage.Claim(number: number, epoch: 9, discards: false, clientID: "s", userName: nil)
         #expect(actions == [.send(.claim(claim), to: "a"), .send(.claim(claim), to: "c")])
-        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "c", now: now)
+        _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: now)
         // When the link is back, the node announces a session that has already been claimed from it.
         _ = core.onLinkUp("a", now: self.after(4_500))
         let told = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 5)]), from: "a", now: self.after(4_500))
         #expect(told.isEmpty)
-        let last = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.after(4_600)).last
+        let last = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.after(4_600)).last
         #expect(last == .finish(number, oldOwners: [], nil))
     }
 
@@ -147,7 +147,7 @@ struct SilentOwnerTests {
         )
         _ = core.onMessage(found, from: "c", now: self.start)
         #expect(core.onTime(self.after(1_000)).isEmpty)
-        #expect(core.claims[number]?.isAnswered == true)
+        #expect(core.claims[number]?.hasAllResponses == true)
     }
 
     @Test("the new location of a session that was handed over is announced to the other nodes")

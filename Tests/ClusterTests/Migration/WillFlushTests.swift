@@ -42,8 +42,8 @@ struct WillFlushTests {
 
     @Test("the hello response carries the position at which connection announcements resume")
     func resumes() throws {
-        let answer = LinkHelloAnswer(verdict: .accepted, version: 3, name: "a", epoch: 1, connectionSerial: 9)
-        let frame = LinkFrame.helloAnswer(answer)
+        let response = LinkHelloResponse(decision: .accepted, version: 3, name: "a", epoch: 1, connectionSerial: 9)
+        let frame = LinkFrame.helloResponse(response)
         var decoder = LinkFrameDecoder(frameBytesMax: 100)
         frame.encode(into: &decoder.buffer)
         let decoded = try decoder.next()

@@ -36,13 +36,13 @@ struct ReplicaComparisonTests {
     /// Returns a sender whose replica is in sync and has only empty tables.
     private static func sender() throws -> ReplicaSender {
         var sender = ReplicaSender(generation: 3, stored: 4, now: self.start)
-        _ = try sender.onAnswer(.none(.noReplica), now: self.start)
+        _ = try sender.onResponse(.none(.noReplica), now: self.start)
         _ = sender.onRead(ReplicaPage([]), now: self.start)
-        _ = try sender.onAnswer(.replicated(ReplicaPosition(generation: 3, batch: 4, page: 1)), now: self.start)
+        _ = try sender.onResponse(.replicated(ReplicaPosition(generation: 3, batch: 4, page: 1)), now: self.start)
         for _ in 1..<ReplicatedChanges.tables.count { _ = sender.onRead(ReplicaPage([]), now: self.start) }
         // Nothing is compared while the replica is being filled.
         #expect(sender.onTime(self.at(999)) == [])
-        _ = try sender.onAnswer(.replicated(self.position), now: self.start)
+        _ = try sender.onResponse(.replicated(self.position), now: self.start)
         try #require(sender.phase == .inSync)
         return sender
     }
@@ -67,7 +67,7 @@ struct ReplicaComparisonTests {
                     == [.send(ReplicationMessage(generation: 3, batch: 4, comparison: comparison))]
             )
             #expect(Self.read(sender.onTime(now + .milliseconds(999))) == [])
-            _ = try sender.onAnswer(.replicated(Self.position), now: now + .milliseconds(999))
+            _ = try sender.onResponse(.replicated(Self.position), now: now + .milliseconds(999))
         }
         #expect(sender.unconfirmedBytes == 0)
         #expect(sender.confirmed == Self.position)
@@ -84,7 +84,7 @@ struct ReplicaComparisonTests {
         }
         _ = sender.onRead(ReplicaPage(Array(sessions[..<2])), now: Self.at(1_000))
         _ = sender.onStored(batch: 5, changes: ByteBuffer(), now: Self.at(1_000))
-        _ = try sender.onAnswer(.replicated(ReplicaPosition(generation: 3, batch: 5, page: 2)), now: Self.at(1_000))
+        _ = try sender.onResponse(.replicated(ReplicaPosition(generation: 3, batch: 5, page: 2)), now: Self.at(1_000))
         #expect(
             Self.read(sender.onTime(Self.at(2_000)))
                 == [StorageRead(table: .sessions, after: .session(2), limit: 200)]
@@ -105,7 +105,7 @@ struct ReplicaComparisonTests {
         sender.onDisconnected(now: Self.at(1_000))
         #expect(sender.onRead(ReplicaPage([]), now: Self.at(1_000)) == [])
         #expect(sender.onTime(Self.at(2_000)) == [])
-        _ = try sender.onAnswer(.replicated(Self.position), now: Self.at(2_000))
+        _ = try sender.onResponse(.replicated(Self.position), now: Self.at(2_000))
         #expect(Self.read(sender.onTime(Self.at(2_000))) == read)
     }
 
@@ -132,7 +132,7 @@ struct ReplicaComparisonTests {
         var part = message
         part.changes = message.changes.readSlice(length: 2) ?? ByteBuffer()
         part.hasMore = true
-        #expect(try receiver.onMessage(part) == .answer(.replicated(Self.position)))
+        #expect(try receiver.onMessage(part) == .response(.replicated(Self.position)))
         #expect(try receiver.onMessage(message) == .compare(page))
         #expect(receiver.applied == Self.position)
     }
@@ -142,7 +142,7 @@ struct ReplicaComparisonTests {
         var receiver = ReplicaReceiver(epoch: 1, applied: Self.position, isComplete: true)
         let comparison = ReplicationMessage.Comparison(table: .wills, isFirst: true, isLast: true)
         let message = ReplicationMessage(generation: 3, batch: 5, comparison: comparison)
-        #expect(try receiver.onMessage(message) == .answer(.none(.missingBatch)))
+        #expect(try receiver.onMessage(message) == .response(.none(.missingBatch)))
     }
 
     @Test("a difference invalidates the replica, unless it concerns an earlier generation")

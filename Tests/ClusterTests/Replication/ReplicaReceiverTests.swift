@@ -51,7 +51,7 @@ struct ReplicaReceiverTests {
     @Test("a repeated batch or page is confirmed but not applied again")
     func again() throws {
         var receiver = Self.following
-        let here = ReplicaReceiver.Instruction.answer(.replicated(Self.position(5, 1)))
+        let here = ReplicaReceiver.Instruction.response(.replicated(Self.position(5, 1)))
         #expect(try receiver.onMessage(Self.message(5)) == here)
         #expect(try receiver.onMessage(Self.message(5, page: .init(number: 1))) == here)
         #expect(try receiver.onMessage(ReplicationMessage(generation: 2, batch: 5)) == here)
@@ -69,7 +69,7 @@ struct ReplicaReceiverTests {
     )
     func missing(message: ReplicationMessage) throws {
         var receiver = Self.following
-        #expect(try receiver.onMessage(message) == .answer(.none(.missingBatch)))
+        #expect(try receiver.onMessage(message) == .response(.none(.missingBatch)))
         #expect(try receiver.onMessage(Self.message(6)) == .nothing)
         let instruction = try receiver.onMessage(Self.message(8, page: .init(number: 1), generation: 3))
         guard case .apply(let batch) = instruction else {
@@ -108,10 +108,10 @@ struct ReplicaReceiverTests {
         part.changes = changes.readSlice(length: 1) ?? ByteBuffer()
         var rest = ReplicationMessage(generation: 2, batch: 6)
         rest.changes = changes
-        #expect(try receiver.onMessage(part) == .answer(.replicated(Self.position(5, 1))))
+        #expect(try receiver.onMessage(part) == .response(.replicated(Self.position(5, 1))))
         // The connection breaks, and the primary sends the batch again from its start.
         #expect(receiver.onConnected(epoch: 1) == .replicated(Self.position(5, 1)))
-        #expect(try receiver.onMessage(part) == .answer(.replicated(Self.position(5, 1))))
+        #expect(try receiver.onMessage(part) == .response(.replicated(Self.position(5, 1))))
         #expect(try receiver.onMessage(rest) == .apply(Self.batch(6, 1)))
     }
 

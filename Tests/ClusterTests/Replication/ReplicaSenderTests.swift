@@ -36,11 +36,11 @@ struct ReplicaSenderTests {
     /// A sender whose replica is in sync, with all tables empty: page 1 starts the fill and page 2 ends it.
     private static func inSync(_ limits: ReplicaSender.Limits = Self.quiet) throws -> ReplicaSender {
         var sender = Self.sender(limits)
-        _ = try sender.onAnswer(Self.noReplica, now: Self.start)
+        _ = try sender.onResponse(Self.noReplica, now: Self.start)
         _ = sender.onRead(ReplicaPage([]), now: Self.start)
-        _ = try sender.onAnswer(.replicated(Self.position(4, 1)), now: Self.start)
+        _ = try sender.onResponse(.replicated(Self.position(4, 1)), now: Self.start)
         for _ in 1..<ReplicatedChanges.tables.count { _ = sender.onRead(ReplicaPage([]), now: Self.start) }
-        _ = try sender.onAnswer(.replicated(Self.position(4, 2)), now: Self.start)
+        _ = try sender.onResponse(.replicated(Self.position(4, 2)), now: Self.start)
         try #require(sender.phase == .inSync)
         return sender
     }
@@ -50,7 +50,7 @@ struct ReplicaSenderTests {
         var sender = Self.sender()
         #expect(sender.onStored(batch: 5, changes: ByteBuffer(string: "x"), now: Self.start) == [])
         #expect(
-            try sender.onAnswer(Self.noReplica, now: Self.start) == [
+            try sender.onResponse(Self.noReplica, now: Self.start) == [
                 .read(StorageRead(table: .settings, after: nil, limit: 100))
             ]
         )
@@ -62,7 +62,7 @@ struct ReplicaSenderTests {
         #expect(sender.phase == .filling)
         #expect(sender.onStored(batch: 6, changes: ByteBuffer(string: "x"), now: Self.start) == [.send(Self.batch(6))])
         #expect(
-            try sender.onAnswer(.replicated(Self.position(5, 1)), now: Self.start)
+            try sender.onResponse(.replicated(Self.position(5, 1)), now: Self.start)
                 == [.read(StorageRead(table: .sessions, after: nil, limit: 100))]
         )
         let session = Stored.Session(number: 9, clientID: "c", userName: nil, expirySeconds: 1, disconnectedAt: 0)
@@ -71,9 +71,9 @@ struct ReplicaSenderTests {
             sender.onRead(page, now: Self.start)
                 == [.send(ReplicationMessage(generation: 3, batch: 6, page: .init(number: 2), changes: page.changes))]
         )
-        #expect(try sender.onAnswer(.replicated(Self.position(6, 1)), now: Self.start) == [])
+        #expect(try sender.onResponse(.replicated(Self.position(6, 1)), now: Self.start) == [])
         #expect(
-            try sender.onAnswer(.replicated(Self.position(6, 2)), now: Self.start)
+            try sender.onResponse(.replicated(Self.position(6, 2)), now: Self.start)
                 == [.read(StorageRead(table: .sessions, after: .session(9), limit: 200))]
         )
         for table in ReplicatedChanges.tables.dropFirst(2) {
@@ -85,7 +85,7 @@ struct ReplicaSenderTests {
             sender.onRead(ReplicaPage([]), now: Self.start) == [.send(ReplicationMessage(generation: 3, batch: 6, page: last))]
         )
         #expect(sender.phase == .filling)
-        #expect(try sender.onAnswer(.replicated(Self.position(6, 3)), now: Self.start) == [])
+        #expect(try sender.onResponse(.replicated(Self.position(6, 3)), now: Self.start) == [])
         #expect(sender.phase == .inSync)
     }
 
@@ -125,7 +125,7 @@ struct ReplicaSenderTests {
         sender.onDisconnected(now: Self.start)
         #expect(sender.onStored(batch: 8, changes: ByteBuffer(string: "x"), now: Self.start) == [])
         #expect(
-            try sender.onAnswer(.replicated(Self.position(6, 2)), now: Self.at(1_000))
+            try sender.onResponse(.replicated(Self.position(6, 2)), now: Self.at(1_000))
                 == [.send(Self.batch(7)), .send(Self.batch(8))]
         )
         #expect(sender.confirmed.batch == 6)
@@ -140,12 +140,12 @@ struct ReplicaSenderTests {
             .replicated(ReplicaPosition(generation: 3, batch: 9, page: 2)),
         ]
     )
-    func missing(answer: ReplicationResponse) throws {
+    func missing(response: ReplicationResponse) throws {
         var sender = try Self.inSync()
         _ = sender.onStored(batch: 5, changes: ByteBuffer(), now: Self.start)
-        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.start)
+        _ = try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.start)
         sender.onDisconnected(now: Self.start)
-        #expect(try sender.onAnswer(answer, now: Self.start) == [.givenUp(.missingBatch)])
+        #expect(try sender.onResponse(response, now: Self.start) == [.givenUp(.missingBatch)])
         #expect(sender.phase == .none)
         #expect(sender.onStored(batch: 6, changes: ByteBuffer(), now: Self.start) == [])
     }
@@ -155,10 +155,10 @@ struct ReplicaSenderTests {
         var sender = try Self.inSync()
         _ = sender.onStored(batch: 5, changes: ByteBuffer(), now: Self.at(100))
         _ = sender.onStored(batch: 6, changes: ByteBuffer(), now: Self.at(200))
-        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.at(1_000))
+        _ = try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.at(1_000))
         #expect(sender.onTime(Self.at(2_999)) == [])
         sender.onDisconnected(now: Self.at(2_999))
-        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.at(2_999))
+        _ = try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.at(2_999))
         #expect(sender.onTime(Self.at(3_000)) == [.givenUp(.silent)])
     }
 
@@ -167,7 +167,7 @@ struct ReplicaSenderTests {
         var sender = try Self.inSync()
         #expect(sender.onTime(Self.at(999)) == [])
         #expect(sender.onTime(Self.at(1_000)) == [.send(Self.batch(4, ""))])
-        _ = try sender.onAnswer(.replicated(Self.position(4, 2)), now: Self.at(1_001))
+        _ = try sender.onResponse(.replicated(Self.position(4, 2)), now: Self.at(1_001))
         #expect(sender.onTime(Self.at(1_999)) == [])
         #expect(sender.onTime(Self.at(2_000)) == [.send(Self.batch(4, ""))])
         #expect(sender.onTime(Self.at(4_000)) == [.givenUp(.silent)])
@@ -188,7 +188,7 @@ struct ReplicaSenderTests {
         #expect(!sender.isFull)
         _ = sender.onStored(batch: 6, changes: changes, now: Self.start)
         #expect(sender.isFull)
-        _ = try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.start)
+        _ = try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.start)
         #expect(!sender.isFull)
     }
 
@@ -210,28 +210,28 @@ struct ReplicaSenderTests {
     )
     func refusal(refusal: ReplicaRefusal) throws {
         var sender = try Self.inSync()
-        #expect(try sender.onAnswer(.none(refusal), now: Self.start) == [.givenUp(.refused(refusal))])
+        #expect(try sender.onResponse(.none(refusal), now: Self.start) == [.givenUp(.refused(refusal))])
     }
 
     @Test("no fill starts on a node without space")
     func noSpace() throws {
         var sender = Self.sender()
-        #expect(try sender.onAnswer(.none(.memoryShort), now: Self.start) == [.givenUp(.refused(.memoryShort))])
+        #expect(try sender.onResponse(.none(.memoryShort), now: Self.start) == [.givenUp(.refused(.memoryShort))])
     }
 
     @Test("a confirmation beyond the last batch sent is an error")
     func impossible() throws {
         var sender = try Self.inSync()
-        #expect(throws: LinkError.self) { try sender.onAnswer(.replicated(Self.position(5, 2)), now: Self.start) }
+        #expect(throws: LinkError.self) { try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.start) }
         let later = ReplicaPosition(generation: 4, batch: 1, page: 1)
-        #expect(throws: LinkError.self) { try sender.onAnswer(.replicated(later), now: Self.start) }
+        #expect(throws: LinkError.self) { try sender.onResponse(.replicated(later), now: Self.start) }
     }
 
     @Test("a confirmation for an earlier generation is ignored")
     func earlierGeneration() throws {
         var sender = try Self.inSync()
         let earlier = ReplicaPosition(generation: 2, batch: 9, page: 9)
-        #expect(try sender.onAnswer(.replicated(earlier), now: Self.start) == [])
+        #expect(try sender.onResponse(.replicated(earlier), now: Self.start) == [])
         #expect(sender.confirmed == Self.position(4, 2))
     }
 }

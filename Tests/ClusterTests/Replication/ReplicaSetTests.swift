@@ -21,13 +21,13 @@ struct ReplicaSetTests {
     ) throws -> [ReplicaSet.Instruction] {
         let first = ReplicaPosition(generation: generation, batch: batch, page: 1)
         let last = ReplicaPosition(generation: generation, batch: batch, page: 2)
-        _ = try self.replicaNodes.onAnswer(.none(.noReplica), from: name, now: Self.start)
+        _ = try self.replicaNodes.onResponse(.none(.noReplica), from: name, now: Self.start)
         _ = self.replicaNodes.onRead(ReplicaPage([]), generation: generation, now: Self.start)
-        _ = try self.replicaNodes.onAnswer(.replicated(first), from: name, now: Self.start)
+        _ = try self.replicaNodes.onResponse(.replicated(first), from: name, now: Self.start)
         for _ in 1..<ReplicatedChanges.tables.count {
             _ = self.replicaNodes.onRead(ReplicaPage([]), generation: generation, now: Self.start)
         }
-        let instructions = try self.replicaNodes.onAnswer(.replicated(last), from: name, now: Self.start)
+        let instructions = try self.replicaNodes.onResponse(.replicated(last), from: name, now: Self.start)
         try #require(instructions.contains(.inSync(name)))
         return instructions
     }
@@ -45,7 +45,7 @@ struct ReplicaSetTests {
         let message = ReplicationMessage(generation: 1, batch: 5)
         #expect(test.replicaNodes.onStored(batch: 5, changes: ByteBuffer(), now: now) == [.send(message, to: "b")])
         let position = ReplicaPosition(generation: 1, batch: 5, page: 2)
-        #expect(try test.replicaNodes.onAnswer(.replicated(position), from: "b", now: now) == [.replicated(through: 5)])
+        #expect(try test.replicaNodes.onResponse(.replicated(position), from: "b", now: now) == [.replicated(through: 5)])
     }
 
     @Test("the old replica stays in use until its replacement is in sync")

@@ -222,14 +222,14 @@ struct ReplicaSimulation {
         let shortage: ReplicaRefusal? = self.hasFaults && self.random.number(0...9_999) == 0 ? .diskShort : nil
         switch try node.receiver.onMessage(message, shortage: shortage) {
         case .nothing: break
-        case .answer(let answer): node.toOwner.append(Self.bytes(.replicated(answer)))
+        case .response(let response): node.toOwner.append(Self.bytes(.replicated(response)))
         case .apply(let batch): node.pending.append(.apply(batch))
         case .compare(let page): node.pending.append(.compare(page))
-        case .delete(let answer):
+        case .delete(let response):
             node.pending = []
             node.replica = ModelStore()
             node.position = nil
-            if let answer { node.toOwner.append(Self.bytes(.replicated(answer))) }
+            if let response { node.toOwner.append(Self.bytes(.replicated(response))) }
         }
         self.nodes[name] = node
     }
@@ -237,13 +237,13 @@ struct ReplicaSimulation {
     private mutating func deliverToOwner(_ name: String) throws {
         guard let bytes = self.nodes[name]?.toOwner.first else { return }
         self.nodes[name]?.toOwner.removeFirst()
-        guard case .replicated(let answer) = try Self.frame(bytes) else { return }
-        try self.carryOut(self.owner.onAnswer(answer, from: name, now: self.now))
+        guard case .replicated(let response) = try Self.frame(bytes) else { return }
+        try self.carryOut(self.owner.onResponse(response, from: name, now: self.now))
     }
 
     private mutating func apply(_ name: String) {
         guard var node = self.nodes[name], !node.pending.isEmpty else { return }
-        var answer: ReplicationResponse?
+        var response: ReplicationResponse?
         switch node.pending.removeFirst() {
         case .apply(let batch):
             if batch.isFirst {
@@ -252,16 +252,16 @@ struct ReplicaSimulation {
             }
             node.replica.apply(batch.changes)
             node.position = batch.position
-            answer = node.receiver.onApplied(batch)
+            response = node.receiver.onApplied(batch)
         case .compare(let page):
             guard node.position == page.position else { break }
             self.comparedCount += 1
             let found = node.replica.page(page.table, after: page.after, limit: page.count).map(\.key)
             guard page.difference(from: found) != nil else { break }
             self.differentCount += 1
-            answer = node.receiver.onCompared(page, .different)
+            response = node.receiver.onCompared(page, .different)
         }
-        if let answer, node.isConnected { node.toOwner.append(Self.bytes(.replicated(answer))) }
+        if let response, node.isConnected { node.toOwner.append(Self.bytes(.replicated(response))) }
         self.nodes[name] = node
     }
 

@@ -94,7 +94,7 @@ struct ReplicationTests {
         disturb: () async -> Void = {}
     ) async throws {
         var random = SplitMix64(seed: seed)
-        var subscribers: [AnsweringClient] = []
+        var subscribers: [AcknowledgingClient] = []
         for number in 0..<4 {
             let client = try await node.connect("s\(number)", isClean: false)
             #expect(try await client.subscribe("t/\(number % 3)/#", qos: UInt8(1 + number % 2)))
@@ -235,7 +235,7 @@ struct ReplicationTests {
         for number in 0..<20 { publisher.publish("t", "\(number)", qos: 1) }
         #expect(try await eventually { publisher.completed == 20 })
         let status = try #require(await nodes[0].node.cluster.status().replicas)
-        #expect(status.unsafeAnswers == 20)
+        #expect(status.unsafeAcknowledgements == 20)
         #expect(log.lines(with: "no in-sync replica;").count == 1)
         await hold.end()
         #expect(try await eventually { await nodes[0].replicaNodes() == ["b"] })
@@ -317,13 +317,13 @@ struct ReplicationTests {
         let node = try await RunningNode.start("b")
         let address = node.address
         try await node.meet("a", at: address)
-        let verdicts = try await node.run { _, hub in
+        let decisions = try await node.run { _, hub in
             [LinkProtocol.replicationLane, LinkProtocol.messageLane].map { lane in
                 let hello = LinkHello(lane: lane, origin: "a", originEpoch: 1, target: "b", targetEpoch: 1, stream: 1)
-                return hub.admit(hello, link: IncomingLink(hub: hub, number: 0, source: .init(address))).0.verdict
+                return hub.admit(hello, link: IncomingLink(hub: hub, number: 0, source: .init(address))).0.decision
             }
         }
-        #expect(verdicts == [.wrongStream, .accepted])
+        #expect(decisions == [.wrongStream, .accepted])
         try await node.stop()
     }
 

@@ -348,12 +348,12 @@ struct RunningNode: Sendable {
         try await self.loop.flatSubmit { self.bound.value.1.status() }.get()
     }
 
-    func gather(within timeout: TimeAmount) async throws -> [CheckAnswer] {
+    func gather(within timeout: TimeAmount) async throws -> [CheckResponse] {
         try await self.loop.flatSubmit { self.bound.value.1.requests.gatherReports(within: timeout) }.get()
     }
 
-    func ask(_ question: ByteBuffer, within timeout: TimeAmount) async throws -> [PeerAnswer] {
-        try await self.loop.flatSubmit { self.bound.value.1.requests.ask(question, of: nil, within: timeout) }.get()
+    func send(_ request: ByteBuffer, within timeout: TimeAmount) async throws -> [PeerResponse] {
+        try await self.loop.flatSubmit { self.bound.value.1.requests.query(request, of: nil, within: timeout) }.get()
     }
 
     /// Waits for a condition, which is checked on the loop.

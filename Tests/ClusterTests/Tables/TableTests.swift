@@ -202,29 +202,29 @@ struct TableTests {
     @Test("retained messages are requested at the first difference, then only for lasting ones, with backoff")
     func retainedPatience() {
         var sync = RetainedSync()
-        var asked = [sync.onHeartbeat(peerDigest: 1, ownDigest: 2)]
-        #expect(asked == [true])
+        var requested = [sync.onHeartbeat(peerDigest: 1, ownDigest: 2)]
+        #expect(requested == [true])
         sync.onLastRecords()
-        asked = []
+        requested = []
         for _ in 0..<9 {
-            let asks = sync.onHeartbeat(peerDigest: 1, ownDigest: 2)
-            if asks { sync.onLastRecords() }
-            asked.append(asks)
+            let requests = sync.onHeartbeat(peerDigest: 1, ownDigest: 2)
+            if requests { sync.onLastRecords() }
+            requested.append(requests)
         }
-        #expect(asked == [false, false, true, false, false, false, false, false, true])
+        #expect(requested == [false, false, true, false, false, false, false, false, true])
         sync.onDisconnected()
-        let asksAgain = [(3, 3), (3, 4)].map { sync.onHeartbeat(peerDigest: $0, ownDigest: $1) }
-        #expect(asksAgain == [false, false])
+        let requestsAgain = [(3, 3), (3, 4)].map { sync.onHeartbeat(peerDigest: $0, ownDigest: $1) }
+        #expect(requestsAgain == [false, false])
         #expect(RetainedSync.differingBuckets(own: [1, 2, 3], theirs: [1, 0, 0]) == [1, 2])
     }
 
     @Test("a node does not ask again for retained messages while it is sending its own")
     func retainedEcho() {
         var sync = RetainedSync()
-        let asked = (0..<13).filter { heartbeat in
+        let requested = (0..<13).filter { heartbeat in
             defer { sync.onLastRecords() }
             return sync.onHeartbeat(peerDigest: 1, ownDigest: 2, isSending: heartbeat < 10)
         }
-        #expect(asked == [0, 12])
+        #expect(requested == [0, 12])
     }
 }

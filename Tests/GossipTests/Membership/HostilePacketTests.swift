@@ -45,7 +45,7 @@ struct HostilePacketTests {
     }
 
     /// The packets that are sent to any address other than `members`.
-    private static func answers(_ directives: [Directive], without members: [NodeAddress] = []) -> [[UInt8]] {
+    private static func responses(_ directives: [Directive], without members: [NodeAddress] = []) -> [[UInt8]] {
         directives.compactMap {
             if case .send(let bytes, let target) = $0, !members.contains(target) { bytes } else { nil }
         }
@@ -54,16 +54,16 @@ struct HostilePacketTests {
     // MARK: Amplification
 
     @Test("the response to a ping is never larger than the ping")
-    func smallerAnswer() {
+    func smallerResponse() {
         for name in ["", "m", "me"] {
             for sequence in [0, 1, 200, 70_000, UInt32.max] {
                 let instance = Self.instance { $0.name = name.isEmpty ? "me" : name }
                 for packet in [Self.ping(name, sequence: sequence), [0x00, 0x80]] {
                     var copy = instance
-                    let answers = Self.answers(copy.onPacket(packet, from: Self.stranger, now: Self.start))
-                    #expect(answers.allSatisfy { $0.count <= packet.count })
-                    #expect(answers.count == (packet.count == 2 ? 0 : 1))
-                    #expect(copy.statistics.unanswered == 1 - answers.count)
+                    let responses = Self.responses(copy.onPacket(packet, from: Self.stranger, now: Self.start))
+                    #expect(responses.allSatisfy { $0.count <= packet.count })
+                    #expect(responses.count == (packet.count == 2 ? 0 : 1))
+                    #expect(copy.statistics.unanswered == 1 - responses.count)
                 }
             }
         }
@@ -75,7 +75,7 @@ struct HostilePacketTests {
         for compresses in [false, true] {
             var instance = Self.instance()
             let packet = PacketCodec.encode(requests, withCRC: false, compresses: compresses)
-            #expect(Self.answers(instance.onPacket(packet, from: Self.stranger, now: Self.start)).count == 1)
+            #expect(Self.responses(instance.onPacket(packet, from: Self.stranger, now: Self.start)).count == 1)
             #expect(instance.statistics.unanswered == 126)
         }
     }
@@ -116,7 +116,7 @@ struct HostilePacketTests {
             $0.bytes[0] == MessageType.hasCRC.rawValue ? Array($0.bytes[5...]) : $0.bytes
         }
         var instance = Self.instance { $0.name = "p4" }
-        var answered = 0
+        var responded = 0
         for round in 0..<FuzzTests.inputs {
             var parts = (0..<Int.random(in: 1...4, using: &generator)).map { _ in
                 captures[Int.random(in: 0..<captures.count, using: &generator)]
@@ -136,10 +136,10 @@ struct HostilePacketTests {
                 return bytes.count
             }
             #expect(sizes.count <= 1 && sizes.reduce(0, +) <= packet.count, "round \(round)")
-            answered += sizes.count
+            responded += sizes.count
             if instance.nextDeadline <= now { _ = instance.onTimer(now: now) }
         }
-        #expect(answered > FuzzTests.inputs / TestEnvironment.scaled(200, full: 100))
+        #expect(responded > FuzzTests.inputs / TestEnvironment.scaled(200, full: 100))
     }
 
     @Test("unsolicited acks and nacks are counted and ignored")
@@ -191,7 +191,7 @@ struct HostilePacketTests {
         var instance = Self.instance { $0.deadMax = 8 }
         let real = NodeAddress(literal: "10.0.0.2", port: 7_946)!
         _ = instance.onPacket(Self.alive("real", "10.0.0.2"), from: real, now: Self.start)
-        Self.answerProbe(&instance, of: real)
+        Self.acknowledgeProbe(&instance, of: real)
         Self.bury("real", &instance)
         var now = instance.now
         for number in 0..<100 {
@@ -211,7 +211,7 @@ struct HostilePacketTests {
     }
 
     /// Runs the timer until the member is probed, and acknowledges the probe.
-    private static func answerProbe(_ instance: inout Instance, of member: NodeAddress) {
+    private static func acknowledgeProbe(_ instance: inout Instance, of member: NodeAddress) {
         for _ in 0..<100 {
             for directive in instance.onTimer(now: instance.nextDeadline) {
                 guard case .send(let bytes, member) = directive, let packet = try? PacketCodec.decode(bytes) else {

@@ -281,7 +281,7 @@ struct MergeTests {
             )
         ]
         let result = instance.onStreamMessage(.pushPull(table), from: Self.peerAddress, now: Self.start)
-        #expect(result.answer != nil)
+        #expect(result.response != nil)
         #expect(instance.members.count == 1)
         #expect(result.directives == [.notice(.incompatible(from: "old"))])
     }
@@ -313,7 +313,7 @@ struct MergeTests {
     }
 
     @Test("a ping is acknowledged to its stated source, unless that is a public address")
-    func answer() {
+    func response() {
         var instance = Self.instance()
         let source = PingSource(name: "x", address: [10, 0, 0, 9], port: 99)
         let ping = Message.ping(Ping(sequence: 7, target: "me", source: source))

@@ -76,9 +76,9 @@ struct SeedTests {
         _ = instance.start(now: Self.start)
         for attempt in 1...20 {
             _ = instance.onResolved(seed: 0, .failure(.unreachable("unknown name")), now: instance.now)
-            let asked = instance.now
+            let requestedAt = instance.now
             let again = try #require(Self.nextLookUp(&instance), "attempt \(attempt)")
-            #expect(again - asked < .seconds(15), "attempt \(attempt)")
+            #expect(again - requestedAt < .seconds(15), "attempt \(attempt)")
         }
     }
 
@@ -88,12 +88,12 @@ struct SeedTests {
         _ = instance.start(now: Self.start)
         let own = Self.addresses("127.0.1.1")
         let stream = try #require(Self.opened(instance.onResolved(seed: 0, own, now: Self.start)).first)
-        let question = Message.pushPull(PushPull(isJoin: false))
+        let request = Message.pushPull(PushPull(isJoin: false))
         let source = NodeAddress(literal: "127.0.0.1", port: 40_000)!
-        let bytes = try #require(instance.onStreamMessage(question, from: source, now: Self.start).answer)
-        var decoder = StreamDecoder(isAnswer: true)
-        let answer = try #require(try decoder.receive(bytes))
-        #expect(instance.onStream(stream.id, .success(answer), now: Self.start).isEmpty, "nobody was joined")
+        let bytes = try #require(instance.onStreamMessage(request, from: source, now: Self.start).response)
+        var decoder = StreamDecoder(isResponse: true)
+        let response = try #require(try decoder.receive(bytes))
+        #expect(instance.onStream(stream.id, .success(response), now: Self.start).isEmpty, "nobody was joined")
         #expect(!instance.isAnnounced && instance.members.count == 1 && instance.incarnation == 100)
         let again = try #require(Self.nextLookUp(&instance))
         #expect(Self.opened(instance.onResolved(seed: 0, own, now: again)).isEmpty)

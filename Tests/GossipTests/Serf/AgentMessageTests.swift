@@ -12,12 +12,12 @@ private enum Captured {
         726f6da27332a24944ce1e1212e8a54c54696d6501a75061796c6f6164c0
         """
     static let relayed = "0585a5466c61677301a446726f6da27332a24944ce1e1212e8a54c54696d6501a75061796c6f6164c0"
-    static let holderAsks = """
+    static let holderQuery = """
         048ba441646472a47f006201a746696c74657273c0a5466c61677300a24944ce3ae38b1da54c54696d6502a44e616d65ae5f736572665f636f\
         6e666c696374a75061796c6f6164a27331a4506f7274cd1f0aab52656c6179466163746f7200aa536f757263654e6f6465a27331a754696d65\
         6f7574ce5f5e1000
         """
-    static let claimantAsks = """
+    static let claimantQuery = """
         048ba441646472a47f006209a746696c74657273c0a5466c61677300a24944ce31d61264a54c54696d6502a44e616d65ae5f736572665f636f\
         6e666c696374a75061796c6f6164a27331a4506f7274cd1f0aab52656c6179466163746f7200aa536f757263654e6f6465a27331a754696d65\
         6f7574ce5f5e1000
@@ -161,9 +161,9 @@ struct AgentIntentTests {
         var node = Neighbour()
         let leave = SerfIntent(kind: .leave, node: "s3", time: 40).encoded().hex
         let sent = node.hear(leave)
-        let answer = try #require(sent.first.flatMap { SerfIntent(payload: [UInt8](hex: $0.hex)) })
+        let response = try #require(sent.first.flatMap { SerfIntent(payload: [UInt8](hex: $0.hex)) })
         #expect(Set(sent.map(\.hex)).count == 1)
-        #expect(answer == SerfIntent(kind: .join, node: "s3", time: 41))
+        #expect(response == SerfIntent(kind: .join, node: "s3", time: 41))
         node.instance.queue.removeAll()
         #expect(node.hear(leave).isEmpty)
     }
@@ -172,13 +172,13 @@ struct AgentIntentTests {
 @Suite("Two nodes with the same name")
 struct AgentConflictTests {
     @Test("a conflict query from the holder or the claimant gets the same response as from a Serf agent")
-    func answers() {
+    func responses() {
         var node = Neighbour()
-        let holder = node.hear(Captured.holderAsks).filter { $0.hex.hasPrefix("05") }
+        let holder = node.hear(Captured.holderQuery).filter { $0.hex.hasPrefix("05") }
         #expect(holder.map(\.hex) == [Captured.holderIsTold])
         #expect(holder.map(\.to) == [Neighbour.address(1)])
         #expect(node.conflicts.isEmpty)
-        let claimant = node.hear(Captured.claimantAsks).filter { $0.hex.hasPrefix("05") }
+        let claimant = node.hear(Captured.claimantQuery).filter { $0.hex.hasPrefix("05") }
         #expect(claimant.map(\.hex) == [Captured.claimantIsTold])
         #expect(claimant.map(\.to) == [Neighbour.address(9)])
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])
@@ -187,13 +187,13 @@ struct AgentConflictTests {
     @Test("a node that does not know the name forwards the conflict query without responding")
     func unknownName() {
         var node = Neighbour(agents: [2])
-        #expect(Set(node.hear(Captured.claimantAsks).map(\.hex)) == [Captured.claimantAsks])
+        #expect(Set(node.hear(Captured.claimantQuery).map(\.hex)) == [Captured.claimantQuery])
     }
 
     @Test("a node does not respond to a conflict query about its own name, but reports the conflict")
     func ownName() {
         var node = Neighbour("s1", at: 1, agents: [2])
-        #expect(node.hear(Captured.claimantAsks).allSatisfy { !$0.hex.hasPrefix("05") })
+        #expect(node.hear(Captured.claimantQuery).allSatisfy { !$0.hex.hasPrefix("05") })
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])
         #expect(node.instance.phase == .running)
     }
@@ -217,24 +217,24 @@ struct AgentConflictTests {
     @Test("without a key, a non-member gets at most two responses a second", arguments: [false, true])
     func strangers(hasKeys: Bool) throws {
         var node = Neighbour(hasKeys: hasKeys)
-        var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantAsks))
+        var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantQuery))
         query.flags = SerfQuery.noBroadcastFlag
-        var answers = 0
+        var responses = 0
         for id in UInt32(0)..<5 {
             query.id = id
-            answers += node.hear(.user(query.encoded())).count
+            responses += node.hear(.user(query.encoded())).count
         }
-        #expect(answers == (hasKeys ? 5 : 2))
+        #expect(responses == (hasKeys ? 5 : 2))
         #expect(node.instance.statistics.unanswered == (hasKeys ? 0 : 3))
     }
 
     @Test("tags are omitted if they would make the response too long")
-    func longAnswer() throws {
+    func longResponse() throws {
         var node = Neighbour(String(repeating: "n", count: 255))
         var long = Neighbour.alive(String(repeating: "m", count: 255), at: 7)
         long.meta = SerfTags.encode(["t": String(repeating: "x", count: 490)])
         _ = node.hear(.alive(long))
-        var query = try SerfQuery(payload: [UInt8](hex: Captured.holderAsks))
+        var query = try SerfQuery(payload: [UInt8](hex: Captured.holderQuery))
         query.payload = Array(long.node.utf8)
         query.flags = SerfQuery.noBroadcastFlag
         let sent = node.hear(.user(query.encoded())).filter { $0.hex.hasPrefix("05") }
@@ -245,7 +245,7 @@ struct AgentConflictTests {
     @Test("only a limited number of conflicts is reported during a flood of forged ones")
     func flood() throws {
         var node = Neighbour(agents: Array(10..<60))
-        var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantAsks))
+        var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantQuery))
         for number in 10..<60 {
             query.id = UInt32(number)
             query.time = UInt64(number)

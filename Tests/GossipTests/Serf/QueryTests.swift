@@ -169,7 +169,7 @@ struct QueryTests {
     }
 
     @Test("without a key, at most eight queries a second are acknowledged", arguments: [false, true])
-    func answers(hasKeys: Bool) {
+    func responses(hasKeys: Bool) {
         var instance = Self.instance(hasKeys: hasKeys)
         let packet = { (ids: Range<UInt32>) in
             let flags = SerfQuery.acknowledgeFlag | SerfQuery.noBroadcastFlag
@@ -220,10 +220,10 @@ struct QueryTests {
         var instance = Self.instance(hasKeys: true)
         let operation = KeyOperation.add(CapturedKeys.new)
         let query = Self.query(operation.queryName, payload: operation.payload)
-        let asked = Self.feed(&instance, Self.message(query)).compactMap { directive -> KeyQuery? in
+        let requests = Self.feed(&instance, Self.message(query)).compactMap { directive -> KeyQuery? in
             if case .serf(.keys(operation, let source)) = directive { source } else { nil }
         }
-        let source = try #require(asked.first)
+        let source = try #require(requests.first)
         let ring = KeyRing(CapturedKeys.new)
         let now = instance.now
         for (outcome, refusal) in [
@@ -233,7 +233,7 @@ struct QueryTests {
             #expect(sent.map(\.to) == [Self.peerAddress])
             let response = try SerfQueryResponse(payload: #require(sent.first).payload)
             #expect((response.time, response.id, response.from) == (3, 7, "me"))
-            #expect(KeyAnswer(payload: response.payload).refusal == refusal)
+            #expect(KeyResponse(payload: response.payload).refusal == refusal)
         }
         let late = instance.onKeys(operation, .success(ring), for: source, now: now + .seconds(3))
         #expect(Self.sent(late).isEmpty)
@@ -247,7 +247,7 @@ struct QueryTests {
         query.flags = SerfQuery.noBroadcastFlag
         let sent = Self.sent(Self.feed(&instance, Self.message(query)))
         let response = try SerfQueryResponse(payload: #require(sent.first).payload)
-        #expect(KeyAnswer(payload: response.payload).refusal == "a key must be 16, 24 or 32 bytes long")
+        #expect(KeyResponse(payload: response.payload).refusal == "a key must be 16, 24 or 32 bytes long")
     }
 
     @Test("a key list that is too long for a response is truncated and marked as such")
@@ -272,16 +272,16 @@ struct QueryTests {
             #expect(bytes.count <= packet)
             let payload = try #require(Self.sent(directives).first).payload
             #expect(payload.count <= SerfQuery.bytesMax)
-            let answer = KeyAnswer(payload: try SerfQueryResponse(payload: payload).payload)
-            #expect(answer.keys.count == count)
-            #expect(answer.remark.contains("truncated") == (count < 16))
+            let response = KeyResponse(payload: try SerfQueryResponse(payload: payload).payload)
+            #expect(response.keys.count == count)
+            #expect(response.remark.contains("truncated") == (count < 16))
         }
     }
 
     // MARK: Sending queries
 
     /// Makes every node of a simulated cluster respond to key queries, as its shell would.
-    private static func answerQueries(_ simulation: Simulation, refusing: Set<String> = []) {
+    private static func respondToQueries(_ simulation: Simulation, refusing: Set<String> = []) {
         for node in simulation.nodes where node.isUp {
             while case .keys(let operation, let source)? = node.serf.first {
                 node.serf.removeFirst()
@@ -292,19 +292,19 @@ struct QueryTests {
         }
     }
 
-    private static func ask(
+    private static func runQuery(
         _ simulation: Simulation,
         refusing: Set<String> = []
-    ) -> (answers: [String: KeyAnswer], silent: [String])? {
+    ) -> (responses: [String: KeyResponse], silent: [String])? {
         let asker = simulation.nodes[0]
-        simulation.drive(asker) { $0.ask(.list, now: $1) }
-        var outcome: (answers: [String: KeyAnswer], silent: [String])?
+        simulation.drive(asker) { $0.startQuery(.list, now: $1) }
+        var outcome: (responses: [String: KeyResponse], silent: [String])?
         simulation.run(
             until: {
-                Self.answerQueries(simulation, refusing: refusing)
-                if case .answered(let answers, let silent)? = asker.serf.first {
+                Self.respondToQueries(simulation, refusing: refusing)
+                if case .queryFinished(let responses, let silent)? = asker.serf.first {
                     asker.serf.removeFirst()
-                    outcome = (answers, silent)
+                    outcome = (responses, silent)
                 }
                 return outcome != nil
             },
@@ -319,11 +319,11 @@ struct QueryTests {
         #expect(simulation.ring(count))
         for _ in 0..<3 {
             let start = simulation.now
-            let outcome = try #require(Self.ask(simulation, refusing: ["n2"]))
+            let outcome = try #require(Self.runQuery(simulation, refusing: ["n2"]))
             #expect(outcome.silent == [])
-            #expect(Set(outcome.answers.keys) == Set((2...count).map { "n\($0)" }))
-            #expect(outcome.answers["n2"]?.refusal == "no")
-            #expect(outcome.answers.values.count { $0.refusal == nil } == count - 2)
+            #expect(Set(outcome.responses.keys) == Set((2...count).map { "n\($0)" }))
+            #expect(outcome.responses["n2"]?.refusal == "no")
+            #expect(outcome.responses.values.count { $0.refusal == nil } == count - 2)
             #expect(simulation.now - start < (count <= 16 ? .milliseconds(200) : .seconds(3)))
         }
     }
@@ -333,7 +333,7 @@ struct QueryTests {
         let simulation = Simulation(seed: seed)
         #expect(simulation.ring(8))
         simulation.weather.loss = 0.3
-        let outcome = try #require(Self.ask(simulation))
+        let outcome = try #require(Self.runQuery(simulation))
         #expect(outcome.silent == [])
     }
 
@@ -344,19 +344,19 @@ struct QueryTests {
         simulation.crash(simulation.nodes[3])
         let isDead = { simulation.nodes[0].instance.members.contains { $0.name == "n4" && $0.state == .dead } }
         #expect(simulation.run(until: isDead, atMost: .seconds(10)))
-        #expect(try #require(Self.ask(simulation)).silent == [])
+        #expect(try #require(Self.runQuery(simulation)).silent == [])
         simulation.pause(simulation.nodes[2], for: .seconds(60))
-        let outcome = try #require(Self.ask(simulation))
+        let outcome = try #require(Self.runQuery(simulation))
         #expect(outcome.silent == ["n3"])
-        #expect(Set(outcome.answers.keys) == ["n2"])
+        #expect(Set(outcome.responses.keys) == ["n2"])
     }
 
     @Test("a query on a node without peers completes with no responses")
     func alone() throws {
         let simulation = Simulation(seed: 1)
         simulation.add("n1", at: 1)
-        let outcome = try #require(Self.ask(simulation))
-        #expect(outcome.answers.isEmpty && outcome.silent.isEmpty)
+        let outcome = try #require(Self.runQuery(simulation))
+        #expect(outcome.responses.isEmpty && outcome.silent.isEmpty)
     }
 
     @Test("a query on a node that is leaving completes at once")
@@ -364,7 +364,7 @@ struct QueryTests {
         var instance = Self.instance(hasKeys: true)
         let now = instance.now
         _ = instance.leave(now: now)
-        #expect(instance.ask(.list, now: now) == [.serf(.answered([:], silent: []))])
+        #expect(instance.startQuery(.list, now: now) == [.serf(.queryFinished([:], silent: []))])
         #expect(instance.serf.running == nil)
     }
 
@@ -382,21 +382,21 @@ struct QueryTests {
     func strangers() throws {
         var instance = Self.instance(hasKeys: true)
         let now = instance.now
-        let asked = Self.sent(instance.ask(.list, now: now) + instance.onTimer(now: now + .milliseconds(20)))
-        let query = try SerfQuery(payload: #require(asked.first).payload)
+        let requests = Self.sent(instance.startQuery(.list, now: now) + instance.onTimer(now: now + .milliseconds(20)))
+        let query = try SerfQuery(payload: #require(requests.first).payload)
         #expect(query.name == "_serf_list-keys" && query.sourceNode == "me")
-        let answer = KeyAnswer(KeyRing(CapturedKeys.old), to: .list)
-        var stranger = SerfQueryResponse(to: query, from: "stranger", payload: answer.encoded())
+        let response = KeyResponse(KeyRing(CapturedKeys.old), to: .list)
+        var stranger = SerfQueryResponse(to: query, from: "stranger", payload: response.encoded())
         _ = Self.feed(&instance, .user(stranger.encoded()))
-        stranger = SerfQueryResponse(to: query, from: "peer", payload: answer.encoded())
+        stranger = SerfQueryResponse(to: query, from: "peer", payload: response.encoded())
         stranger.id ^= 1
         _ = Self.feed(&instance, .user(stranger.encoded()))
         let acknowledgement = SerfQueryResponse(to: query, from: "peer", flags: SerfQuery.acknowledgeFlag)
         _ = Self.feed(&instance, .user(acknowledgement.encoded()))
-        #expect(instance.serf.running?.answers.isEmpty == true)
-        let right = SerfQueryResponse(to: query, from: "peer", payload: answer.encoded())
+        #expect(instance.serf.running?.responses.isEmpty == true)
+        let right = SerfQueryResponse(to: query, from: "peer", payload: response.encoded())
         let directives = Self.feed(&instance, .user(right.encoded()))
-        #expect(directives.contains(.serf(.answered(["peer": answer], silent: []))))
+        #expect(directives.contains(.serf(.queryFinished(["peer": response], silent: []))))
         #expect(instance.serf.running == nil)
         // When the node's own query is gossiped back to it, it is not handled again.
         #expect(!Self.feed(&instance, Self.message(query)).contains { if case .serf = $0 { true } else { false } })

@@ -100,19 +100,19 @@ struct SerfQueryTests {
     }
 
     @Test("captured responses decode and encode to the same bytes")
-    func answers() throws {
+    func responses() throws {
         let list = try SerfQueryResponse(payload: [UInt8](hex: CapturedKeys.listResponse))
         #expect(list.from == "s2")
-        let keys = KeyAnswer(payload: list.payload)
-        #expect(keys == KeyAnswer(KeyRing(CapturedKeys.old), to: .list))
+        let keys = KeyResponse(payload: list.payload)
+        #expect(keys == KeyResponse(KeyRing(CapturedKeys.old), to: .list))
         #expect(keys.keys == [CapturedKeys.old.base64] && keys.primaryKey == CapturedKeys.old.base64)
         #expect(keys.encoded() == list.payload)
         let done = try SerfQueryResponse(payload: [UInt8](hex: CapturedKeys.doneResponse))
-        #expect(KeyAnswer(payload: done.payload) == KeyAnswer(KeyRing(CapturedKeys.new), to: .use(CapturedKeys.new)))
-        #expect(KeyAnswer(payload: done.payload).encoded() == done.payload)
+        #expect(KeyResponse(payload: done.payload) == KeyResponse(KeyRing(CapturedKeys.new), to: .use(CapturedKeys.new)))
+        #expect(KeyResponse(payload: done.payload).encoded() == done.payload)
         let refused = try SerfQueryResponse(payload: [UInt8](hex: CapturedKeys.refusedResponse))
-        #expect(KeyAnswer(payload: refused.payload).refusal == "Removing the primary key is not allowed")
-        #expect(KeyAnswer(payload: refused.payload).encoded() == refused.payload)
+        #expect(KeyResponse(payload: refused.payload).refusal == "Removing the primary key is not allowed")
+        #expect(KeyResponse(payload: refused.payload).encoded() == refused.payload)
         for response in [list, done, refused] {
             #expect(try SerfQueryResponse(payload: response.encoded()) == response)
         }
@@ -120,13 +120,13 @@ struct SerfQueryTests {
 
     @Test("a malformed response counts as a refusal", arguments: ["", "05", "08", "08ff", "0881a44b65797381", "0880"])
     func nonsense(hex: String) {
-        #expect(KeyAnswer(payload: [UInt8](hex: hex)).refusal != nil)
+        #expect(KeyResponse(payload: [UInt8](hex: hex)).refusal != nil)
     }
 
     @Test("the description of a key operation or response does not show the key")
     func secrecy() {
-        let answer = KeyAnswer(KeyRing(CapturedKeys.old), to: .list)
-        let values: [Any] = [answer, KeyOperation.add(CapturedKeys.old), ["n1": answer]]
+        let response = KeyResponse(KeyRing(CapturedKeys.old), to: .list)
+        let values: [Any] = [response, KeyOperation.add(CapturedKeys.old), ["n1": response]]
         for value in values {
             for text in ["\(value)", String(reflecting: value)] {
                 #expect(!text.contains(CapturedKeys.old.base64.prefix(12)), "\(text)")

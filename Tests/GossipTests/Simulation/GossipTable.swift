@@ -83,9 +83,9 @@ struct GossipTable {
     /// of it.
     func falseDeaths(loss: Double) -> (rate: Double, load: Load) {
         let simulation = self.ring(99, loss: loss)
-        var verdicts: Set<String> = []
+        var deaths: Set<String> = []
         simulation.onEvent = { _, event in
-            if case .failed(let member) = event { verdicts.insert("\(member.name) \(member.incarnation)") }
+            if case .failed(let member) = event { deaths.insert("\(member.name) \(member.incarnation)") }
         }
         let seconds = self.nodeHours * 3_600 / Double(self.size)
         simulation.run(atMost: .nanoseconds(Int64(seconds * 1e9)))
@@ -94,7 +94,7 @@ struct GossipTable {
             packets: Double(simulation.packets) / nodeSeconds,
             bytes: Double(simulation.packetBytes) / nodeSeconds
         )
-        return (Double(verdicts.count) / self.nodeHours, load)
+        return (Double(deaths.count) / self.nodeHours, load)
     }
 
     /// Datagrams that a node sends in a second.
@@ -108,19 +108,19 @@ struct GossipTable {
         let simulation = self.ring(98, loss: 0)
         let starved = simulation.nodes.prefix(max(1, self.size / 10))
         let starvedNames = Set(starved.map(\.name))
-        var verdicts: Set<String> = []
-        var starvedVerdicts: Set<String> = []
+        var deaths: Set<String> = []
+        var starvedDeaths: Set<String> = []
         simulation.onEvent = { _, event in
             guard case .failed(let member) = event else { return }
-            let verdict = "\(member.name) \(member.incarnation)"
-            if starvedNames.contains(member.name) { starvedVerdicts.insert(verdict) } else { verdicts.insert(verdict) }
+            let death = "\(member.name) \(member.incarnation)"
+            if starvedNames.contains(member.name) { starvedDeaths.insert(death) } else { deaths.insert(death) }
         }
         for node in starved { simulation.starve(node, stalls: stalls, runs: Self.runs) }
         simulation.run(atMost: .nanoseconds(Int64(self.nodeHours * 3_600 / Double(self.size) * 1e9)))
         let share = Double(starved.count) / Double(self.size)
         return (
-            Double(verdicts.count) / (self.nodeHours * (1 - share)),
-            Double(starvedVerdicts.count) / (self.nodeHours * share)
+            Double(deaths.count) / (self.nodeHours * (1 - share)),
+            Double(starvedDeaths.count) / (self.nodeHours * share)
         )
     }
 

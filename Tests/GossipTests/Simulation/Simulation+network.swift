@@ -119,7 +119,7 @@ extension Simulation {
             to: stream.target,
             again: Self.segmentWait,
             until: accepted + acceptor.instance.profile.streamTimeout,
-            orElse: { self.answer(stream, from: acceptor, .failure(.refused("closed"))) },
+            orElse: { self.respond(stream, from: acceptor, .failure(.refused("closed"))) },
             then: { self.handle(.stream(stream, acceptor)) }
         )
     }
@@ -128,23 +128,23 @@ extension Simulation {
         guard acceptor.isUp else {
             // The process is gone; a later one at its address knows nothing of the connection.
             guard let host = self.hosts[stream.target] else { return }
-            return self.answer(stream, from: host, .failure(.refused("reset")))
+            return self.respond(stream, from: host, .failure(.refused("reset")))
         }
         if acceptor.isPaused { return acceptor.backlog.append(input) }
         self.note(stream.id.number)
-        var answer: [UInt8]?
+        var response: [UInt8]?
         self.drive(acceptor) { instance, now in
             let result = instance.onStreamMessage(stream.message, from: stream.opener.address, now: now)
-            answer = result.answer
+            response = result.response
             return result.directives
         }
-        var decoder = StreamDecoder(isAnswer: true)
-        let reply = answer.flatMap { try? decoder.receive($0) }
+        var decoder = StreamDecoder(isResponse: true)
+        let reply = response.flatMap { try? decoder.receive($0) }
         let outcome = reply.map { Result<Message, StreamFailure>.success($0) } ?? .failure(.refused("closed"))
-        self.answer(stream, from: acceptor, outcome)
+        self.respond(stream, from: acceptor, outcome)
     }
 
-    private func answer(_ stream: SimulatedStream, from node: Node, _ outcome: Result<Message, StreamFailure>) {
+    private func respond(_ stream: SimulatedStream, from node: Node, _ outcome: Result<Message, StreamFailure>) {
         self.carry(from: node, to: stream.opener.address, again: Self.segmentWait, until: stream.end) {
             self.handle(.outcome(stream.opener, stream.id, outcome))
         }

@@ -21,8 +21,8 @@ struct StreamTests {
         self.opener = self.simulation.add("n2", at: 2)
         self.simulation.drive(self.opener) { [acceptor] instance, now in
             instance.now = now
-            let question = Message.pushPull(PushPull(isJoin: false)).encoded()
-            instance.open(.antiEntropy, to: acceptor.address, question)
+            let request = Message.pushPull(PushPull(isJoin: false)).encoded()
+            instance.open(.antiEntropy, to: acceptor.address, request)
             return instance.finish()
         }
     }
@@ -38,7 +38,7 @@ struct StreamTests {
     }
 
     private var taken: Int { self.acceptor.instance.statistics.exchanges }
-    private var answered: Int { self.opener.instance.statistics.exchanges }
+    private var responded: Int { self.opener.instance.statistics.exchanges }
     private var failed: Int { self.opener.instance.statistics.exchangesFailed }
 
     @Test("a stream takes two packets to open, one for the request and one for the response")
@@ -46,9 +46,9 @@ struct StreamTests {
         self.run(to: 29)
         #expect(self.taken == 0)
         self.run(to: 30)
-        #expect(self.taken == 1 && self.answered == 0)
+        #expect(self.taken == 1 && self.responded == 0)
         self.run(to: 40)
-        #expect(self.answered == 1 && self.failed == 0)
+        #expect(self.responded == 1 && self.failed == 0)
     }
 
     @Test(
@@ -61,7 +61,7 @@ struct StreamTests {
         self.cut(false)
         self.run(to: 4_999)
         let isInTime = healed < 3_000
-        #expect(self.answered == (isInTime ? 1 : 0) && self.failed == 0)
+        #expect(self.responded == (isInTime ? 1 : 0) && self.failed == 0)
         self.run(to: 5_000)
         #expect(self.failed == (isInTime ? 0 : 1))
         self.run(to: 7_200)
@@ -76,7 +76,7 @@ struct StreamTests {
         self.cut(false)
         self.run(to: 4_999)
         let isInTime = healed < 3_020
-        #expect(self.answered == (isInTime ? 1 : 0) && self.failed == 0)
+        #expect(self.responded == (isInTime ? 1 : 0) && self.failed == 0)
         self.run(to: 5_000)
         #expect(self.failed == (isInTime ? 0 : 1))
         self.run(to: 7_000)
@@ -87,14 +87,14 @@ struct StreamTests {
         "a lost response is retransmitted, and is ignored once the initiator has given up",
         arguments: [2_000, 4_000]
     )
-    func lostAnswer(healed: Int64) {
+    func lostResponse(healed: Int64) {
         self.run(to: 25)
         self.cut()
         self.run(to: healed)
         #expect(self.taken == 1)
         self.cut(false)
         self.run(to: 7_000)
-        #expect(self.answered == (healed < 3_030 ? 1 : 0) && self.failed == 1 - self.answered)
+        #expect(self.responded == (healed < 3_030 ? 1 : 0) && self.failed == 1 - self.responded)
     }
 
     @Test("the side with the shorter timeout closes the connection for both")

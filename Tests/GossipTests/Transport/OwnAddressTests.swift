@@ -92,9 +92,9 @@ struct OwnAddressTests {
     }
 
     @Test("a configured address is flagged if it has the wrong family, or is public without a key")
-    func judge() {
+    func evaluate() {
         func doubt(_ address: String, bind: String) -> OwnAddress.Doubt? {
-            OwnAddress.judge(Self.address(address), bind: Self.address(bind), isEncrypted: false).doubt
+            OwnAddress.evaluate(Self.address(address), bind: Self.address(bind), isEncrypted: false).doubt
         }
         #expect(doubt("10.1.1.1", bind: "0.0.0.0") == nil)
         #expect(doubt("fd00::1", bind: "0.0.0.0") == .family)

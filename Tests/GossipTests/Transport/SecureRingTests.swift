@@ -80,9 +80,9 @@ struct SecureRingTests {
     @Test("a datagram without the key is dropped and counted, and gets no response")
     func datagram() async throws {
         let node = try await TestNode.start("in", bind: "127.0.2.21", keyRing: try Self.ring(1))
-        let answered = Flag()
+        let responded = Flag()
         let sender = try await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .channelInitializer { $0.pipeline.addHandler(AnswerFlag(answered)) }
+            .channelInitializer { $0.pipeline.addHandler(ResponseFlag(responded)) }
             .bind(host: "127.0.2.22", port: 0).get()
         let target = try SocketAddress(ipAddress: "127.0.2.21", port: node.node.boundPort)
         func send(_ bytes: [UInt8]) async throws {
@@ -101,9 +101,9 @@ struct SecureRingTests {
         try await eventually("counted") { await node.node.statistics().undecryptable == 1 }
         try await send(Sealing(label: [65], ring: try Self.ring(1)).seal(packet: ping, using: &generator))
         try await eventually("counted") { await node.node.statistics().wronglyLabelled == 1 }
-        #expect(!answered.isSet)
+        #expect(!responded.isSet)
         try await send(Sealing(ring: try Self.ring(1)).seal(packet: ping, using: &generator))
-        try await eventually("the right key is answered") { answered.isSet }
+        try await eventually("the right key is answered") { responded.isSet }
         try await sender.close()
         await node.node.shutdown()
     }
@@ -174,7 +174,7 @@ private final class Flag: Sendable {
 }
 
 /// Sets a flag when a packet arrives.
-private final class AnswerFlag: ChannelInboundHandler, Sendable {
+private final class ResponseFlag: ChannelInboundHandler, Sendable {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
     private let flag: Flag
     init(_ flag: Flag) { self.flag = flag }

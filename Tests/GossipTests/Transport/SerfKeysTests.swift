@@ -16,8 +16,8 @@ struct SerfKeysTests {
     {
         let report = try await node.node.performOnKeys(operation)
         #expect(report.silent == [])
-        #expect(report.answers.keys.sorted() == names)
-        #expect(report.answers.values.allSatisfy { $0.refusal == nil }, "\(report)")
+        #expect(report.responses.keys.sorted() == names)
+        #expect(report.responses.values.allSatisfy { $0.refusal == nil }, "\(report)")
         return report
     }
 
@@ -42,12 +42,12 @@ struct SerfKeysTests {
         _ = try await Self.perform(.use(new), at: second, names: names)
         // The first key in an agent's list is the one that it encrypts with.
         var report = try await Self.perform(.list, at: first, names: names)
-        #expect(report.answers.values.allSatisfy { $0.keys == [new.base64, old.base64] })
+        #expect(report.responses.values.allSatisfy { $0.keys == [new.base64, old.base64] })
 
         let removed = try agent.command("keys", "-remove=\(old.base64)")
         #expect(removed.contains("Successfully removed"), "\(removed)")
         report = try await Self.perform(.list, at: second, names: names)
-        #expect(report.answers.values.allSatisfy { $0.keys == [new.base64] })
+        #expect(report.responses.values.allSatisfy { $0.keys == [new.base64] })
 
         let refused = try agent.command("keys", "-remove=\(new.base64)")
         #expect(refused.contains("3/3 nodes reported failure"), "\(refused)")

@@ -13,7 +13,7 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
     /// The label and the key that the capture was made with.
     let sealing: Sealing
     /// Whether the acceptor of the stream wrote it.
-    let isAnswer: Bool
+    let isResponse: Bool
     /// The plaintext of an encrypted capture, and its nonce.
     let plainHex: String?
     let nonce: [UInt8]
@@ -57,7 +57,7 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
         self.isLabelled = self.bytes.first == 244
         let key = (json["keyBase64"] as? String).flatMap(KeyRing.Key.init(base64:))
         self.sealing = Sealing(label: Array((json["label"] as? String ?? "").utf8), ring: key.map(KeyRing.init))
-        self.isAnswer = id.hasSuffix("-reply") || id == "enc-tcp-err"
+        self.isResponse = id.hasSuffix("-reply") || id == "enc-tcp-err"
         self.plainHex = decoded["plain_hex"] as? String
         let frame = decoded["encrypt"] as? [String: Any] ?? decoded
         self.nonce = [UInt8](hex: frame["nonce"] as? String ?? "")

@@ -68,10 +68,10 @@ struct GoldenTests {
         arguments: GoldenPacket.sealedStreams
     )
     func sealedStream(packet: GoldenPacket) throws {
-        var whole = StreamDecoder(sealing: packet.sealing, isAnswer: packet.isAnswer)
+        var whole = StreamDecoder(sealing: packet.sealing, isResponse: packet.isResponse)
         #expect(try whole.receive(packet.bytes).map { [$0.canonical] } == packet.expected)
 
-        var split = StreamDecoder(sealing: packet.sealing, isAnswer: packet.isAnswer)
+        var split = StreamDecoder(sealing: packet.sealing, isResponse: packet.isResponse)
         var messages: [Message] = []
         for byte in packet.bytes {
             if let message = try split.receive([byte]) { messages.append(message) }
@@ -90,7 +90,7 @@ struct GoldenTests {
         var nonce = FixedBytes(packet.nonce)
         let sealed =
             packet.isStream
-            ? packet.sealing.seal(stream: content, isAnswer: packet.isAnswer, using: &nonce)
+            ? packet.sealing.seal(stream: content, isResponse: packet.isResponse, using: &nonce)
             : packet.sealing.seal(packet: content, using: &nonce)
         #expect(sealed.hex == packet.bytes.hex)
     }

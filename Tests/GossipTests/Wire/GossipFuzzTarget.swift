@@ -20,7 +20,7 @@ struct GossipFuzzTarget: FuzzTarget {
     func emptyLayer() {
         var generator = SplitMix64(seed: 1)
         let compressed: [UInt8] = [9, 0x81, 0xA3, 0x42, 0x75, 0x66, 0xA2, 1, 1]
-        let encrypted = Self.sealed.seal(stream: [], isAnswer: false, using: &generator)
+        let encrypted = Self.sealed.seal(stream: [], isResponse: false, using: &generator)
         #expect(throws: WireError.self) { try Self.decode([compressed[...]], Sealing()) }
         #expect(throws: WireError.self) { try Self.decode([encrypted[...]], Self.sealed) }
     }
@@ -42,7 +42,7 @@ struct GossipFuzzTarget: FuzzTarget {
             add(Self.streamFlag, packet.bytes)
             add(
                 Self.streamFlag | Self.sealedFlag,
-                Self.sealed.seal(stream: packet.bytes, isAnswer: false, using: &generator)
+                Self.sealed.seal(stream: packet.bytes, isResponse: false, using: &generator)
             )
         }
         return seeds

@@ -31,7 +31,7 @@ struct SealingTests {
         let writer = Self.kinds[index]
         let ping = Self.pings(1, &generator)[0].encoded()
         let packet = writer.seal(packet: ping, using: &generator)
-        let stream = writer.seal(stream: ping, isAnswer: false, using: &generator)
+        let stream = writer.seal(stream: ping, isResponse: false, using: &generator)
         #expect(packet.count == ping.count + writer.packetOverhead)
         for (other, reader) in Self.kinds.enumerated() {
             var decoder = StreamDecoder(sealing: reader)
@@ -73,7 +73,7 @@ struct SealingTests {
             for bit in 0..<8 where index != version || bit > 0 {
                 var bytes = packet.bytes
                 bytes[index] ^= 1 << bit
-                var decoder = StreamDecoder(sealing: packet.sealing, isAnswer: packet.isAnswer)
+                var decoder = StreamDecoder(sealing: packet.sealing, isResponse: packet.isResponse)
                 // With an enlarged length, the decoder waits for more bytes until the stream times out.
                 let message = try? decoder.receive(bytes)
                 #expect(message == nil, "byte \(index) bit \(bit)")
@@ -165,7 +165,7 @@ struct SealingTests {
         var generator = SeededGenerator(seed: 2)
         let kind = Sealing(ring: Self.ring)
         let ping = Self.pings(1, &generator)[0].encoded()
-        let half = kind.seal(stream: Array(ping[..<8]), isAnswer: false, using: &generator)
+        let half = kind.seal(stream: Array(ping[..<8]), isResponse: false, using: &generator)
         var decoder = StreamDecoder(sealing: kind)
         #expect(throws: WireError.self) { _ = try decoder.receive(half + ping[8...]) }
     }
@@ -201,7 +201,7 @@ struct SealingTests {
                     $0.offset != version && $0.element.0 != $0.element.1
                 }
             if capture.isStream {
-                var decoder = StreamDecoder(sealing: capture.sealing, isAnswer: capture.isAnswer)
+                var decoder = StreamDecoder(sealing: capture.sealing, isResponse: capture.isResponse)
                 let message = try? decoder.receive(bytes)
                 if isChanged { #expect(message == nil) }
             } else {

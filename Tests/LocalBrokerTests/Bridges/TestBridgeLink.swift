@@ -23,8 +23,8 @@ struct TestBridgeLink: Sendable {
             return TestBridgeLink(client: client, link: NIOLoopBound(opened, eventLoop: loop))
         }.get()
         try await bridge.client.send(.connect(.test("$bridge/hq", keeps: true)))
-        guard case .connAck(let answer) = try await bridge.client.next() else { throw TestClient.Failure.closed }
-        #expect(answer.reason == .success)
+        guard case .connAck(let response) = try await bridge.client.next() else { throw TestClient.Failure.closed }
+        #expect(response.reason == .success)
         return bridge
     }
 

@@ -209,8 +209,8 @@ struct BrokerStorageTests {
             #expect(self.retained("t", broker) == "old")
             let client = try await broker.connect("p")
             try await client.send(.message("t", "new", .atLeastOnce, retain: true, id: 1))
-            guard case .ack(let answer)? = try await client.next() else { throw TestClient.Failure.closed }
-            #expect(answer.reason == .quotaExceeded)
+            guard case .ack(let response)? = try await client.next() else { throw TestClient.Failure.closed }
+            #expect(response.reason == .quotaExceeded)
             storage.error = nil
             #expect(try await eventually { broker.broker.storage?.host.status.isFailing == false })
             let stored = try await storage.inner.all(.settings)
@@ -295,9 +295,9 @@ struct BrokerStorageTests {
             let client = try await broker.connect("p")
             storage.error = .full(reason: "test")
             try await client.send(.message("t", "x", qos, retain: true, id: 1))
-            guard case .ack(let answer)? = try await client.next() else { throw TestClient.Failure.closed }
-            #expect(answer.kind == (qos == .atLeastOnce ? .pubAck : .pubRec))
-            #expect(answer.reason == .quotaExceeded)
+            guard case .ack(let response)? = try await client.next() else { throw TestClient.Failure.closed }
+            #expect(response.kind == (qos == .atLeastOnce ? .pubAck : .pubRec))
+            #expect(response.reason == .quotaExceeded)
             // Messages that need no storage are still accepted.
             try await client.publish("t", "y")
             storage.error = nil

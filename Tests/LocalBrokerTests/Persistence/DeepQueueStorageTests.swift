@@ -58,14 +58,14 @@ struct DeepQueueStorageTests {
     func requestedSync() async throws {
         try await WriterBench.run(.os) { bench async throws in
             bench.submit(1)
-            #expect(try await eventually { bench.answers(to: 1) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [true] })
             #expect(bench.storage.durableWrites == 0)
             bench.storage.error = .failed(reason: "test")
             bench.writer.requestSync()
             #expect(try await eventually { bench.writer.isFailing })
             bench.storage.error = nil
             bench.submit(2)
-            #expect(try await eventually { bench.answers(to: 2) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: 2) == [true] })
             #expect(bench.storage.durableWrites == 1)
         }
     }

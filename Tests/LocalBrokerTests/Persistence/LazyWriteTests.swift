@@ -73,7 +73,7 @@ private final class ManualWriter: Sendable {
 
 /// Requests a page until the test clears `wantsPage`, and counts how often the writer asks.
 private final class PageRequester: StorageReplication {
-    let answered: UInt64? = 0
+    let acknowledged: UInt64? = 0
     let wantsPage = Atomic(true)
     let requests = Atomic(0)
 

@@ -41,7 +41,7 @@ struct ShardJournalTests {
             let packetID = session.state.log.entry(0).packetID
             let message = session.state.log.finishFirst(packetID)
             self.shard.storeFinished(try #require(message), of: session)
-            self.shard.answerDelivered()
+            self.shard.acknowledgeDelivered()
             self.shard.submitJournal()
         }
     }

@@ -72,10 +72,10 @@ struct StorageReplicationTests {
             }
             bench.submit(2, [.put(.retained("t", "x", stamp: 5))], reads: [read])
             #expect(try await eventually { found.withLock { $0 } == [[7]] })
-            #expect(bench.answers(to: 1).isEmpty)
-            #expect(bench.answers(to: 2).isEmpty)
+            #expect(bench.acknowledgements(to: 1).isEmpty)
+            #expect(bench.acknowledgements(to: 2).isEmpty)
             replication.letGo()
-            #expect(try await eventually { bench.answers(to: 1) == [true] && bench.answers(to: 2) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [true] && bench.acknowledgements(to: 2) == [true] })
             #expect(replication.batches.count == 1)
         }
     }
@@ -88,15 +88,15 @@ struct StorageReplicationTests {
             bench.submit(1)
             #expect(try await eventually { replication.batches.count == 1 })
             replication.letGo(isReplicated: false)
-            #expect(try await eventually { bench.answers(to: 1) == [false] })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [false] })
             replication.hold()
             bench.submit(2, [.put(.retained("t", "x", stamp: 5))])
             #expect(try await eventually { replication.batches.last == StoredBatch(number: 2, changes: []) })
             replication.letGo(isReplicated: false)
-            #expect(try await eventually { bench.answers(to: 2) == [false] })
+            #expect(try await eventually { bench.acknowledgements(to: 2) == [false] })
             bench.submit(3, [.put(.retained("t", "y", stamp: 6))])
             bench.submit(4, [.put(.retained("t", "z", stamp: 7))])
-            #expect(try await eventually { bench.answers(to: 3) == [true] && bench.answers(to: 4) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: 3) == [true] && bench.acknowledgements(to: 4) == [true] })
             #expect(replication.batches.count <= 4)
         }
     }
@@ -116,11 +116,11 @@ struct StorageReplicationTests {
             ]
             for (number, entries) in submissions.enumerated() {
                 bench.submit(UInt64(number), entries)
-                #expect(try await eventually { bench.answers(to: UInt64(number)) == [true] })
+                #expect(try await eventually { bench.acknowledgements(to: UInt64(number)) == [true] })
             }
             let changes = [self.receipt(1), .put(.setting(position)), .deleteSession(1)]
             #expect(replication.batches == changes.enumerated().map { StoredBatch(number: UInt64($0 + 1), changes: [$1]) })
-            let stored = BatchPosition(bootEpoch: 1, number: 3, answered: 2).setting
+            let stored = BatchPosition(bootEpoch: 1, number: 3, acknowledged: 2).setting
             #expect(try await bench.storage.all(.settings).contains(.setting(stored)))
         }
     }
@@ -131,7 +131,7 @@ struct StorageReplicationTests {
         try await self.run(replication) { bench async throws in
             bench.storage.error = .full(reason: "test")
             bench.submit(1)
-            #expect(try await eventually { bench.answers(to: 1) == [false] && bench.storage.attempts > 2 })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [false] && bench.storage.attempts > 2 })
             #expect(replication.batches.isEmpty)
             bench.storage.error = nil
             #expect(try await eventually { replication.batches == [StoredBatch(number: 1, changes: [self.receipt(1)])] })
@@ -153,10 +153,10 @@ struct StorageReplicationTests {
         }
         #expect(try await eventually { replication.batches.count == 1 })
         #expect(!isOver.isSet)
-        #expect(bench.answers(to: 1).isEmpty)
+        #expect(bench.acknowledgements(to: 1).isEmpty)
         replication.letGo()
         await task.value
-        #expect(bench.answers(to: 1) == [true])
+        #expect(bench.acknowledgements(to: 1) == [true])
     }
 
     @Test("replicas are complete after a stop, and the last batch number survives restarts")
@@ -253,7 +253,7 @@ struct StorageReplicationTests {
         try await WriterBench.run { bench async throws in
             var journal = RandomJournal(seed: seed)
             bench.submit(1, journal.next(500))
-            #expect(try await eventually { bench.answers(to: 1) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [true] })
             bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
             var number: UInt64 = 1
             while !replication.isFilled {
@@ -266,7 +266,7 @@ struct StorageReplicationTests {
             }
             #expect(replication.pageCount > 10)
             bench.submit(number + 1, journal.next(50))
-            #expect(try await eventually { bench.answers(to: number + 1) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: number + 1) == [true] })
             // Deleting the tails of ended sessions may not have finished yet.
             #expect(try await eventually { try await replication.isReplica(of: bench.storage) })
         }

@@ -12,7 +12,7 @@ struct StorageWriterTests {
     func ticket() async throws {
         try await WriterBench.run { bench async throws in
             bench.submit(1)
-            #expect(try await eventually { bench.answers(to: 1) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [true] })
             #expect(try await bench.isStored(1))
         }
     }
@@ -24,9 +24,9 @@ struct StorageWriterTests {
             bench.submit(1)
             #expect(try await eventually { bench.storage.heldCount == 1 })
             for number in 2...100 { bench.submit(UInt64(number)) }
-            #expect(bench.answers(to: 2).isEmpty)
+            #expect(bench.acknowledgements(to: 2).isEmpty)
             bench.storage.letGo()
-            #expect(try await eventually { bench.answers(to: 100) == [true] })
+            #expect(try await eventually { bench.acknowledgements(to: 100) == [true] })
             #expect(bench.storage.writes.map(\.count) == [1, 99])
         }
     }
@@ -39,13 +39,13 @@ struct StorageWriterTests {
         try await WriterBench.run { bench async throws in
             bench.storage.error = error
             bench.submit(1)
-            #expect(try await eventually { bench.answers(to: 1) == [false] })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [false] })
             #expect(try await eventually { bench.writer.statistics.failures > 2 })
             bench.storage.error = nil
             #expect(try await eventually { try await bench.isStored(1) })
             bench.submit(2)
-            #expect(try await eventually { bench.answers(to: 2) == [true] })
-            #expect(bench.answers(to: 1) == [false])
+            #expect(try await eventually { bench.acknowledgements(to: 2) == [true] })
+            #expect(bench.acknowledgements(to: 1) == [false])
             #expect(bench.writer.statistics.failures > 2)
         }
     }
@@ -75,14 +75,14 @@ struct StorageWriterTests {
     func interval() async throws {
         try await WriterBench.run(.interval(milliseconds: 1)) { bench async throws in
             bench.submit(1)
-            #expect(try await eventually { bench.answers(to: 1) == [true] && bench.storage.durableWrites > 0 })
+            #expect(try await eventually { bench.acknowledgements(to: 1) == [true] && bench.storage.durableWrites > 0 })
         }
         let bench = WriterBench(.interval(milliseconds: 3_600_000))
         bench.submit(1)
         bench.writer.finish()
-        let durableAtAnswer = Mutex(-1)
-        await bench.writer.run { _, _ in durableAtAnswer.withLock { $0 = bench.storage.durableWrites } }
-        #expect(durableAtAnswer.withLock { $0 } == 0)
+        let durableAtAcknowledgement = Mutex(-1)
+        await bench.writer.run { _, _ in durableAtAcknowledgement.withLock { $0 = bench.storage.durableWrites } }
+        #expect(durableAtAcknowledgement.withLock { $0 } == 0)
         #expect(bench.storage.durableWrites == 1)
     }
 }

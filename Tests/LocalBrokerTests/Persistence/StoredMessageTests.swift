@@ -348,10 +348,10 @@ struct StoredMessageTests {
             storage.error = .full(reason: "test")
             for (id, kind) in [(UInt16(1), AckKind.pubAck), (2, .pubRec)] {
                 try await publisher.send(.message("t", "x", kind == .pubAck ? .atLeastOnce : .exactlyOnce, id: id))
-                guard case .ack(let answer)? = try await publisher.next() else { throw TestClient.Failure.closed }
-                #expect(answer.kind == kind)
-                #expect(answer.packetID == id)
-                #expect(answer.reason == .quotaExceeded)
+                guard case .ack(let response)? = try await publisher.next() else { throw TestClient.Failure.closed }
+                #expect(response.kind == kind)
+                #expect(response.packetID == id)
+                #expect(response.reason == .quotaExceeded)
             }
             storage.error = nil
             try await publisher.publish("t", "y")

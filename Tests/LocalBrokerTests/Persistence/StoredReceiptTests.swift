@@ -32,7 +32,7 @@ struct StoredReceiptTests {
         }
     }
 
-    private func answer(_ packetID: UInt16) -> Packet { .ack(Ack(.pubRec, packetID: packetID)) }
+    private func acknowledgement(_ packetID: UInt16) -> Packet { .ack(Ack(.pubRec, packetID: packetID)) }
 
     @Test("a resent message that peers had not confirmed goes to them again, but not to local subscribers")
     func unconfirmed() async throws {
@@ -62,10 +62,10 @@ struct StoredReceiptTests {
             #expect(try await eventually { try await peer.records().map(\.payload) == ["1", "2", "3"] })
             try await publisher.expectNothing()
             try await peer.confirm(3)
-            for id in 1...3 as ClosedRange<UInt16> { try await publisher.expect(self.answer(id)) }
+            for id in 1...3 as ClosedRange<UInt16> { try await publisher.expect(self.acknowledgement(id)) }
             // The peer has now confirmed the message, so another repetition is not forwarded.
             try await publisher.send(.message("t", "1", .exactlyOnce, dup: true, id: 1))
-            try await publisher.expect(self.answer(1))
+            try await publisher.expect(self.acknowledgement(1))
             #expect(try await peer.records().count == 3)
             let subscriber = try await broker.reconnect("s") { $0.receiveMaximum = 1 }
             for id in 1...3 { try await subscriber.expectMessage("t", "\(id)", .exactlyOnce) }
@@ -91,7 +91,7 @@ struct StoredReceiptTests {
                 #expect(try await self.receipts(storage) == [7])
                 try await peer.confirm(1)
             } else {
-                try await publisher.expect(self.answer(7))
+                try await publisher.expect(self.acknowledgement(7))
                 try await publisher.disconnect()
             }
             #expect(try await eventually { try await self.receipts(storage) == [0, 7] })
@@ -102,11 +102,11 @@ struct StoredReceiptTests {
             try await peer.subscribe("t", isKept: true)
             let publisher = try await broker.reconnect("p")
             try await publisher.send(.message("t", "x", .exactlyOnce, dup: true, id: 7))
-            try await publisher.expect(self.answer(7))
+            try await publisher.expect(self.acknowledgement(7))
             #expect(try await peer.records().isEmpty)
             // A new receipt removes the mark (identifier 0) which says that peers have all the messages.
             try await publisher.send(.message("t", "y", .exactlyOnce, id: 8))
-            try await publisher.expect(self.answer(8))
+            try await publisher.expect(self.acknowledgement(8))
             #expect(try await self.receipts(left) == [7, 8])
             for id in [7, 8] as [UInt16] {
                 try await publisher.send(.ack(Ack(.pubRel, packetID: id)))
@@ -142,7 +142,7 @@ struct StoredReceiptTests {
             for (index, topic) in ["t", "r", "old"].enumerated() {
                 let id = UInt16(index + 1)
                 try await publisher.send(.message(topic, "x", .exactlyOnce, retain: topic != "t", dup: true, id: id))
-                try await publisher.expect(self.answer(id))
+                try await publisher.expect(self.acknowledgement(id))
             }
             let records = try await peer.records()
             #expect(records.map(\.topic) == ["t", "r", "old"])

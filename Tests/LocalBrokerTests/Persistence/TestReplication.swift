@@ -16,7 +16,7 @@ final class TestReplication: StorageReplication {
         var pageCount = 0
     }
 
-    let answered: UInt64? = 2
+    let acknowledged: UInt64? = 2
     private let store = MemoryStorage()
     private let state: Mutex<State>
 

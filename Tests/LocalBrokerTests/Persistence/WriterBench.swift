@@ -47,7 +47,7 @@ final class WriterBench: Sendable {
         )
     }
 
-    func answers(to number: UInt64) -> [Bool] {
+    func acknowledgements(to number: UInt64) -> [Bool] {
         self.told.withLock { told in told.filter { $0.number == number }.map(\.isStored) }
     }
 

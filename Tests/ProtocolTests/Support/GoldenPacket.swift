@@ -30,7 +30,7 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
 
     var testDescription: String { "\(self.name), \(self.version)" }
 
-    static let all = old + connects + answers + publishes + requests + endings
+    static let all = old + connects + responses + publishes + requests + endings
 }
 
 extension GoldenPacket {
@@ -254,7 +254,7 @@ extension GoldenPacket {
 
     // MARK: CONNACK, SUBACK, UNSUBACK
 
-    private static let answers: [GoldenPacket] = [
+    private static let responses: [GoldenPacket] = [
         GoldenPacket(
             "CONNACK with session",
             .v311,

@@ -30,10 +30,10 @@ extension ClusterSimulation {
             self.nodes.allSatisfy { $0.process?.failover.outbox?.queue.segments.isEmpty == true }
         }
         guard self.broken == nil else { return }
-        self.judgeConnections()
+        self.checkConnections()
         self.checkLosses()
-        self.judgeShares()
-        self.judgeRetained()
+        self.checkShares()
+        self.checkRetained()
         self.checkLastValues()
         self.ledger.checkedCount = self.ledger.messages.count
         self.tally.recoveries.checked += 1

@@ -8,21 +8,21 @@ import Protocol
 
 /// What is promised, looked at when all is over.
 extension ClusterSimulation {
-    func judge() {
+    func checkGuarantees() {
         self.awaitRetainedRepair()
-        self.judgeConnections()
+        self.checkConnections()
         self.checkLosses()
-        self.judgeIdentifiers()
-        self.judgeShares()
-        self.judgeWills()
-        self.judgeRetained()
+        self.checkIdentifiers()
+        self.checkShares()
+        self.checkWills()
+        self.checkRetained()
         self.checkLastValues()
         self.checkRetainedBirths()
         self.finalCheck?()
     }
 
     /// One connection and one session for each client.
-    func judgeConnections() {
+    func checkConnections() {
         for client in self.regularClients {
             let name = client.clientID
             let holders = self.nodes.filter { $0.process?.session(of: name) != nil }
@@ -83,7 +83,7 @@ extension ClusterSimulation {
     }
 
     /// No client waits for a PUBREL. It would drop the next message with that identifier.
-    private func judgeIdentifiers() {
+    private func checkIdentifiers() {
         for client in self.clients {
             for packetID in client.unreleased.keys.sorted() where client.hasOneSeries(for: packetID) {
                 return self.breaks("\(client.name) never gets PUBREL for identifier \(packetID)")
@@ -93,7 +93,7 @@ extension ClusterSimulation {
 
     /// All nodes have the same retained messages. For each topic, that is the last value that was acknowledged, or a
     /// later one.
-    func judgeRetained() {
+    func checkRetained() {
         let stores = self.nodes.compactMap { node in node.process.map { (node, $0.broker.retained) } }
         for (node, store) in stores {
             guard let first = stores.first, store.digests(nowMilliseconds: 0) != first.1.digests(nowMilliseconds: 0)
@@ -173,13 +173,13 @@ extension ClusterSimulation {
                     "\(node.name) still has \(outbox.queue.segments.map(\.progress)) in its outbox, with gaps \(outbox.members.gaps)"
                 )
             }
-            self.judgeDisk(of: node, process)
+            self.checkDisk(of: node, process)
         }
         self.run(milliseconds: 1)
     }
 
     /// Only retained messages may stay, and what a node must know of itself and its peers.
-    private func judgeDisk(of node: VirtualNode, _ process: VirtualNode.Process) {
+    private func checkDisk(of node: VirtualNode, _ process: VirtualNode.Process) {
         guard let disk = node.disk else { return }
         Task(executorPreference: process.executor) {
             for value in try await disk.read(.settings, after: nil, limit: 1_000) {

@@ -45,7 +45,7 @@ extension ClusterSimulation {
     }
 
     /// One member of each group has got each message. More than one may have it only if a member went away.
-    func judgeShares() {
+    func checkShares() {
         let groups = Dictionary(grouping: self.ledger.subscriptions.filter { $0.group != nil }) { $0.group ?? "" }
         for (group, members) in groups.sorted(by: { $0.key < $1.key }) {
             for number in self.ledger.unchecked {
@@ -54,14 +54,14 @@ extension ClusterSimulation {
                 let receipts = Set(members.map(\.client)).sorted().flatMap { client in
                     self.ledger.clients[client].received.filter { $0.message == number }.map { (client, $0) }
                 }
-                if let wrong = self.judge(number, of: members, receipts) {
+                if let wrong = self.check(number, of: members, receipts) {
                     return self.breaks("group \(group): \(self.ledger.words(number)) \(wrong)")
                 }
             }
         }
     }
 
-    private func judge(
+    private func check(
         _ number: Int,
         of members: [ClusterLedger.Subscription],
         _ receipts: [GroupReceipt]

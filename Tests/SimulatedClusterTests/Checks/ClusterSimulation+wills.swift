@@ -57,7 +57,7 @@ extension ClusterSimulation {
         }
     }
 
-    func judgeWills() {
+    func checkWills() {
         let received = self.clients.indices.map { self.ledger.received(by: $0) }
         for will in self.ledger.wills {
             guard let onlineAt = will.onlineAt, let endedAt = will.endedAt else { continue }

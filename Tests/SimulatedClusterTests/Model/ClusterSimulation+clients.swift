@@ -43,7 +43,7 @@ extension ClusterSimulation {
 
     /// How long nodes may take to learn of each other's sessions after they have found each other.
     static let acquaintance: UInt64 = 2_500_000_000
-    private static let answerTimeout = UInt64(MigrationCore.Settings().answerTimeout.nanoseconds)
+    private static let responseTimeout = UInt64(MigrationCore.Settings().responseTimeout.nanoseconds)
 
     func onConnected(_ client: VirtualClient, isPresent: Bool, forgotten: [Int]) {
         self.sampleSeparations()
@@ -54,7 +54,7 @@ extension ClusterSimulation {
             self.ledger.clients[client.index].visits[last].connectedAt = self.time.now
             self.ledger.clients[client.index].visits[last].reachable = reachable
         }
-        if self.time.now - since >= Self.answerTimeout { self.ledger.clients[client.index].hasWaited = true }
+        if self.time.now - since >= Self.responseTimeout { self.ledger.clients[client.index].hasWaited = true }
         let ledgerClient = self.ledger.clients[client.index]
         let from = client.node?.name ?? "?"
         self.tell("\(client.name) is connected to \(from), session present: \(isPresent)")
@@ -257,7 +257,7 @@ extension ClusterSimulation {
 
     func onReceived(_ client: VirtualClient, _ publish: Publish) {
         self.tell("\(client.name) receives \(String(buffer: publish.payload)) on \(publish.topic), \(publish.qos)")
-        self.judgeExpiry(of: publish, for: client)
+        self.checkExpiry(of: publish, for: client)
         // An empty payload deletes a retained message, and has no number to check.
         if publish.payload.readableBytes > 0 {
             self.checkReceipt(of: publish, by: client)

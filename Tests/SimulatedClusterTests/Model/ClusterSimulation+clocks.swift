@@ -24,7 +24,7 @@ extension ClusterSimulation {
         number.isMultiple(of: 2) && self.pair == nil ? Self.expirySeconds : nil
     }
 
-    func judgeExpiry(of publish: Publish, for client: VirtualClient) {
+    func checkExpiry(of publish: Publish, for client: VirtualClient) {
         // Wills do not expire.
         guard !publish.topic.hasPrefix(Self.willTopic), client.version == .v5 else { return }
         let payload = String(buffer: publish.payload)

@@ -237,15 +237,15 @@ final class VirtualClient {
 
     fileprivate func onPacket(_ packet: Packet) {
         switch packet {
-        case .connAck(let answer): self.onAnswer(answer)
+        case .connAck(let response): self.onConnAck(response)
         case .publish(let publish): self.onPublish(publish)
         case .ack(let ack): self.onAck(ack)
-        case .subAck(let answer):
-            guard let numbers = self.subscribing.removeValue(forKey: answer.packetID) else {
+        case .subAck(let response):
+            guard let numbers = self.subscribing.removeValue(forKey: response.packetID) else {
                 return self.simulation.breaks("\(self.name) did not ask for \(packet)")
             }
-            guard answer.reasons.allSatisfy({ !$0.isError }) else {
-                return self.simulation.breaks("\(self.name) may not subscribe: \(answer.reasons)")
+            guard response.reasons.allSatisfy({ !$0.isError }) else {
+                return self.simulation.breaks("\(self.name) may not subscribe: \(response.reasons)")
             }
             self.simulation.onSubscribed(self, numbers)
         case .unsubAck: self.isUnsubscribing = false
@@ -258,21 +258,21 @@ final class VirtualClient {
         }
     }
 
-    private func onAnswer(_ answer: ConnAck) {
-        guard answer.reason == .success else {
-            self.simulation.tell("\(self.name) is refused: \(answer.reason)")
+    private func onConnAck(_ response: ConnAck) {
+        guard response.reason == .success else {
+            self.simulation.tell("\(self.name) is refused: \(response.reason)")
             return self.drop()
         }
         self.isOnline = true
-        let lost = answer.sessionPresent ? [] : self.outgoing.map(\.message)
+        let lost = response.sessionPresent ? [] : self.outgoing.map(\.message)
         self.released = ([], self.released.earlier.union(self.released.now))
-        if !answer.sessionPresent {
+        if !response.sessionPresent {
             self.released.earlier.formUnion(self.unreleased.keys)
             self.lastValues = [:]
             self.unreleased = [:]
             self.outgoing = []
         }
-        self.simulation.onConnected(self, isPresent: answer.sessionPresent, forgotten: lost)
+        self.simulation.onConnected(self, isPresent: response.sessionPresent, forgotten: lost)
         self.startsClean = false
         self.expectsNewSession = false
         for item in self.outgoing {

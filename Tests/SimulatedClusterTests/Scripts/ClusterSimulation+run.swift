@@ -37,7 +37,7 @@ extension ClusterSimulation {
         if self.weather.isOperated { self.finishOutage() }
         self.settle()
         self.probe()
-        self.judge()
+        self.checkGuarantees()
         self.checkLossCounts()
         if self.weather == .machines { self.expectMissingSessions(of: []) }
         self.forgetRetiredNodes()

@@ -9,7 +9,7 @@ extension ClusterSimulation {
         /// A node dies with messages that its backup has not got, of its own publisher and of another node's.
         case deathBeforeReplication
         /// A node dies with messages that its backup has, before their publisher has an answer.
-        case deathBeforeAnswer
+        case deathBeforeAcknowledgement
         /// A node dies while a session leaves it, and has confirmed messages from behind their marker.
         case deathOfOldOwner
         /// A node dies before its backup has a session that has come to it, whose client has published meanwhile.
@@ -28,7 +28,7 @@ extension ClusterSimulation {
         /// A marker reaches the new owner, and the old owner takes its sender for dead for a moment.
         case earlyMarker
         /// A node has answered a claim, and takes the one that asks for dead before the answer is there.
-        case lostAnswer
+        case lostResponse
         /// A node dies just after a member of a share group has left it, with messages that its copy still has.
         case migratedMember
         /// Messages for share groups are in flight to a node that is killed.
@@ -280,13 +280,13 @@ extension ClusterSimulation {
         /// By whose rules it is judged.
         var weather: Weather {
             switch self {
-            case .lostBatch, .deathBeforeReplication, .deathBeforeAnswer, .lostMarker, .migratedMember, .groupsAtDeath: .crashes
+            case .lostBatch, .deathBeforeReplication, .deathBeforeAcknowledgement, .lostMarker, .migratedMember, .groupsAtDeath: .crashes
             case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
             case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
             case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
             case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions
             case .unsubscribeBehindPartition, .cleanStartBehindPartition, .deathDuringMerge: .partitions
-            case .changeOfSides, .migrationBeforePartition, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
+            case .changeOfSides, .migrationBeforePartition, .groupsInCut, .earlyMarker, .lostResponse: .partitions
             case .staleReplicaPromoted, .formerReplicaNode, .groupsInLongSilence: .all
             case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
             case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode, .abandonedConnect: .pauses

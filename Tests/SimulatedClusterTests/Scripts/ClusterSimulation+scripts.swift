@@ -76,7 +76,7 @@ extension ClusterSimulation {
         case .deathAfterResumption: self.dieAfterResumption(roles)
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeReplication: self.dieWhilePublishing(roles, cutFrom: replicaNode)
-        case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
+        case .deathBeforeAcknowledgement: self.dieWhilePublishing(roles, cutFrom: third)
         case .deathOfOldOwner: self.dieAsOldOwner(roles)
         case .deathOfNewOwner: self.dieAsNewOwner(roles)
         case .changeOfSides: self.changeSides(roles)
@@ -85,7 +85,7 @@ extension ClusterSimulation {
         case .formerReplicaNode: self.changeReplicaNodes(roles)
         case .lostMarker: self.loseMarker(roles)
         case .earlyMarker: self.markEarly(roles)
-        case .lostAnswer: self.loseAnswer(roles)
+        case .lostResponse: self.loseResponse(roles)
         case .migratedMember: self.migrateMember(roles)
         case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
         case .deathBeforeDelivery: self.dieBeforeDelivery(roles)
@@ -307,7 +307,7 @@ extension ClusterSimulation {
         }
     }
 
-    private func loseAnswer(_ roles: Roles) {
+    private func loseResponse(_ roles: Roles) {
         // The client's last node is waited for, though the session there has ended.
         let client = self.join(roles.third, isKept: false)
         client.resumes = true

@@ -12,13 +12,13 @@ package enum AttemptFailure: Equatable, Sendable {
     case timedOut
     case refused(ConnAck)
     /// The response to CONNECT was not a valid CONNACK.
-    case invalidAnswer
+    case invalidResponse
 
     /// Whether the remote may have accepted CONNECT, and created a session, without the bridge learning of it.
     package var mayHaveConnected: Bool {
         switch self {
         case .closed, .timedOut: true
-        case .file, .transport, .refused, .invalidAnswer: false
+        case .file, .transport, .refused, .invalidResponse: false
         }
     }
 
@@ -28,7 +28,7 @@ package enum AttemptFailure: Equatable, Sendable {
         case .file, .transport: false
         // A proxy can accept a TCP connection on its own, but not complete the TLS handshake.
         case .closed, .timedOut: server.isEncrypted
-        case .refused, .invalidAnswer: true
+        case .refused, .invalidResponse: true
         }
     }
 
@@ -58,12 +58,12 @@ package enum AttemptFailure: Equatable, Sendable {
             return "the remote broker closed the connection without answering CONNECT; check \(advice)"
         case .timedOut:
             return "timed out waiting for CONNACK; check the port in 'to' and the network"
-        case .invalidAnswer:
+        case .invalidResponse:
             return "the server did not answer with a valid MQTT CONNACK; check the scheme and port in 'to'"
-        case .refused(let answer):
-            let (problem, advice) = Self.explain(answer.reason, hasWill: configuration.stateTopic != nil)
-            let detail: String = answer.properties.reasonString.map { ": \($0.logged)" } ?? ""
-            return "the remote broker refused the connection: \(problem) (\(answer.reason)\(detail)); check \(advice)"
+        case .refused(let connAck):
+            let (problem, advice) = Self.explain(connAck.reason, hasWill: configuration.stateTopic != nil)
+            let detail: String = connAck.properties.reasonString.map { ": \($0.logged)" } ?? ""
+            return "the remote broker refused the connection: \(problem) (\(connAck.reason)\(detail)); check \(advice)"
         }
     }
 

@@ -32,10 +32,10 @@ struct AttemptRound: Sendable {
 
     /// Adapts the attempt to what the server has asked for. Returns false if nothing is left to adapt.
     mutating func fallBack(after failure: AttemptFailure) -> Bool {
-        guard case .refused(let answer) = failure else {
+        guard case .refused(let connAck) = failure else {
             return failure == .closed && (self.useNextDialect() || self.omitHealthWill())
         }
-        switch answer.reason {
+        switch connAck.reason {
         case .unsupportedProtocolVersion:
             return self.useNextDialect()
         case .retainNotSupported where self.hasWill && self.attempt.retainsState:
@@ -47,8 +47,8 @@ struct AttemptRound: Sendable {
         case .notAuthorized, .topicNameInvalid, .packetTooLarge, .unspecifiedError, .implementationSpecificError:
             return self.omitHealthWill()
         default:
-            guard let reference: String = answer.properties.serverReference else { return false }
-            let others: [ServerAddress] = Self.servers(in: reference, answer.reason, from: self.attempt.server)
+            guard let reference: String = connAck.properties.serverReference else { return false }
+            let others: [ServerAddress] = Self.servers(in: reference, connAck.reason, from: self.attempt.server)
             guard !others.isEmpty, self.references.count < Self.referencesMax else { return false }
             guard self.references.insert(reference).inserted else { return false }
             self.remaining.insert(contentsOf: others, at: 0)

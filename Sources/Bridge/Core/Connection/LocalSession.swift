@@ -95,11 +95,11 @@ package struct LocalSession: Sendable {
 
     /// Handles SUBACK and UNSUBACK. Returns the problem if a subscription was refused.
     package mutating func onPacket(_ packet: Packet) -> String? {
-        if case .unsubAck(let answer) = packet { self.pending[answer.packetID] = nil }
-        guard case .subAck(let answer) = packet, let filters = self.pending.removeValue(forKey: answer.packetID) else {
+        if case .unsubAck(let response) = packet { self.pending[response.packetID] = nil }
+        guard case .subAck(let response) = packet, let filters = self.pending.removeValue(forKey: response.packetID) else {
             return nil
         }
-        for (filter, reason) in zip(filters, answer.reasons) where reason.isError {
+        for (filter, reason) in zip(filters, response.reasons) where reason.isError {
             return
                 "this node refused the subscription to \(filter.logged) (\(reason)); check the rule and the node's log"
         }

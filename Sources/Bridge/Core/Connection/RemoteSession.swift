@@ -31,13 +31,13 @@ package struct RemoteSession: Sendable {
     }
 
     /// If a CONNACK without Session Present was lost, the next one reports a session that has no subscriptions.
-    package mutating func onUnanswered() {
+    package mutating func onConnAckMissing() {
         self.needsSubscriptions = true
     }
 
-    package mutating func onAccepted(_ connect: Connect, _ answer: ConnAck, by server: ServerAddress) -> Action {
-        if !answer.sessionPresent { self.doubt = .lostSession }
-        if !answer.sessionPresent || server != self.server { self.needsSubscriptions = true }
+    package mutating func onAccepted(_ connect: Connect, _ connAck: ConnAck, by server: ServerAddress) -> Action {
+        if !connAck.sessionPresent { self.doubt = .lostSession }
+        if !connAck.sessionPresent || server != self.server { self.needsSubscriptions = true }
         self.server = server
         if connect.cleanStart, self.isPersistent, connect.version != .v5 {
             self.isDiscarded = true
@@ -45,7 +45,7 @@ package struct RemoteSession: Sendable {
         }
         if exchange(&self.isDiscarded, with: false) || connect.cleanStart { return .clearReceipts }
         // MQTT 3.1 has no Session Present flag, and clearing receipts needlessly would duplicate messages.
-        return answer.sessionPresent || connect.version == .v31 ? .resume : .clearReceipts
+        return connAck.sessionPresent || connect.version == .v31 ? .resume : .clearReceipts
     }
 
     package mutating func onSubscribed() {

@@ -10,7 +10,7 @@ package struct ReleaseSweep: Sendable {
 
     private var unsent: ArraySlice<UInt16>
     private var outstanding: Set<UInt16> = []
-    private(set) var hasAnswer: Bool = false
+    private(set) var hasResponse: Bool = false
 
     /// - Parameter first: where to begin. Some servers deliver a message at its PUBREL, so the order matters.
     init(from first: UInt16, keeping kept: Set<UInt16>, packetIDMax: UInt16) {
@@ -32,7 +32,7 @@ package struct ReleaseSweep: Sendable {
     @discardableResult
     package mutating func onComplete(_ packetID: UInt16) -> Bool {
         guard self.outstanding.remove(packetID) != nil else { return false }
-        self.hasAnswer = true
+        self.hasResponse = true
         if self.isFinished {
             // Frees the storage of both collections.
             self.unsent = []

@@ -54,7 +54,7 @@ package struct SessionRecovery: Sendable {
         case all
     }
 
-    private static let unansweredMax: Int = 3
+    private static let failedSweepsMax: Int = 3
     /// How long bytes from the remote may have been in transit.
     private static let transitMax: TimeAmount = .seconds(60)
 
@@ -68,7 +68,7 @@ package struct SessionRecovery: Sendable {
     private var connectedAt: NIODeadline?
     /// A sweep of all identifiers was necessary and has not finished.
     private var owesFullSweep: Bool = false
-    private var unansweredSweeps: Int = 0
+    private var failedSweeps: Int = 0
     private var wasTakenOver: Bool = false
 
     /// - Parameter sendsExactlyOnce: the bridge has an outgoing QoS 2 rule.
@@ -78,7 +78,7 @@ package struct SessionRecovery: Sendable {
     }
 
     /// The remote does not answer PUBREL for unknown identifiers, so the next connection goes without a sweep.
-    package var isSweepRefused: Bool { self.unansweredSweeps >= Self.unansweredMax }
+    package var isSweepRefused: Bool { self.failedSweeps >= Self.failedSweepsMax }
 
     /// Clean Start is the last resort, because it also discards the messages that the remote has queued.
     package func needsCleanStart(isPaired: Bool) -> Bool { !isPaired && self.isSweepRefused }
@@ -100,7 +100,7 @@ package struct SessionRecovery: Sendable {
         let kept: Set<UInt16> = self.owesFullSweep || !isSessionPresent ? [] : Set(local.packetIDs)
         self.fallback = QoSFallback(isWanted: self.doubt(peers: peers) != nil, resumed: kept)
         guard scope != .nothing, !skipsSweep else {
-            self.unansweredSweeps = 0
+            self.failedSweeps = 0
             return nil
         }
         return ReleaseSweep(
@@ -133,10 +133,10 @@ package struct SessionRecovery: Sendable {
     package mutating func onDisconnected(sweep: ReleaseSweep?, lastHeard: NIODeadline) {
         guard let connectedAt = self.connectedAt.take() else { return }
         if let sweep, !sweep.isFinished {
-            self.unansweredSweeps = sweep.hasAnswer ? 0 : self.unansweredSweeps + 1
+            self.failedSweeps = sweep.hasResponse ? 0 : self.failedSweeps + 1
             return
         }
-        self.unansweredSweeps = 0
+        self.failedSweeps = 0
         self.owesFullSweep = false
         self.exclusiveAt = lastHeard > connectedAt + Self.transitMax ? lastHeard - Self.transitMax : connectedAt
     }

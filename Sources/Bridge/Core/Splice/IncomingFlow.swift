@@ -29,7 +29,7 @@ struct IncomingFlow {
     }
 
     /// The number of packets whose answers depend on the local broker.
-    var unanswered: Int { self.queues[0].entries.count + self.queues[1].entries.count + self.completions.releases }
+    var unacknowledged: Int { self.queues[0].entries.count + self.queues[1].entries.count + self.completions.releases }
 
     /// Larger packets are not buffered. The margin allows for a topic that a rule shortens.
     var bufferedPacketSize: Int { self.packetSize + TopicName.bytesMax }
@@ -97,7 +97,7 @@ struct IncomingFlow {
     }
 
     /// Handles a PUBACK, PUBREC or PUBCOMP of the local broker.
-    mutating func onAnswer(_ ack: SpliceAck, _ effects: inout SpliceEffects) {
+    mutating func onAcknowledgement(_ ack: SpliceAck, _ effects: inout SpliceEffects) {
         if ack.kind == .pubComp { return self.completions.onComplete(ack.packetID, &effects) }
         let queue: Int = Self.queue(ack.kind)
         guard let index = self.queues[queue].index(of: ack.packetID) else { return }

@@ -12,7 +12,7 @@ struct OutgoingFlow {
         case waiting(until: NIODeadline)
         case needed
         case sent(ping: Int)
-        case answered
+        case responded
     }
 
     /// Beyond this, the local broker is asked to wait.
@@ -187,10 +187,10 @@ struct OutgoingFlow {
         let trial: NIODeadline? =
             isRepeated ? effects.memory.refusals.trialTime(of: .retained(self.rewriter.topic)) : nil
         let isWithheld: Bool = trial.map { $0 > effects.now } ?? false
-        let verdict: String? =
+        let rejectionReason: String? =
             isWithheld
-            ? PoisonSearch.closesConnection : Self.verdict(on: identity, topic: bytes.extracting(view.topic), &effects)
-        if let reason: String = self.rejection(of: view, matches: matches, size: size) ?? verdict {
+            ? PoisonSearch.closesConnection : Self.rejectionReason(on: identity, topic: bytes.extracting(view.topic), &effects)
+        if let reason: String = self.rejection(of: view, matches: matches, size: size) ?? rejectionReason {
             self.reject(view, identity, in: bytes, size: size, reason: reason, &effects)
             return true
         }
@@ -217,20 +217,20 @@ struct OutgoingFlow {
     }
 
     /// Why the message must not be sent, based on earlier connections; nil if it may be sent.
-    private static func verdict(
+    private static func rejectionReason(
         on message: PoisonSearch.Identity,
         topic: RawSpan,
         _ effects: inout SpliceEffects
     ) -> String? {
-        let verdict: String? = effects.memory.poison.verdict(on: message)
-        guard verdict != nil || !effects.memory.refusedTopics.isEmpty, topic.byteCount < InflightQueue.topicBytesMax
+        let rejectionReason: String? = effects.memory.poison.rejectionReason(on: message)
+        guard rejectionReason != nil || !effects.memory.refusedTopics.isEmpty, topic.byteCount < InflightQueue.topicBytesMax
         else {
-            return verdict
+            return rejectionReason
         }
         // The bytes are copied inside the closure.
         let name: [UInt8] = topic.withUnsafeBytes { [UInt8]($0) }
         let now: NIODeadline = effects.now
-        if verdict == PoisonSearch.closesConnection {
+        if rejectionReason == PoisonSearch.closesConnection {
             effects.memory.refusedTopics.onIdentified(topic: name, payloadBytes: message.payloadBytes, now: now)
         }
         let isWithheld: Bool = effects.memory.refusedTopics.withholds(
@@ -238,7 +238,7 @@ struct OutgoingFlow {
             payloadBytes: message.payloadBytes,
             now: now
         )
-        return verdict ?? (isWithheld ? RefusedTopics.reason : nil)
+        return rejectionReason ?? (isWithheld ? RefusedTopics.reason : nil)
     }
 
     private func rejection(of view: PublishView, matches: Bool, size: Int) -> String? {
@@ -272,7 +272,7 @@ struct OutgoingFlow {
     ) -> Bool {
         if effects.memory.poison.sendsSingly {
             guard self.handshakes.count == 0 else { return false }
-            if qos != .atMostOnce && self.probe != .answered {
+            if qos != .atMostOnce && self.probe != .responded {
                 if self.probe == .unsent {
                     self.probe = .waiting(until: effects.memory.poison.beginTrial(of: message, now: effects.now))
                 }

@@ -70,7 +70,7 @@ struct OutgoingHandshakes {
     }
 
     /// Handles a PUBACK, PUBREC or PUBCOMP of the remote broker. Returns false if it belongs to no handshake.
-    mutating func onAnswer(_ ack: SpliceAck, _ effects: inout SpliceEffects) -> Bool {
+    mutating func onAcknowledgement(_ ack: SpliceAck, _ effects: inout SpliceEffects) -> Bool {
         guard let index = self.queue.index(of: ack.packetID) else { return false }
         let entry: InflightQueue.Entry = self.queue.entries[index]
         // A repeated PUBREC must not be answered before the local broker has stored the first one.
@@ -107,7 +107,7 @@ struct OutgoingHandshakes {
 
     /// The remote broker closed the connection, possibly because of a message.
     func onSuspiciousClose(_ effects: inout SpliceEffects) {
-        let suspects: Deque<InflightQueue.Entry> = self.unanswered
+        let suspects: Deque<InflightQueue.Entry> = self.unacknowledged
         if let (message, time) = self.lastRefusal, effects.now < time + PoisonSearch.reactionTime {
             effects.memory.poison.onClose(afterRefusalOf: message, now: effects.now)
         } else if let oldest = suspects.first {
@@ -124,12 +124,12 @@ struct OutgoingHandshakes {
 
     /// The connection has timed out, possibly because the remote broker ignores a message.
     func onTimeout(_ effects: inout SpliceEffects) {
-        for entry in self.unanswered {
+        for entry in self.unacknowledged {
             effects.memory.poison.onTimeout(of: entry.identity, isOvertaken: entry.outputEnd < self.acceptedEnd)
         }
     }
 
-    private var unanswered: Deque<InflightQueue.Entry> {
+    private var unacknowledged: Deque<InflightQueue.Entry> {
         self.queue.entries.filter { $0.awaits == .pubAck || $0.awaits == .pubRec }
     }
 

@@ -51,7 +51,7 @@ struct PoisonSearch: Sendable {
     var sendsSingly: Bool { self.remainingSingles > 0 }
 
     /// Why a message is to blame, if it is.
-    func verdict(on message: Identity) -> String? {
+    func rejectionReason(on message: Identity) -> String? {
         if self.singleCloses >= Self.attempts && self.suspect == message { return Self.closesConnection }
         guard !self.timeouts.isEmpty, self.timeouts[message, default: 0] >= Self.attempts else { return nil }
         return "the remote broker acknowledges other messages but not this one; check its ACL and limits"

@@ -14,7 +14,7 @@ struct RemoteKeepAlive {
     /// The position in the output after the oldest unanswered ping.
     private var pingEnd: Int64 = 0
     private(set) var sentPings: Int = 0
-    private(set) var answeredPings: Int = 0
+    private(set) var acknowledgedPings: Int = 0
 
     init(plan: BridgePlan, setup: SpliceSetup, patience: Int, now: NIODeadline) {
         // [MQTT-3.2.2-21]
@@ -29,12 +29,12 @@ struct RemoteKeepAlive {
     var deadline: NIODeadline { min(self.nextPing, self.expiry) }
     var expiry: NIODeadline { self.waitingSince.map { $0 + self.timeout } ?? .distantFuture }
 
-    private var awaitsAnswer: Bool { self.sentPings > self.answeredPings }
+    private var awaitsResponse: Bool { self.sentPings > self.acknowledgedPings }
 
     /// Silence in either direction causes a ping: a bridge that only sends QoS 0 must notice a dead link too.
     private var nextPing: NIODeadline {
         guard let interval = self.interval else { return .distantFuture }
-        return (self.awaitsAnswer ? self.lastSent : min(self.lastSent, self.lastReceived)) + interval
+        return (self.awaitsResponse ? self.lastSent : min(self.lastSent, self.lastReceived)) + interval
     }
 
     mutating func onReceived(now: NIODeadline) {
@@ -43,12 +43,12 @@ struct RemoteKeepAlive {
     }
 
     mutating func onPingResponse() {
-        if self.awaitsAnswer { self.answeredPings += 1 }
+        if self.awaitsResponse { self.acknowledgedPings += 1 }
     }
 
     /// Writes after a ping prove nothing, because the kernel also accepts them on a dead link.
     mutating func onWritten(from position: Int64) {
-        if !self.awaitsAnswer || position < self.pingEnd { self.resetTimeout() }
+        if !self.awaitsResponse || position < self.pingEnd { self.resetTimeout() }
     }
 
     mutating func resetTimeout() {
@@ -57,7 +57,7 @@ struct RemoteKeepAlive {
 
     mutating func ping(_ effects: inout SpliceEffects) {
         ShortPackets.writePingReq(into: &effects.remote.buffer)
-        if !self.awaitsAnswer {
+        if !self.awaitsResponse {
             self.pingEnd = effects.remote.end
             self.resetTimeout()
         }
@@ -75,6 +75,6 @@ struct RemoteKeepAlive {
     mutating func startTimeout(written: Int64, now: NIODeadline) {
         // Without pings, a blocked write is the only sign of a dead link.
         let awaitsWrite: Bool = self.interval == nil && written < self.outputEnd
-        if self.waitingSince == nil && (self.awaitsAnswer || awaitsWrite) { self.waitingSince = now }
+        if self.waitingSince == nil && (self.awaitsResponse || awaitsWrite) { self.waitingSince = now }
     }
 }

@@ -234,7 +234,7 @@ struct RemoteRequests {
     }
 
     /// Handles a SUBACK, UNSUBACK or PUBACK, and ignores one that answers no request.
-    mutating func onAnswer(
+    mutating func onAcknowledgement(
         _ type: PacketType,
         _ packetID: UInt16,
         _ reasons: [ReasonCode],

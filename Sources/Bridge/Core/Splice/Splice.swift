@@ -46,7 +46,7 @@ package struct Splice {
     private var isLocalWritable: Bool = true
     private var isRemoteWritable: Bool = true
     /// The number of remote packets that have required an answer since the remote socket became full.
-    private var answersWhileFull: Int = 0
+    private var responsesWhileFull: Int = 0
     private let hasHealthWill: Bool
 
     package init(plan: BridgePlan, setup: SpliceSetup, memory: SpliceMemory, now: NIODeadline) {
@@ -97,12 +97,12 @@ package struct Splice {
         // A broker may stop reading until its own output is read, so pausing both sides could deadlock.
         if !self.isLocalWritable { return true }
         guard self.isRemoteWritable else { return false }
-        return self.awaitsLocalAnswer || !(self.outgoing.isFull || self.coalescing.isWaiting)
+        return self.awaitsLocalAck || !(self.outgoing.isFull || self.coalescing.isWaiting)
     }
 
     package var readsRemote: Bool {
         // Only a broker that reuses unacknowledged identifiers can reach these bounds.
-        self.isLocalWritable && self.incoming.unanswered < 1 << 17 && self.answersWhileFull < 1 << 18
+        self.isLocalWritable && self.incoming.unacknowledged < 1 << 17 && self.responsesWhileFull < 1 << 18
     }
 
     /// When to call `onDeadline`.
@@ -195,7 +195,7 @@ package struct Splice {
         guard self.beginEvent(at: now) else { return }
         self.isLocalWritable = local
         self.isRemoteWritable = remote
-        if remote { self.answersWhileFull = 0 }
+        if remote { self.responsesWhileFull = 0 }
         self.finishEvent()
     }
 
@@ -304,7 +304,7 @@ package struct Splice {
                 self.strays.forget(packetID)
                 self.outgoing.handshakes.onRelease(packetID, &self.effects)
             case .pubAck, .pubRec, .pubComp:
-                self.incoming.onAnswer(try SpliceAck(frame, in: bytes, version: .v5), &self.effects)
+                self.incoming.onAcknowledgement(try SpliceAck(frame, in: bytes, version: .v5), &self.effects)
             case .pingResp:
                 self.startIfNeeded()
             case .disconnect:
@@ -348,10 +348,10 @@ package struct Splice {
         switch frame.type {
         case .publish:
             let isAtMostOnce: Bool = frame.firstByte & 0b110 == 0
-            if !self.isRemoteWritable && !isAtMostOnce { self.answersWhileFull += 1 }
+            if !self.isRemoteWritable && !isAtMostOnce { self.responsesWhileFull += 1 }
             if self.acceptsMessages || isAtMostOnce { try self.incoming.onPublish(frame, in: bytes, &self.effects) }
         case .pubAck, .pubRec, .pubRel, .pubComp:
-            if !self.isRemoteWritable { self.answersWhileFull += 1 }
+            if !self.isRemoteWritable { self.responsesWhileFull += 1 }
             self.onRemoteAck(try SpliceAck(frame, in: bytes, version: self.effects.version))
         case .disconnect:
             guard self.effects.ending == nil else { return }
@@ -368,17 +368,17 @@ package struct Splice {
                 for filter in self.requests.filtersWithRetained(grantedBy: ack) {
                     self.incoming.refresh.onGranted(filter, now: self.effects.now)
                 }
-                self.requests.onAnswer(.subAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
+                self.requests.onAcknowledgement(.subAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
             case .unsubAck(let ack):
-                self.requests.onAnswer(.unsubAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
+                self.requests.onAcknowledgement(.unsubAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
             case .pingResp:
                 self.keepAlive.onPingResponse()
-                self.outgoing.confirmation.onPingResponse(self.keepAlive.answeredPings, &self.effects)
-                if self.outgoing.trialProbe == .sent(ping: self.keepAlive.answeredPings) {
+                self.outgoing.confirmation.onPingResponse(self.keepAlive.acknowledgedPings, &self.effects)
+                if self.outgoing.trialProbe == .sent(ping: self.keepAlive.acknowledgedPings) {
                     self.outgoing.trialProbe = .unsent
                     self.effects.updateRefusals { $0.onTrialPassed() }
                 }
-                if self.outgoing.probe == .sent(ping: self.keepAlive.answeredPings) { self.outgoing.probe = .answered }
+                if self.outgoing.probe == .sent(ping: self.keepAlive.acknowledgedPings) { self.outgoing.probe = .responded }
             default:
                 self.effects.end(.remoteProtocolError("unexpected CONNACK or AUTH"))
             }
@@ -391,9 +391,9 @@ package struct Splice {
             self.phaseDeadline = self.effects.now + self.outgoing.handshakes.timeout
             return
         }
-        if self.outgoing.handshakes.onAnswer(ack, &self.effects) { return }
+        if self.outgoing.handshakes.onAcknowledgement(ack, &self.effects) { return }
         if ack.kind == .pubAck {
-            self.requests.onAnswer(.pubAck, ack.packetID, [ack.reason], &self.outgoing, &self.effects)
+            self.requests.onAcknowledgement(.pubAck, ack.packetID, [ack.reason], &self.outgoing, &self.effects)
         } else if ack.kind == .pubRec && !ack.reason.isError {
             self.strays.onReceipt(ack.packetID, &self.effects)
         }
@@ -423,7 +423,7 @@ package struct Splice {
     private var isStopping: Bool { self.phase == .draining || self.phase == .closing }
     private var isActive: Bool { !self.isStopping && self.effects.ending == nil }
     private var acceptsMessages: Bool { self.isActive && !self.incoming.isBlocked }
-    private var awaitsLocalAnswer: Bool { self.outgoing.handshakes.awaitedReleases > 0 || self.incoming.unanswered > 0 }
+    private var awaitsLocalAck: Bool { self.outgoing.handshakes.awaitedReleases > 0 || self.incoming.unacknowledged > 0 }
     private var isPaused: Bool {
         !self.isActive || !self.isRemoteWritable || self.phase == .sweeping || self.requests.isTrialDue
     }
@@ -481,7 +481,7 @@ package struct Splice {
         if self.incoming.isBlocked { self.continueBlocked() }
         self.coalescing.update(
             inFlight: self.outgoing.handshakes.count,
-            awaitsLocalAnswer: self.awaitsLocalAnswer,
+            awaitsLocalAck: self.awaitsLocalAck,
             now: self.effects.now
         )
         self.startTimeouts(now: self.effects.now)
@@ -530,7 +530,7 @@ package struct Splice {
     private mutating func continueStopping() {
         let isOverdue: Bool = self.effects.now >= self.phaseDeadline
         if self.phase == .draining {
-            guard isOverdue || (self.outgoing.handshakes.count == 0 && self.incoming.unanswered == 0) else { return }
+            guard isOverdue || (self.outgoing.handshakes.count == 0 && self.incoming.unacknowledged == 0) else { return }
             self.requests.publishState("0", &self.outgoing, &self.effects)
             self.phase = .closing
         }

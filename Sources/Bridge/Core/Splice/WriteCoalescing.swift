@@ -23,8 +23,8 @@ struct WriteCoalescing {
         self.lastRead = now
     }
 
-    /// - Parameter awaitsLocalAnswer: a handshake cannot continue until the local connection is read.
-    mutating func update(inFlight: Int, awaitsLocalAnswer: Bool, now: NIODeadline) {
-        if inFlight == 0 || awaitsLocalAnswer || now >= self.deadline { self.deadline = .distantFuture }
+    /// - Parameter awaitsLocalAck: a handshake cannot continue until the local connection is read.
+    mutating func update(inFlight: Int, awaitsLocalAck: Bool, now: NIODeadline) {
+        if inFlight == 0 || awaitsLocalAck || now >= self.deadline { self.deadline = .distantFuture }
     }
 }

@@ -17,7 +17,7 @@ final class LocalConnection {
     let endpoint: BridgeEndpoint
     let link: BridgeLink
     /// Both are nil until CONNACK.
-    private(set) var answer: ConnAck?
+    private(set) var connAck: ConnAck?
     private(set) var session: LocalSession?
     private(set) var isReady: Bool = false
 
@@ -60,9 +60,9 @@ final class LocalConnection {
 
     func onPacket(_ packet: Packet) {
         switch packet {
-        case .connAck(let answer):
-            guard !answer.reason.isError else { return self.end(answer.reason) }
-            self.answer = answer
+        case .connAck(let connAck):
+            guard !connAck.reason.isError else { return self.end(connAck.reason) }
+            self.connAck = connAck
             self.session = LocalSession(
                 self.plan,
                 subscriptions: self.link.subscriptions,
@@ -87,7 +87,7 @@ final class LocalConnection {
         self.endpoint.onEvent = nil
         // Close the window, so that the last acknowledgements do not cause more queued messages to be sent.
         self.link.setWindow(0)
-        if self.answer != nil {
+        if self.connAck != nil {
             var bytes: ByteBuffer = ByteBuffer()
             ShortPackets.writeDisconnect(version: .v5, into: &bytes)
             self.endpoint.write(bytes)

@@ -19,7 +19,7 @@ final class RemoteHandshake: TransportDelegate {
     private static let probeDuration: TimeAmount = .seconds(1)
 
     /// A CONNECT was sent without an answer, to any of the host's addresses.
-    private(set) var hasUnansweredConnect: Bool = false
+    private(set) var isConnAckMissing: Bool = false
 
     private let server: ServerAddress
     private let eventLoop: any EventLoop
@@ -105,7 +105,7 @@ final class RemoteHandshake: TransportDelegate {
         guard let endpoint else { return }
         switch event {
         case .read:
-            self.readAnswer(from: endpoint)
+            self.readConnAck(from: endpoint)
         case .closed:
             // With TLS 1.3, the server rejects a client certificate after the client has finished its handshake.
             let alert: String? = endpoint.error.flatMap { TLSFailure.reason($0) }
@@ -115,27 +115,27 @@ final class RemoteHandshake: TransportDelegate {
         }
     }
 
-    private func readAnswer(from endpoint: BridgeEndpoint) {
+    private func readConnAck(from endpoint: BridgeEndpoint) {
         guard let first: UInt8 = endpoint.nextByte else { return }
         // The reply of another protocol could look like the beginning of a long packet.
-        guard let connect, first == PacketType.connAck.firstByte else { return self.finish(.failed(.invalidAnswer)) }
+        guard let connect, first == PacketType.connAck.firstByte else { return self.finish(.failed(.invalidResponse)) }
         do throws(ProtocolError) {
-            guard case .connAck(let answer)? = try endpoint.takePacket(version: connect.version) else { return }
-            guard !answer.reason.isError else { return self.finish(.failed(.refused(answer))) }
+            guard case .connAck(let connAck)? = try endpoint.takePacket(version: connect.version) else { return }
+            guard !connAck.reason.isError else { return self.finish(.failed(.refused(connAck))) }
             self.endpoint = nil
             self.attempt = nil
             endpoint.onEvent = nil
             endpoint.setReading(false)
-            self.finish(.accepted(endpoint, answer))
+            self.finish(.accepted(endpoint, connAck))
         } catch {
-            self.finish(.failed(.invalidAnswer))
+            self.finish(.failed(.invalidResponse))
         }
     }
 
     private func tryNextAddress(after failure: AttemptFailure) {
         let reported: AttemptFailure = self.firstFailure ?? failure
         self.firstFailure = reported
-        if failure.mayHaveConnected { self.hasUnansweredConnect = true }
+        if failure.mayHaveConnected { self.isConnAckMissing = true }
         guard let address: SocketAddress = self.attempt?.address, self.target?.addresses.remove(address) == true else {
             return self.finish(.failed(reported))
         }

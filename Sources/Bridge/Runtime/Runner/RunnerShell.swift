@@ -199,9 +199,9 @@ final class RunnerShell {
         let start: NIODeadline = .now()
         self.phase = .connecting(handshake)
         handshake.start(self.plan.configuration) { outcome in
-            if handshake.hasUnansweredConnect { self.remoteSession.onUnanswered() }
+            if handshake.isConnAckMissing { self.remoteSession.onConnAckMissing() }
             if case .failed(let failure) = outcome { self.onFailed(failure, startedAt: start) }
-            if case .accepted(let remote, let answer) = outcome { self.onAccepted(connect, answer, remote, local) }
+            if case .accepted(let remote, let connAck) = outcome { self.onAccepted(connect, connAck, remote, local) }
         }
     }
 
@@ -218,21 +218,21 @@ final class RunnerShell {
         self.take(step, peers: PeerActivity())
     }
 
-    private func onAccepted(_ connect: Connect, _ answer: ConnAck, _ remote: BridgeEndpoint, _ local: LocalConnection) {
+    private func onAccepted(_ connect: Connect, _ connAck: ConnAck, _ remote: BridgeEndpoint, _ local: LocalConnection) {
         let attempt: RemoteAttempt = self.schedule.attempt
         self.phase = .preparing(remote)
         self.schedule.onAccepted()
         self.reporter.update { ($0.address, $0.error, $0.networkFailingSince) = (attempt.displayAddress, nil, nil) }
-        switch self.remoteSession.onAccepted(connect, answer, by: attempt.server) {
+        switch self.remoteSession.onAccepted(connect, connAck, by: attempt.server) {
         case .resume where self.plan.sendsExactlyOnce:
-            self.withPeers { self.startSplice(remote, answer, isResumed: true, peers: $0) }
+            self.withPeers { self.startSplice(remote, connAck, isResumed: true, peers: $0) }
         case .resume:
-            self.startSplice(remote, answer, isResumed: true, peers: PeerActivity())
+            self.startSplice(remote, connAck, isResumed: true, peers: PeerActivity())
         case .clearReceipts:
             local.link.clearReceipts {
                 // This may be called in the middle of the broker's own work.
                 self.context.eventLoop.assumeIsolated().execute {
-                    self.startSplice(remote, answer, isResumed: false, peers: self.peers ?? PeerActivity())
+                    self.startSplice(remote, connAck, isResumed: false, peers: self.peers ?? PeerActivity())
                 }
             }
         case .reconnect:
@@ -252,19 +252,19 @@ final class RunnerShell {
         case .preparing(let remote): remote.close()
         case .due, .pausing, .spliced, .closing, .ended: return
         }
-        self.remoteSession.onUnanswered()
+        self.remoteSession.onConnAckMissing()
         self.phase = .due
     }
 
     // MARK: The splice
 
-    private func startSplice(_ remote: BridgeEndpoint, _ answer: ConnAck, isResumed: Bool, peers: PeerActivity) {
-        guard self.isPreparing(remote), let local, let session = local.session, let localAnswer = local.answer else {
+    private func startSplice(_ remote: BridgeEndpoint, _ connAck: ConnAck, isResumed: Bool, peers: PeerActivity) {
+        guard self.isPreparing(remote), let local, let session = local.session, let localConnAck = local.connAck else {
             return
         }
         let attempt: RemoteAttempt = self.schedule.attempt
         let now: NIODeadline = .now()
-        var setup: SpliceSetup = SpliceSetup(version: attempt.dialect.version, remote: answer, local: localAnswer)
+        var setup: SpliceSetup = SpliceSetup(version: attempt.dialect.version, remote: connAck, local: localConnAck)
         setup.subscribes = self.remoteSession.needsSubscriptions
         setup.removedFilters = session.removedFilters
         setup.stateQoS = attempt.stateQoS
@@ -273,7 +273,7 @@ final class RunnerShell {
         let window: Int = Splice.fullWindow(plan: self.plan, setup: setup)
         let unfinished: UnfinishedExchanges = local.link.unfinishedExchanges(window: window)
         setup.sweep = self.recovery.onConnected(
-            isSessionPresent: isResumed && (answer.properties.maximumQoS ?? .exactlyOnce) == .exactlyOnce,
+            isSessionPresent: isResumed && (connAck.properties.maximumQoS ?? .exactlyOnce) == .exactlyOnce,
             local: .init(
                 isPaired: session.isPaired,
                 packetIDs: unfinished.packetIDs,

@@ -18,7 +18,7 @@ package import NIOCore
 /// A value without I/O or clock. `WillBarrier` drives it.
 package struct WillBarrierCore: Sendable {
     /// Asks peers to respond when their current migrations have finished.
-    package struct Question: Hashable, Sendable {
+    package struct Request: Hashable, Sendable {
         package var number: UInt64
         package var peers: Set<String>
     }
@@ -30,7 +30,7 @@ package struct WillBarrierCore: Sendable {
         /// Peers that have not responded; nil until they are asked.
         var awaited: Set<String>?
         /// A session received wills from its source, and may since have migrated to a peer that had already responded.
-        var asksAgain = false
+        var needsRepeat = false
     }
 
     /// An unresponsive peer must not keep clients from their sessions for longer than this.
@@ -51,14 +51,14 @@ package struct WillBarrierCore: Sendable {
         fenced != .none || claim.discards || !self.served.contains(claim.clientID)
     }
 
-    package mutating func onAnswered(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) {
+    package mutating func onResponded(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced) {
         if case .held = fenced { self.served.insert(claim.clientID) }
     }
 
     /// - Returns: whether the current round was waiting for this response.
-    package mutating func onAnswer(_ number: UInt64, wasLagging: Bool, from peer: String) -> Bool {
+    package mutating func onResponse(_ number: UInt64, wasLagging: Bool, from peer: String) -> Bool {
         guard number == self.number, self.round?.awaited?.remove(peer) != nil else { return false }
-        if wasLagging { self.round?.asksAgain = true }
+        if wasLagging { self.round?.needsRepeat = true }
         return true
     }
 
@@ -68,20 +68,20 @@ package struct WillBarrierCore: Sendable {
     ///   - wills: how many wills have been published.
     ///   - peers: the peers that can be asked now.
     ///   - areDelivered: whether the peers have acknowledged all messages so far.
-    package mutating func advance(wills: UInt64, peers: Set<String>, areDelivered: Bool, now: NIODeadline) -> Question?
+    package mutating func advance(wills: UInt64, peers: Set<String>, areDelivered: Bool, now: NIODeadline) -> Request?
     {
         var round = self.round ?? Round(wills: wills, deadline: now + Self.roundTimeMax)
         round.awaited?.formIntersection(peers)
-        var question: Question?
-        if round.awaited.map({ $0.isEmpty && round.asksAgain }) ?? areDelivered {
+        var request: Request?
+        if round.awaited.map({ $0.isEmpty && round.needsRepeat }) ?? areDelivered {
             self.number += 1
-            question = Question(number: self.number, peers: peers)
+            request = Request(number: self.number, peers: peers)
             round.awaited = peers
-            round.asksAgain = false
+            round.needsRepeat = false
         }
         let isOver = round.awaited?.isEmpty == true || now >= round.deadline
         self.round = isOver ? nil : round
         if isOver { self.passed = round.wills }
-        return question
+        return request
     }
 }

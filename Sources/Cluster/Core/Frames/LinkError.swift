@@ -43,7 +43,7 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
     package var description: String { "\(self.code.explanation): \(self.detail)" }
 }
 
-extension LinkHelloAnswer.Verdict {
+extension LinkHelloResponse.Decision {
     /// The error code for this refusal.
     package var failure: LinkError.Code { self == .noCommonVersion ? .version : .refused }
 }

@@ -20,7 +20,7 @@ extension LinkError.Code {
     }
 }
 
-extension LinkHelloAnswer.Verdict {
+extension LinkHelloResponse.Decision {
     package var explanation: String {
         switch self {
         case .accepted: "accepted"
@@ -37,7 +37,7 @@ extension LinkHelloAnswer.Verdict {
     }
 }
 
-extension RelayVerdict {
+extension RelayResponse {
     package var explanation: String {
         switch self {
         case .accepted: "accepted"

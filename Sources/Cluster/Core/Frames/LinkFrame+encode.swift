@@ -5,7 +5,7 @@ extension LinkFrame {
     package var type: UInt8 {
         switch self {
         case .hello: LinkFrameType.hello.rawValue
-        case .helloAnswer: LinkFrameType.helloAnswer.rawValue
+        case .helloResponse: LinkFrameType.helloResponse.rawValue
         case .position: LinkFrameType.position.rawValue
         case .publish: LinkFrameType.publish.rawValue
         case .publishOnce: LinkFrameType.publishOnce.rawValue
@@ -32,10 +32,10 @@ extension LinkFrame {
         case .control: LinkFrameType.control.rawValue
         case .checkRequest: LinkFrameType.checkRequest.rawValue
         case .checkReport: LinkFrameType.checkReport.rawValue
-        case .question: LinkFrameType.question.rawValue
-        case .answer: LinkFrameType.answer.rawValue
+        case .request: LinkFrameType.request.rawValue
+        case .response: LinkFrameType.response.rawValue
         case .relay: LinkFrameType.relay.rawValue
-        case .relayAnswer: LinkFrameType.relayAnswer.rawValue
+        case .relayResponse: LinkFrameType.relayResponse.rawValue
         case .clocks: LinkFrameType.clocks.rawValue
         case .replication: LinkFrameType.replication.rawValue
         case .replicated: LinkFrameType.replicated.rawValue
@@ -79,8 +79,8 @@ extension LinkFrame {
         switch self {
         case .hello(let hello):
             Self.encode(hello, into: &body)
-        case .helloAnswer(let answer):
-            Self.encode(answer, into: &body)
+        case .helloResponse(let response):
+            Self.encode(response, into: &body)
         case .position(let next):
             body.writeLinkInteger(next)
         case .publish(let batch), .publishOnce(let batch):
@@ -148,17 +148,17 @@ extension LinkFrame {
             body.writeLinkInteger(request)
         case .checkReport(let report):
             report.encode(into: &body)
-        case .question(let number, let question):
+        case .request(let number, let request):
             body.writeLinkInteger(number)
-            body.writeImmutableBuffer(question)
-        case .answer(let number, let isLast, let part):
+            body.writeImmutableBuffer(request)
+        case .response(let number, let isLast, let part):
             body.writeLinkInteger(number)
             body.writeInteger(isLast ? 1 : 0 as UInt8)
             body.writeImmutableBuffer(part)
         case .relay(let call):
             Self.encode(call, into: &body)
-        case .relayAnswer(let verdict):
-            body.writeInteger(verdict.rawValue)
+        case .relayResponse(let decision):
+            body.writeInteger(decision.rawValue)
         case .clocks(let clocks):
             body.writeInteger(clocks.steady)
             body.writeInteger(clocks.wall)
@@ -175,8 +175,8 @@ extension LinkFrame {
             }
         case .replication(let replication):
             replication.encode(into: &body)
-        case .replicated(let answer):
-            answer.encode(into: &body)
+        case .replicated(let response):
+            response.encode(into: &body)
         case .skipped:
             break
         }
@@ -206,18 +206,18 @@ extension LinkFrame {
         body.writeInteger(hello.linkedCount)
     }
 
-    private static func encode(_ answer: LinkHelloAnswer, into body: inout ByteBuffer) {
+    private static func encode(_ response: LinkHelloResponse, into body: inout ByteBuffer) {
         body.writeInteger(LinkProtocol.magic)
-        body.writeInteger(answer.verdict.rawValue)
-        body.writeInteger(answer.version)
-        body.writeInteger(answer.compression.rawValue)
+        body.writeInteger(response.decision.rawValue)
+        body.writeInteger(response.version)
+        body.writeInteger(response.compression.rawValue)
         body.writeInteger(0 as UInt8)
-        body.writeInteger(answer.epoch)
-        body.writeInteger(answer.sequence)
-        body.writeInteger(answer.tableSequence)
-        body.writeInteger(answer.frameBytesMax)
-        self.encode(name: answer.name, into: &body)
-        if answer.connectionSerial > 0 { body.writeInteger(answer.connectionSerial) }
+        body.writeInteger(response.epoch)
+        body.writeInteger(response.sequence)
+        body.writeInteger(response.tableSequence)
+        body.writeInteger(response.frameBytesMax)
+        self.encode(name: response.name, into: &body)
+        if response.connectionSerial > 0 { body.writeInteger(response.connectionSerial) }
     }
 
     /// Appends a name after its length, which is one byte: the configuration refuses longer names.

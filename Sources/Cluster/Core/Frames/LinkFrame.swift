@@ -4,7 +4,7 @@ package import NIOCore
 /// The number of a frame's type. A receiver skips unknown types from 128 on. An unknown type below that ends the link.
 package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case hello = 1
-    case helloAnswer = 2
+    case helloResponse = 2
     case position = 3
     case publish = 4
     case publishOnce = 5
@@ -20,15 +20,15 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case goodbye = 15
     case control = 16
     case relay = 17
-    case relayAnswer = 18
+    case relayResponse = 18
     case clocks = 19
     case replication = 20
     case replicated = 21
     case connections = 22
     case checkRequest = 128
     case checkReport = 129
-    case question = 130
-    case answer = 131
+    case request = 130
+    case response = 131
     case held = 132
     case written = 133
     case backpressure = 134
@@ -160,11 +160,11 @@ package enum LinkFrame: Hashable, Sendable {
     case membership(MembershipMessage)
     case checkRequest(UInt64)
     /// An administrative request to the acceptor.
-    case question(number: UInt64, ByteBuffer)
+    case request(number: UInt64, ByteBuffer)
     /// A batch or page of the initiator's storage. Only on a replication connection.
     case replication(ReplicationMessage)
     // From the acceptor, on the same connection.
-    case helloAnswer(LinkHelloAnswer)
+    case helloResponse(LinkHelloResponse)
     case acknowledgement(sequence: UInt64, tableSequence: UInt64)
     /// The acceptor has the messages up to here, though its replica may not. The initiator still has them too, so
     /// publishers need not wait.
@@ -175,11 +175,11 @@ package enum LinkFrame: Hashable, Sendable {
     case retainedRequest(digests: [UInt64])
     case checkReport(CheckReport)
     /// A part of the response to an administrative request.
-    case answer(number: UInt64, isLast: Bool, ByteBuffer)
+    case response(number: UInt64, isLast: Bool, ByteBuffer)
     case replicated(ReplicationResponse)
     // Instead of a hello: a request to relay the link to another member, and its response.
     case relay(RelayCall)
-    case relayAnswer(RelayVerdict)
+    case relayResponse(RelayResponse)
     // From either.
     case goodbye(LinkGoodbye)
     /// A frame of a later release, to be ignored.

@@ -77,8 +77,8 @@ package struct LinkFrameDecoder: Sendable {
         switch type {
         case .hello:
             return .hello(try self.hello(&reader))
-        case .helloAnswer:
-            return .helloAnswer(try self.helloAnswer(&reader))
+        case .helloResponse:
+            return .helloResponse(try self.helloResponse(&reader))
         case .position:
             return .position(nextSequence: try reader.linkInteger())
         case .publish:
@@ -164,16 +164,16 @@ package struct LinkFrameDecoder: Sendable {
             return .checkRequest(try reader.linkInteger())
         case .checkReport:
             return .checkReport(try CheckReport(&reader))
-        case .question:
-            return .question(number: try reader.linkInteger(), try reader.line())
-        case .answer:
+        case .request:
+            return .request(number: try reader.linkInteger(), try reader.line())
+        case .response:
             let number = try reader.linkInteger()
             let flags = try reader.integer(as: UInt8.self)
-            return .answer(number: number, isLast: flags & 1 == 1, try reader.line())
+            return .response(number: number, isLast: flags & 1 == 1, try reader.line())
         case .relay:
             return .relay(try self.relay(&reader))
-        case .relayAnswer:
-            return .relayAnswer(try self.relayAnswer(&reader))
+        case .relayResponse:
+            return .relayResponse(try self.relayResponse(&reader))
         case .clocks:
             return .clocks(LinkClocks(steady: try reader.integer(), wall: try reader.integer()))
         case .replication:
@@ -226,11 +226,11 @@ package struct LinkFrameDecoder: Sendable {
         )
     }
 
-    private static func helloAnswer(_ reader: inout BodyReader) throws(LinkError) -> LinkHelloAnswer {
+    private static func helloResponse(_ reader: inout BodyReader) throws(LinkError) -> LinkHelloResponse {
         guard try reader.integer(as: UInt32.self) == LinkProtocol.magic else {
             throw LinkError(.notALink, "wrong magic number")
         }
-        guard let verdict = LinkHelloAnswer.Verdict(rawValue: try reader.integer()) else {
+        guard let decision = LinkHelloResponse.Decision(rawValue: try reader.integer()) else {
             throw LinkError(.refused, "unknown reason code")
         }
         let version = try reader.integer(as: UInt8.self)
@@ -245,8 +245,8 @@ package struct LinkFrameDecoder: Sendable {
         let name = try reader.name()
         let connectionSerial: UInt64 = reader.remaining >= 8 ? try reader.integer(as: UInt64.self) : 0
         _ = reader.rest()
-        return LinkHelloAnswer(
-            verdict: verdict,
+        return LinkHelloResponse(
+            decision: decision,
             version: version,
             compression: compression,
             name: name,

@@ -107,9 +107,9 @@ package struct LinkHello: Hashable, Sendable {
 }
 
 /// The response to a hello. The initiator must wait for it before it sends anything else.
-package struct LinkHelloAnswer: Hashable, Sendable {
+package struct LinkHelloResponse: Hashable, Sendable {
     /// Whether the acceptor accepts the link, and if not, why.
-    package enum Verdict: UInt8, Hashable, Sendable {
+    package enum Decision: UInt8, Hashable, Sendable {
         case accepted = 0
         /// No protocol version in common.
         case noCommonVersion = 1
@@ -127,7 +127,7 @@ package struct LinkHelloAnswer: Hashable, Sendable {
         case retiredData = 7
     }
 
-    package var verdict: Verdict
+    package var decision: Decision
     /// The version that both will use; 0 in a refusal.
     package var version: UInt8
     package var compression: LinkCompression
@@ -144,7 +144,7 @@ package struct LinkHelloAnswer: Hashable, Sendable {
     package var connectionSerial: UInt64
 
     package init(
-        verdict: Verdict,
+        decision: Decision,
         version: UInt8 = 0,
         compression: LinkCompression = .none,
         name: String,
@@ -154,7 +154,7 @@ package struct LinkHelloAnswer: Hashable, Sendable {
         frameBytesMax: UInt32 = 0,
         connectionSerial: UInt64 = 0
     ) {
-        self.verdict = verdict
+        self.decision = decision
         self.version = version
         self.compression = compression
         self.name = name

@@ -18,7 +18,7 @@ package struct RelayCall: Hashable, Sendable {
 }
 
 /// The relay's response.
-package enum RelayVerdict: UInt8, Hashable, Sendable {
+package enum RelayResponse: UInt8, Hashable, Sendable {
     /// The relay has reached the target, and forwards all further bytes.
     case accepted = 0
     /// The relay does not know the initiator, or knows it with another boot epoch.
@@ -59,11 +59,11 @@ extension LinkFrameDecoder {
         return call
     }
 
-    static func relayAnswer(_ reader: inout BodyReader) throws(LinkError) -> RelayVerdict {
-        guard let verdict = RelayVerdict(rawValue: try reader.integer()) else {
+    static func relayResponse(_ reader: inout BodyReader) throws(LinkError) -> RelayResponse {
+        guard let decision = RelayResponse(rawValue: try reader.integer()) else {
             throw LinkError(.refused, "unknown reason code")
         }
         _ = reader.rest()
-        return verdict
+        return decision
     }
 }

@@ -17,7 +17,7 @@ package struct LinkReceiver: Hashable, Sendable {
     /// The number of the next record on this connection; `nil` until the peer has sent its position.
     private var next: UInt64?
     /// The sequence number in the answer to this connection's hello.
-    private var answered: UInt64 = 0
+    private var helloSequence: UInt64 = 0
     /// Set after a restart of this node. It may have processed more than `highest`, because not every message is
     /// stored.
     private var isRestored = false
@@ -48,8 +48,8 @@ package struct LinkReceiver: Hashable, Sendable {
             self.unstored = []
         }
         self.next = nil
-        self.answered = self.stored
-        return self.answered
+        self.helloSequence = self.stored
+        return self.helloSequence
     }
 
     /// The connection has ended with an error. A sequence error would recur on every connection of this stream.
@@ -61,10 +61,10 @@ package struct LinkReceiver: Hashable, Sendable {
 
     /// The sequence number up to which the peer may discard its messages. It never exceeds what was sent on this
     /// connection or reported in the response to its hello, because the remainder is being retransmitted.
-    package var acknowledgeable: UInt64 { min(self.stored, self.next.map { $0 - 1 } ?? self.answered) }
+    package var acknowledgeable: UInt64 { min(self.stored, self.next.map { $0 - 1 } ?? self.helloSequence) }
 
     /// The sequence number up to which messages are processed, whether stored or not.
-    package var held: UInt64 { min(self.highest, self.next.map { $0 - 1 } ?? self.answered) }
+    package var held: UInt64 { min(self.highest, self.next.map { $0 - 1 } ?? self.helloSequence) }
 
     /// Some messages of the latest batch are still to be stored.
     ///

@@ -5,30 +5,30 @@ package struct RelayChoice: Hashable, Sendable {
     package static let most = 3
 
     private var last: String?
-    private var asked: Set<String> = []
+    private var queried: Set<String> = []
 
     package init() {}
 
     /// A direct attempt has failed: the next few members are asked.
     package mutating func onUnreached() {
-        self.asked = []
+        self.queried = []
     }
 
     /// A relay has reached the member, and the link is up.
     package mutating func onUp() {
         self.last = nil
-        self.asked = []
+        self.queried = []
     }
 
     /// - Parameter names: the members that can be asked, in order.
     /// - Returns: nil if enough were asked for now.
     package mutating func next(of names: [String]) -> String? {
-        guard self.asked.count < Self.most else { return nil }
-        let left = names.filter { !self.asked.contains($0) }
+        guard self.queried.count < Self.most else { return nil }
+        let left = names.filter { !self.queried.contains($0) }
         let last = self.last
         guard let name = left.first(where: { name in last.map { name > $0 } ?? true }) ?? left.first else { return nil }
         self.last = name
-        self.asked.insert(name)
+        self.queried.insert(name)
         return name
     }
 }

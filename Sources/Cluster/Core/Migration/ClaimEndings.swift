@@ -19,7 +19,7 @@ struct ClaimEndings: Sendable {
 
     private var endings: Deque<Ending> = []
     /// Claims that got no response because their node was declared dead, and until when that node waits for one.
-    private var unanswered: [ClaimKey: NIODeadline] = [:]
+    private var withoutResponse: [ClaimKey: NIODeadline] = [:]
     /// Finished claims whose sessions are not stored yet, and the sources to tell when they are.
     private var unstored: [UInt64: [String]] = [:]
 
@@ -36,23 +36,23 @@ struct ClaimEndings: Sendable {
         if self.endings.count > Self.countMax { _ = self.endings.popFirst() }
     }
 
-    mutating func noteUnanswered(_ key: ClaimKey, until: NIODeadline) {
-        self.unanswered[key] = until
+    mutating func noteNoResponse(_ key: ClaimKey, until: NIODeadline) {
+        self.withoutResponse[key] = until
     }
 
     /// The node has repeated its claim, and will get a response to that.
-    mutating func onAskedAgain(_ key: ClaimKey) {
-        if !self.unanswered.isEmpty { self.unanswered[key] = nil }
+    mutating func onClaimRepeated(_ key: ClaimKey) {
+        if !self.withoutResponse.isEmpty { self.withoutResponse[key] = nil }
     }
 
     /// The outcomes to repeat to a node that has returned.
     mutating func of(_ peer: String, now: NIODeadline) -> [MigrationMessage] {
         self.expire(now: now)
-        self.unanswered = self.unanswered.filter { $0.value > now }
-        let unanswered = self.unanswered.keys.filter { $0.newOwner == peer }.map(\.number).sorted()
+        self.withoutResponse = self.withoutResponse.filter { $0.value > now }
+        let withoutResponse = self.withoutResponse.keys.filter { $0.newOwner == peer }.map(\.number).sorted()
         // With a nonzero epoch, `none` tells the node to repeat its claim.
         let endings: [MigrationMessage] = self.endings.filter { $0.peer == peer }.map(\.message)
-        return endings + unanswered.map { .answer(claim: $0, .none, epoch: 1) }
+        return endings + withoutResponse.map { .response(claim: $0, .none, epoch: 1) }
     }
 
     private mutating func expire(now: NIODeadline) {

@@ -26,7 +26,7 @@ struct IncomingMigration: Sendable {
         let tableSequence: UInt64
         var awaitedMarkers: Set<String>
         /// Nodes that were asked for their markers.
-        var asked: Set<NodeID>
+        var queried: Set<NodeID>
         /// Nodes whose markers had not reached the source when it encoded the session.
         var laggingPeers: Set<NodeID>
     }
@@ -130,10 +130,10 @@ struct IncomingMigration: Sendable {
         return subscriptions
     }
 
-    mutating func onInstalled(tableSequence: UInt64, awaitedMarkers: Set<String>, asked: Set<NodeID>) {
+    mutating func onInstalled(tableSequence: UInt64, awaitedMarkers: Set<String>, queried: Set<NodeID>) {
         guard case .installing = self.phase else { return }
         self.phase = .transferring(
-            Transfer(tableSequence: tableSequence, awaitedMarkers: awaitedMarkers, asked: asked, laggingPeers: [])
+            Transfer(tableSequence: tableSequence, awaitedMarkers: awaitedMarkers, queried: queried, laggingPeers: [])
         )
     }
 
@@ -143,7 +143,7 @@ struct IncomingMigration: Sendable {
     /// - Returns: those that the source does not know, which need no marker.
     mutating func onLastPart(known: Set<NodeID>) -> Set<NodeID> {
         guard let transfer = self.transfer else { return [] }
-        let unmet: Set<NodeID> = known.subtracting(transfer.asked).subtracting(transfer.laggingPeers)
+        let unmet: Set<NodeID> = known.subtracting(transfer.queried).subtracting(transfer.laggingPeers)
             .subtracting(self.marked)
         var receipt: Receipt = self.receipt ?? Receipt(outcome: .complete)
         receipt.restarted.formUnion(unmet)
@@ -167,7 +167,7 @@ struct IncomingMigration: Sendable {
     mutating func onMarkerRequested(from peer: String, node: NodeID?) {
         self.updateTransfer { transfer in
             transfer.awaitedMarkers.insert(peer)
-            if let node { transfer.asked.insert(node) }
+            if let node { transfer.queried.insert(node) }
         }
     }
 

@@ -19,7 +19,7 @@ package struct LateClaims: Sendable {
     mutating func onFinished(_ claim: MigrationCore.Claim) {
         guard !claim.awaited.isEmpty else { return }
         self.claims[claim.number] = (claim.message.clientID, claim.awaited)
-        guard !claim.isAnswered, claim.refusal == nil else { return }
+        guard !claim.hasAllResponses, claim.refusal == nil else { return }
         self.bypassing[claim.message.clientID] = (claim.number, claim.message.epoch)
     }
 

@@ -15,7 +15,7 @@ extension MigrationCore {
     ///   core.
     package mutating func takeUnrelatedClaim(_ claim: MigrationMessage.Claim, from peer: NodeID) -> Bool {
         guard self.isUninvolved(with: claim.clientID) else { return false }
-        self.endings.onAskedAgain(ClaimKey(newOwner: peer.name, number: claim.number))
+        self.endings.onClaimRepeated(ClaimKey(newOwner: peer.name, number: claim.number))
         self.directory.note(claim.clientID, at: peer.name, epoch: claim.epoch)
         self.recentMigrations.forget(claim.clientID, from: peer)
         return true
@@ -26,10 +26,10 @@ extension MigrationCore {
         self.onHeard(peer)
         let node: NodeID = self.peers.presumedID(of: peer)
         var actions: [Action] = []
-        var answer: EarlyAnswer = EarlyAnswer(node: node, sharesSets: numbers.count >= EarlyAnswer.sharingClaimsMin)
+        var response: EarlyResponse = EarlyResponse(node: node, sharesSets: numbers.count >= EarlyResponse.sharingClaimsMin)
         for number in numbers {
-            if self.claims[number]?.record(&answer) == true { continue }
-            actions += self.onAnswer(number, .none, epoch: 0, from: peer, now: now)
+            if self.claims[number]?.record(&response) == true { continue }
+            actions += self.onResponse(number, .none, epoch: 0, from: peer, now: now)
         }
         return actions
     }
@@ -38,8 +38,8 @@ extension MigrationCore {
 /// One peer's answer `none` to a batch of claims.
 ///
 /// These usually await the same peers, so they can share the storage of their sets, which also makes comparisons cheap.
-private struct EarlyAnswer {
-    typealias Sets = (awaited: Set<String>, answered: Set<NodeID>)
+private struct EarlyResponse {
+    typealias Sets = (awaited: Set<String>, responded: Set<NodeID>)
 
     /// Sharing costs one copy of the sets per batch.
     static let sharingClaimsMin: Int = 8
@@ -51,18 +51,18 @@ private struct EarlyAnswer {
 
 extension MigrationCore.Claim {
     /// Records the answer if several others are outstanding, so that it cannot decide anything.
-    fileprivate mutating func record(_ answer: inout EarlyAnswer) -> Bool {
+    fileprivate mutating func record(_ response: inout EarlyResponse) -> Bool {
         guard self.awaited.count > 2, !self.isOverdue, self.incoming.isEmpty, self.replicas.isEmpty, !self.paging.isActive
         else { return false }
-        if let change = answer.lastChange, self.awaited == change.old.awaited, self.answered == change.old.answered {
-            (self.awaited, self.answered) = change.new
+        if let change = response.lastChange, self.awaited == change.old.awaited, self.responded == change.old.responded {
+            (self.awaited, self.responded) = change.new
             return true
         }
-        let old: EarlyAnswer.Sets? = answer.sharesSets ? (self.awaited, self.answered) : nil
-        if self.answered.isEmpty { self.answered.reserveCapacity(self.awaited.count) }
-        self.answered.insert(answer.node)
-        self.awaited.remove(answer.node.name)
-        if let old { answer.lastChange = (old, (self.awaited, self.answered)) }
+        let old: EarlyResponse.Sets? = response.sharesSets ? (self.awaited, self.responded) : nil
+        if self.responded.isEmpty { self.responded.reserveCapacity(self.awaited.count) }
+        self.responded.insert(response.node)
+        self.awaited.remove(response.node.name)
+        if let old { response.lastChange = (old, (self.awaited, self.responded)) }
         return true
     }
 }

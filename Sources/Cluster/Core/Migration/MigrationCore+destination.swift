@@ -27,19 +27,19 @@ extension MigrationCore {
         )
         // A client that discards its old session, or has one here, need not wait for unresponsive nodes.
         let owners = isNew && !discards ? self.likelyOwners(of: clientID, now) : [:]
-        let asked = self.peers.reachable(now).union(owners.keys)
+        let queried = self.peers.reachable(now).union(owners.keys)
         let claim = Claim(
             message: message,
             isNew: isNew,
-            awaited: asked,
-            deadline: now + self.settings.answerTimeout,
-            owners: isNew ? owners.merging(self.promotionsToQuery(asked, now)) { $1 } : owners,
-            asked: asked
+            awaited: queried,
+            deadline: now + self.settings.responseTimeout,
+            owners: isNew ? owners.merging(self.promotionsToQuery(queried, now)) { $1 } : owners,
+            queried: queried
         )
         self.claims.insert(claim)
         if isNew, !discards { self.awaitFailedOwner(of: clientID, for: message.number, now: now) }
         for owner in replicas { _ = self.onReplica(message.number, of: owner, now: now) }
-        let sends: [Action] = self.peers.onAsked(asked, now: now).map { .send(.claim(message), to: $0) }
+        let sends: [Action] = self.peers.onQueried(queried, now: now).map { .send(.claim(message), to: $0) }
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
 
@@ -57,7 +57,7 @@ extension MigrationCore {
         if !isReachable { self.peers.compareLater(clientID, epoch: 0, at: peer) }
         // The peer's claim may have arrived after the broker reserved the session for this merge. It then waits for the
         // merge, which the peer would hold in turn. End the merge at once; the peer's claim resolves the duplicate.
-        let asksPeer: Bool = isReachable && (isNew || !self.isFencing(clientID, for: peer))
+        let queriesPeer: Bool = isReachable && (isNew || !self.isFencing(clientID, for: peer))
         let message = MigrationMessage.Claim(
             number: self.nextNumber(),
             epoch: epoch,
@@ -69,14 +69,14 @@ extension MigrationCore {
         let claim = Claim(
             message: message,
             isNew: isNew,
-            awaited: asksPeer ? [peer] : [],
-            deadline: now + self.settings.answerTimeout,
+            awaited: queriesPeer ? [peer] : [],
+            deadline: now + self.settings.responseTimeout,
             // After a partition the answer may queue behind a backlog, and starting again would only add to the load.
             owners: [peer: now + self.settings.ownerTimeout],
             isOffered: isNew
         )
         self.claims.insert(claim)
-        let sends: [Action] = asksPeer ? [.send(.claim(message), to: peer)] : []
+        let sends: [Action] = queriesPeer ? [.send(.claim(message), to: peer)] : []
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
 
@@ -86,27 +86,27 @@ extension MigrationCore {
         return outgoing.key.newOwner == peer || outgoing.held.contains { $0.from == peer && !$0.claim.isTransfer }
     }
 
-    mutating func onAnswer(
+    mutating func onResponse(
         _ number: UInt64,
-        _ verdict: MigrationMessage.Verdict,
+        _ decision: MigrationMessage.Decision,
         epoch: UInt64,
         from peer: String,
         now: NIODeadline
     ) -> [Action] {
         self.onHeard(peer)
-        self.noteAnswer(number, of: peer)
+        self.noteResponse(number, of: peer)
         self.late.onResponse(to: number, from: peer)
         if self.awaitsPagedSession(number, from: peer) {
-            if verdict == .refused { self.refuse(number, .superseded) }
+            if decision == .refused { self.refuse(number, .superseded) }
             return self.decline(number, peer, .takenBack, now: now) + self.finishIfDone(number, now: now)
         }
         let incoming = self.claims[number]?.incoming[peer]
-        if incoming?.isReceived == false || verdict == .none && epoch > 0 && incoming?.isPartial != false {
+        if incoming?.isReceived == false || decision == .none && epoch > 0 && incoming?.isPartial != false {
             return self.onTakenBack(number, peer, now: now)
         }
         // The claim may be complete anyway, if this response has ended its wait for a replica.
         guard self.claims[number]?.awaited.remove(peer) != nil else { return self.finishIfDone(number, now: now) }
-        switch verdict {
+        switch decision {
         case .none: break
         case .refused: self.refuse(number, .superseded)
         case .notAuthorized: self.refuse(number, .notAuthorized)
@@ -153,8 +153,8 @@ extension MigrationCore {
         }
         // The peer may have been declared dead briefly, so that the claim now awaits its replica instead.
         let isMissed = self.id(of: peer).map { self.claims[number]?.replicas[$0] != nil } ?? false
-        if isMissed { self.claims[number]?.asked.insert(peer) }
-        self.noteAnswer(number, of: peer)
+        if isMissed { self.claims[number]?.queried.insert(peer) }
+        self.noteResponse(number, of: peer)
         let isFirst = self.claims[number]?.awaited.remove(peer) != nil || isMissed
         if isFirst {
             // The peer has the session of its previous process, so no replica of it is needed.
@@ -207,7 +207,7 @@ extension MigrationCore {
         incoming.onInstalled(
             tableSequence: tableSequence,
             awaitedMarkers: peers.union([self.name]),
-            asked: Set(peers.compactMap(self.id))
+            queried: Set(peers.compactMap(self.id))
         )
         self.claims[number]?.incoming[oldOwner] = incoming
         let cut: MigrationMessage = .cut(claim: number, oldOwner: oldOwner, tableSequence: tableSequence)
@@ -283,7 +283,7 @@ extension MigrationCore {
     }
 
     private mutating func finishIfArrived(_ number: UInt64, now: NIODeadline) -> [Action] {
-        guard var claim = self.claims[number], claim.isAnswered || self.canBypass(claim),
+        guard var claim = self.claims[number], claim.hasAllResponses || self.canBypass(claim),
             claim.incoming.values.allSatisfy(\.isDone)
         else {
             return []

@@ -3,7 +3,7 @@ import NIOCore
 
 /// Waiting for unresponsive nodes that may have a session.
 ///
-/// A claim normally waits `answerTimeout` for its responses. A stalled node is not dead, however, and its sessions are
+/// A claim normally waits `responseTimeout` for its responses. A stalled node is not dead, however, and its sessions are
 /// intact. The claim therefore waits longer for the last two nodes that `OwnerDirectory` lists for the client, and is
 /// addressed to them even if their links are down.
 ///
@@ -92,7 +92,7 @@ extension MigrationCore {
 
 extension MigrationCore.Claim {
     /// The claim is not waiting for any further response.
-    var isAnswered: Bool {
+    var hasAllResponses: Bool {
         self.replicas.isEmpty
             && (self.awaited.isEmpty || (self.isOverdue && !self.awaited.contains { self.owners[$0] != nil }))
     }

@@ -153,10 +153,10 @@ extension MigrationCore {
     mutating func onReady(_ key: MigrationKey, _ node: NodeID) -> [Action] {
         guard let migration = self.laggingPeerTracker[key], migration.nodes[node] != nil else { return [] }
         self.laggingPeerTracker.onReady(node, key)
-        return self.askForMarker(key, node)
+        return self.requestMarker(key, node)
     }
 
-    private func askForMarker(_ key: MigrationKey, _ node: NodeID) -> [Action] {
+    private func requestMarker(_ key: MigrationKey, _ node: NodeID) -> [Action] {
         guard let migration = self.laggingPeerTracker[key], let state = migration.nodes[node],
             self.isKnown(node), self.peers.linked.contains(node.name)
         else { return [] }
@@ -252,7 +252,7 @@ extension MigrationCore {
         for key in self.laggingPeerTracker.sortedKeys {
             guard let node = self.id(of: peer), self.laggingPeerTracker[key]?.nodes[node] != nil else { continue }
             self.laggingPeerTracker.setDeadline(now + self.settings.laggingPeerTimeout, of: node, key)
-            actions += self.askForMarker(key, node)
+            actions += self.requestMarker(key, node)
         }
         return actions
     }
@@ -267,7 +267,7 @@ extension MigrationCore {
         var actions: [Action] = []
         for key in self.laggingPeerTracker.sortedKeys where key.oldOwner == peer {
             for (name, node) in self.laggingPeerTracker[key]?.nodes.sorted(by: { $0.key < $1.key }) ?? [] {
-                actions += node.isMarked ? self.takeFrom(key, name, now: now) : self.askForMarker(key, name)
+                actions += node.isMarked ? self.takeFrom(key, name, now: now) : self.requestMarker(key, name)
             }
         }
         return actions

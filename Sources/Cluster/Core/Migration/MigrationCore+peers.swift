@@ -39,7 +39,7 @@ extension MigrationCore {
                 actions.append(.send(cut, to: peer))
             }
         }
-        return actions + self.onLaggingPeerLink(peer, now: now) + self.askOwner(peer, now: now)
+        return actions + self.onLaggingPeerLink(peer, now: now) + self.queryPrimary(peer, now: now)
     }
 
     /// No migration is cancelled, because the link retransmits unacknowledged messages unless the peer is declared
@@ -74,7 +74,7 @@ extension MigrationCore {
         for key in self.outgoing.sortedKeys { dropped += self.outgoing[key]?.held.removeClaims(of: peer) ?? [] }
         dropped += self.laggingPeerTracker.removeClaims(of: peer)
         for number in self.claims.sortedNumbers { dropped += self.claims[number]?.held.removeClaims(of: peer) ?? [] }
-        for number in dropped.sorted() { self.noteUnanswered(number, of: peer, now: now) }
+        for number in dropped.sorted() { self.noteNoResponse(number, of: peer, now: now) }
         for key in self.outgoing.sortedKeys {
             if key.newOwner == peer, hasReplicas, self.outgoing[key]?.isSent == true,
                 self.outgoing[key]?.claim.isMerge == false, self.outgoing[key]?.claim.hasResidualQueue == false
@@ -86,7 +86,7 @@ extension MigrationCore {
                 }
             } else if key.newOwner == peer {
                 // If the peer is alive after all, it is still waiting for the remainder of the session.
-                self.noteUnanswered(key.number, of: peer, now: now)
+                self.noteNoResponse(key.number, of: peer, now: now)
                 actions += self.cancel(key, now: now)
             } else {
                 self.outgoing[key]?.stopAwaitingMarker(of: peer)
@@ -99,7 +99,7 @@ extension MigrationCore {
             if self.claims[number]?.awaited.remove(peer) != nil, hasReplicas {
                 self.awaitReplica(of: peer, for: number, now: now)
             }
-            self.claims[number]?.asked.remove(peer)
+            self.claims[number]?.queried.remove(peer)
             if let incoming = self.claims[number]?.incoming[peer], !incoming.isReceived {
                 // If the peer is alive after all, it must keep the session and announce it.
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
@@ -122,8 +122,8 @@ extension MigrationCore {
     }
 
     /// A peer that is declared dead gets no response. If it is alive after all, it is told to repeat its claim.
-    mutating func noteUnanswered(_ number: UInt64, of peer: String, now: NIODeadline) {
-        self.endings.noteUnanswered(
+    mutating func noteNoResponse(_ number: UInt64, of peer: String, now: NIODeadline) {
+        self.endings.noteNoResponse(
             ClaimKey(newOwner: peer, number: number),
             until: now + self.settings.partTimeout
         )

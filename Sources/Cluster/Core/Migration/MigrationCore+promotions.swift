@@ -80,7 +80,7 @@ extension MigrationCore {
         guard !self.promotedReplicas.isEmpty, let node = self.id(of: peer) else { return }
         for session in sessions {
             guard let claim = self.claims.connection(of: session.clientID) else { continue }
-            if claim.answered.contains(node) { self.claims[claim.number]?.isOvertaken = true }
+            if claim.responded.contains(node) { self.claims[claim.number]?.isOvertaken = true }
         }
     }
 
@@ -88,14 +88,14 @@ extension MigrationCore {
     mutating func onReplica(_ number: UInt64, of owner: NodeID, now: NIODeadline) -> [Action] {
         // A replica of this node itself adds nothing that this node does not know.
         guard let claim = self.claims[number], owner.name != self.name, claim.isForAnyNode,
-            !claim.answered.contains(owner)
+            !claim.responded.contains(owner)
         else { return [] }
-        if let name = self.promotedReplicas[owner], claim.asked.contains(name) { return [] }
-        let mayAnswer = self.peers.isMember(owner.name) && self.isKnown(owner)
-        if mayAnswer, self.peers.linked.contains(owner.name), !claim.asked.contains(owner.name) {
-            return self.ask(owner.name, for: number, until: now + self.settings.ownerTimeout)
+        if let name = self.promotedReplicas[owner], claim.queried.contains(name) { return [] }
+        let mayRespond = self.peers.isMember(owner.name) && self.isKnown(owner)
+        if mayRespond, self.peers.linked.contains(owner.name), !claim.queried.contains(owner.name) {
+            return self.query(owner.name, for: number, until: now + self.settings.ownerTimeout)
         }
-        let patience = mayAnswer ? self.settings.ownerTimeout : self.settings.promotedReplicaTimeout
+        let patience = mayRespond ? self.settings.ownerTimeout : self.settings.promotedReplicaTimeout
         self.claims[number]?.replicas[owner] = now + patience
         return self.promotedReplicas[owner].map { self.peers.linked.contains($0) ? self.queryPromotedReplica($0, now: now) : [] } ?? []
     }
@@ -110,25 +110,25 @@ extension MigrationCore {
         let migrated = self.recentMigrations.sessions(from: owner).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = MigrationMessage.migrated(all: migrated).map { .send($0, to: name) }
         for number in self.claims.sortedNumbers {
-            actions += self.ask(name, replacing: owner, for: number, timeout: self.settings.promotedReplicaTimeout, now: now)
+            actions += self.query(name, replacing: owner, for: number, timeout: self.settings.promotedReplicaTimeout, now: now)
         }
         return actions
     }
 
     /// A peer is linked. It may be a promoted replica, or a node that was declared dead and whose replica claims await.
-    mutating func askOwner(_ peer: String, now: NIODeadline) -> [Action] {
+    mutating func queryPrimary(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
             guard self.claims[number]?.replicas.keys.contains(where: { $0.name == peer }) == true else { continue }
             // The same process will report whether it has the session. A later process may have started without data.
             let node: NodeID = self.peers.presumedID(of: peer)
-            actions += self.ask(peer, replacing: node, for: number, timeout: self.settings.ownerTimeout, now: now)
+            actions += self.query(peer, replacing: node, for: number, timeout: self.settings.ownerTimeout, now: now)
         }
         return actions + self.queryPromotedReplica(peer, now: now)
     }
 
     /// Waits for the peer's answer instead of a replica of `owner`.
-    private mutating func ask(
+    private mutating func query(
         _ peer: String,
         replacing owner: NodeID,
         for number: UInt64,
@@ -136,16 +136,16 @@ extension MigrationCore {
         now: NIODeadline
     ) -> [Action] {
         let awaitedReplica: Bool = self.claims[number]?.replicas.removeValue(forKey: owner) != nil
-        let question: [Action] = self.ask(peer, for: number, until: now + timeout)
-        guard awaitedReplica, question.isEmpty, let claim: Claim = self.claims[number] else { return question }
+        let request: [Action] = self.query(peer, for: number, until: now + timeout)
+        guard awaitedReplica, request.isEmpty, let claim: Claim = self.claims[number] else { return request }
         // The peer was asked earlier, and the wait for the replica may have been the claim's last deadline.
         if claim.awaited.contains(peer), claim.owners[peer] == nil { self.claims[number]?.owners[peer] = now + timeout }
         return self.finishIfDone(number, now: now)
     }
 
-    private mutating func ask(_ peer: String, for number: UInt64, until deadline: NIODeadline) -> [Action] {
-        guard let claim = self.claims[number], claim.isForAnyNode, !claim.asked.contains(peer) else { return [] }
-        self.claims[number]?.asked.insert(peer)
+    private mutating func query(_ peer: String, for number: UInt64, until deadline: NIODeadline) -> [Action] {
+        guard let claim = self.claims[number], claim.isForAnyNode, !claim.queried.contains(peer) else { return [] }
+        self.claims[number]?.queried.insert(peer)
         self.claims[number]?.awaited.insert(peer)
         self.claims[number]?.owners[peer] = deadline
         return [.send(.claim(claim.message), to: peer)]
@@ -153,9 +153,9 @@ extension MigrationCore {
 
     /// The deadlines for the promoted replicas that a new claim is sent to. They respond only when they have all
     /// messages for their sessions, which can take longer than at other nodes.
-    func promotionsToQuery(_ asked: Set<String>, _ now: NIODeadline) -> [String: NIODeadline] {
+    func promotionsToQuery(_ queried: Set<String>, _ now: NIODeadline) -> [String: NIODeadline] {
         var deadlines: [String: NIODeadline] = [:]
-        for name in self.promotedReplicas.values where asked.contains(name) {
+        for name in self.promotedReplicas.values where queried.contains(name) {
             deadlines[name] = now + self.settings.promotedReplicaTimeout
         }
         return deadlines
@@ -187,9 +187,9 @@ extension MigrationCore {
         }
         // Any node that is slow to respond may be the one with the replica.
         guard let deadline = self.peers.replicaNodeDeadline(of: peer), now < deadline,
-            let asked = self.claims[number]?.asked
+            let queried = self.claims[number]?.queried
         else { return }
-        self.claims[number]?.owners.merge(asked.map { ($0, deadline) }, uniquingKeysWith: max)
+        self.claims[number]?.owners.merge(queried.map { ($0, deadline) }, uniquingKeysWith: max)
     }
 
     /// Records the sessions that have arrived completely.
@@ -252,10 +252,10 @@ extension MigrationCore {
     }
 
     /// A node has responded to a claim, so the claim need not wait for its replica.
-    mutating func noteAnswer(_ number: UInt64, of peer: String) {
+    mutating func noteResponse(_ number: UInt64, of peer: String) {
         // Only this process counts, because it may know nothing of an earlier one's sessions.
         let node: NodeID = self.peers.presumedID(of: peer)
-        self.claims[number]?.answered.insert(node)
+        self.claims[number]?.responded.insert(node)
         self.claims[number]?.replicas[node] = nil
     }
 

@@ -10,7 +10,7 @@ extension MigrationCore {
             if (own.message.epoch, self.name) > (claim.epoch, peer)
                 || own.paging.source != nil && own.incoming.isEmpty && claim.isRetry(of: own.message)
             {
-                return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
+                return [.send(.response(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
             }
             // Defer it until this node's claim has ended. That takes a bounded time, because no claim waits for a later
             // one.
@@ -18,7 +18,7 @@ extension MigrationCore {
             return []
         }
         if let epoch = self.bypassingEpoch(superseding: claim, from: peer) {
-            return [.send(.answer(claim: claim.number, .refused, epoch: epoch), to: peer)]
+            return [.send(.response(claim: claim.number, .refused, epoch: epoch), to: peer)]
         }
         // Two nodes that each fetch the other's session would wait for each other. This includes a client's claim,
         // because the peer holds the transfer until that claim ends.
@@ -26,7 +26,7 @@ extension MigrationCore {
             own.awaited.contains(peer), (own.message.epoch, self.name) > (claim.epoch, peer)
         {
             RecoveryBranch.claimCrossesMerge.mark()
-            return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
+            return [.send(.response(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
         }
         if let outgoing = self.outgoing.migration(of: claim.clientID) {
             let key: ClaimKey = outgoing.key
@@ -35,7 +35,7 @@ extension MigrationCore {
             if (outgoing.claim.epoch, key.newOwner) > (claim.epoch, peer)
                 || outgoing.paging != nil && peer != key.newOwner && claim.isRetry(of: outgoing.claim)
             {
-                return [.send(.answer(claim: claim.number, .refused, epoch: outgoing.claim.epoch), to: peer)]
+                return [.send(.response(claim: claim.number, .refused, epoch: outgoing.claim.epoch), to: peer)]
             }
             self.outgoing[key]?.held.append((peer, claim))
             if outgoing.paging != nil, self.outgoing[key]?.holdsCleanStart == true {
@@ -58,11 +58,11 @@ extension MigrationCore {
     ) -> [Action] {
         let epoch: UInt64 = self.outgoing.removeRetry(ClaimKey(newOwner: peer, number: claim.number))
         guard self.peers.isMember(peer) else {
-            self.noteUnanswered(claim.number, of: peer, now: now)
+            self.noteNoResponse(claim.number, of: peer, now: now)
             return []
         }
         guard (epoch, self.name) < (claim.epoch, peer) else {
-            return [.send(.answer(claim: claim.number, .refused, epoch: epoch), to: peer)]
+            return [.send(.response(claim: claim.number, .refused, epoch: epoch), to: peer)]
         }
         return self.onClaim(claim, from: peer, now: now)
     }
@@ -74,14 +74,14 @@ extension MigrationCore {
         case .none:
             self.offers?.withdraw(outgoing.claim.clientID, now: now)
             return self.tellWhereGiven(outgoing.claim, to: key.newOwner)
-                + [.send(.answer(claim: key.number, .none, epoch: 0), to: key.newOwner)] + self.end(key, now: now)
+                + [.send(.response(claim: key.number, .none, epoch: 0), to: key.newOwner)] + self.end(key, now: now)
         case .claiming:
             // Retry instead of waiting, because the other claim may be waiting for this node's.
             guard !outgoing.isCancelled else { return self.end(key, now: now) }
             self.outgoing.addRetry(of: outgoing)
             return [.retry(outgoing.claim, from: key.newOwner)] + self.end(key, now: now)
         case .notAuthorized:
-            return [.send(.answer(claim: key.number, .notAuthorized, epoch: 0), to: key.newOwner)]
+            return [.send(.response(claim: key.number, .notAuthorized, epoch: 0), to: key.newOwner)]
                 + self.end(key, now: now)
         case .held(let epoch, let subscriptions, let earlier):
             self.offers?.withdraw(outgoing.claim.clientID, now: now)

@@ -57,7 +57,7 @@ package import NIOCore
 package struct MigrationCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long the destination waits for a peer's response, unless that peer may have the session.
-        package var answerTimeout = TimeAmount.seconds(1)
+        package var responseTimeout = TimeAmount.seconds(1)
         /// The interval between calls of `onSilenceCheck`.
         package var silenceCheckInterval: TimeAmount = .milliseconds(30)
         /// How long the destination waits for an unresponsive peer that may have the session. The wait counts from when
@@ -186,14 +186,14 @@ package struct MigrationCore: Sendable {
         /// Until then the claim waits for all of `awaited`, and afterwards only for `owners`.
         var deadline: NIODeadline
         var isOverdue = false
-        var requiresAllAnswers: Bool = false
+        var requiresAllResponses: Bool = false
         /// The nodes that may have the session, and until when the claim waits for each.
         var owners: [String: NIODeadline] = [:]
         /// The source offered the session, so no other node was asked. The others must be told where the session is.
         var isOffered = false
         /// Nodes that were asked, and those that have answered.
-        var asked: Set<String> = []
-        var answered: Set<NodeID> = []
+        var queried: Set<String> = []
+        var responded: Set<NodeID> = []
         /// The primaries whose replicas contain the session, and until when the claim waits for each to respond or to
         /// be replaced by its promoted replica.
         var replicas: [NodeID: NIODeadline] = [:]
@@ -243,7 +243,7 @@ package struct MigrationCore: Sendable {
     package init(name: String, epoch: UInt64, settings: Settings = Settings()) {
         self.name = name
         self.settings = settings
-        self.peers = MigrationPeers(gracePeriod: settings.answerTimeout)
+        self.peers = MigrationPeers(gracePeriod: settings.responseTimeout)
         self.puller = PagePuller(settings.paging)
         self.lastNumber = epoch << 16
         self.lastCensus = epoch << 16
@@ -268,7 +268,7 @@ package struct MigrationCore: Sendable {
     ) -> [Action] {
         switch message {
         case .claim(let claim):
-            self.endings.onAskedAgain(ClaimKey(newOwner: peer, number: claim.number))
+            self.endings.onClaimRepeated(ClaimKey(newOwner: peer, number: claim.number))
             self.directory.note(claim.clientID, at: peer, epoch: claim.epoch)
             self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
             let actions: [Action] = [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
@@ -277,8 +277,8 @@ package struct MigrationCore: Sendable {
             return self.onNoSessions(numbers, from: peer, now: now)
         case .paging(let number, let content):
             return self.onPageMessage(content, number, from: peer, now: now)
-        case .answer(let number, let verdict, let epoch):
-            return [.observe(epoch: epoch)] + self.onAnswer(number, verdict, epoch: epoch, from: peer, now: now)
+        case .response(let number, let decision, let epoch):
+            return [.observe(epoch: epoch)] + self.onResponse(number, decision, epoch: epoch, from: peer, now: now)
         case .subscriptions(let number, let epoch, let isLast, let laggingPeers, let part):
             let part = Part(bytes: part, isLast: isLast, laggingPeers: Set(laggingPeers))
             return [.observe(epoch: epoch)] + self.onSubscriptions(number, epoch: epoch, part, from: peer, now: now)

@@ -51,7 +51,7 @@ package enum MigrationMessage: Hashable, Sendable {
         }
     }
 
-    package enum Verdict: UInt8, Hashable, Sendable {
+    package enum Decision: UInt8, Hashable, Sendable {
         /// The sender has no session for the client. With a nonzero epoch, it had declared the receiver dead and may
         /// have one.
         case none = 0
@@ -63,7 +63,7 @@ package enum MigrationMessage: Hashable, Sendable {
 
     case claim(Claim)
     /// The response to a claim if no session migrates.
-    case answer(claim: UInt64, Verdict, epoch: UInt64)
+    case response(claim: UInt64, Decision, epoch: UInt64)
     /// The response to a claim if a session migrates: its subscriptions, in parts. The listed lagging peers must not be
     /// asked for their markers yet.
     case subscriptions(claim: UInt64, epoch: UInt64, isLast: Bool, laggingPeers: [NodeID], ByteBuffer)
@@ -147,7 +147,7 @@ extension MigrationMessage {
         switch self {
         case .marker, .residual, .noSessions, .residualStored: true
         // The receiver may not have declared the sender dead. It then does not repeat its claim, and its client waits.
-        case .answer(_, let verdict, let epoch): verdict != .none || epoch == 0
+        case .response(_, let decision, let epoch): decision != .none || epoch == 0
         default: false
         }
     }
@@ -158,7 +158,7 @@ extension MigrationMessage {
     /// `PageMessage.Kind` has the values from 32 to 39.
     private enum Kind: UInt8 {
         case claim = 1
-        case answer = 2
+        case response = 2
         case subscriptions = 3
         case cut = 4
         case marker = 5
@@ -211,9 +211,9 @@ extension MigrationMessage {
             body.write(Kind.noSessions.rawValue, UInt64(numbers.count))
             var last: UInt64 = 0
             for number in numbers { body.writeNumber(number, after: &last) }
-        case .answer(let claim, let verdict, let epoch):
-            body.write(Kind.answer.rawValue, claim)
-            body.writeInteger(verdict.rawValue)
+        case .response(let claim, let decision, let epoch):
+            body.write(Kind.response.rawValue, claim)
+            body.writeInteger(decision.rawValue)
             body.writeInteger(epoch)
         case .subscriptions(let claim, let epoch, let isLast, let laggingPeers, let part):
             body.write(Kind.subscriptions.rawValue, claim)
@@ -389,11 +389,11 @@ extension MigrationMessage {
             return .claims(try reader.claims(count: claim))
         case .noSessions:
             return .noSessions(claims: try reader.numbers(count: claim))
-        case .answer:
-            guard let verdict = Verdict(rawValue: try reader.integer()) else {
+        case .response:
+            guard let decision = Decision(rawValue: try reader.integer()) else {
                 throw LinkError(.malformed, "unknown response to a session claim")
             }
-            return .answer(claim: claim, verdict, epoch: try reader.integer())
+            return .response(claim: claim, decision, epoch: try reader.integer())
         case .subscriptions:
             return .subscriptions(
                 claim: claim,

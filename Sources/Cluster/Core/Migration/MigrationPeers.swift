@@ -42,7 +42,7 @@ struct MigrationPeers: Sendable {
     private(set) var linked: Set<String> = []
     private var barrierCount: Int = 0
     /// The recipients of the latest claim, cached because they rarely change.
-    private var lastAsked: (peers: Set<String>, sorted: [String]) = ([], [])
+    private var lastQueried: (peers: Set<String>, sorted: [String]) = ([], [])
 
     init(gracePeriod: TimeAmount) {
         self.gracePeriod = gracePeriod
@@ -143,12 +143,12 @@ struct MigrationPeers: Sendable {
     /// A claim is being sent to these peers.
     ///
     /// - Returns: their names, sorted.
-    mutating func onAsked(_ names: Set<String>, now: NIODeadline) -> [String] {
+    mutating func onQueried(_ names: Set<String>, now: NIODeadline) -> [String] {
         for name in names where self.records[name]?.awaitedSince == nil {
             self.records[name, default: Record()].awaitedSince = now
         }
-        self.lastAsked = (names, names == self.lastAsked.peers ? self.lastAsked.sorted : names.sorted())
-        return self.lastAsked.sorted
+        self.lastQueried = (names, names == self.lastQueried.peers ? self.lastQueried.sorted : names.sorted())
+        return self.lastQueried.sorted
     }
 
     mutating func onResponse(from name: String) {

@@ -10,13 +10,13 @@ package struct ResidualDelivery: Sendable {
         case lost
     }
 
-    private static let answerTimeout: TimeAmount = .seconds(30)
+    private static let responseTimeout: TimeAmount = .seconds(30)
 
     /// Nil once the destination has refused the backlog.
     private var deadline: NIODeadline?
 
     package init(sentAt now: NIODeadline) {
-        self.deadline = now + Self.answerTimeout
+        self.deadline = now + Self.responseTimeout
     }
 
     /// The destination will not store the backlog.
@@ -27,7 +27,7 @@ package struct ResidualDelivery: Sendable {
     /// Call it regularly once the session has left.
     package mutating func hasFailed(_ destination: Destination, now: NIODeadline) -> Bool {
         guard let deadline: NIODeadline = self.deadline, destination != .lost else { return true }
-        if destination == .unlinked { self.deadline = now + Self.answerTimeout }
+        if destination == .unlinked { self.deadline = now + Self.responseTimeout }
         return destination == .linked && deadline <= now
     }
 }

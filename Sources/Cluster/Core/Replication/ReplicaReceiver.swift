@@ -8,7 +8,7 @@ import NIOCore
 package struct ReplicaReceiver: Sendable {
     package enum Instruction: Equatable, Sendable {
         case nothing
-        case answer(ReplicationResponse)
+        case response(ReplicationResponse)
         case apply(Batch)
         /// Compare this with the replica once all earlier batches are applied, and report any difference.
         case compare(ReplicaComparison)
@@ -77,7 +77,7 @@ package struct ReplicaReceiver: Sendable {
         if !isFirst {
             // After a refusal, frames are ignored until the primary starts a new generation.
             guard let received = self.received, received.generation == message.generation else { return .nothing }
-            if self.has(message, received) { return .answer(.replicated(self.position(in: message.generation))) }
+            if self.has(message, received) { return .response(.replicated(self.position(in: message.generation))) }
             guard Self.isNext(message, received) else { return self.refuse(.missingBatch) }
         }
         // A comparison needs no space.
@@ -88,7 +88,7 @@ package struct ReplicaReceiver: Sendable {
                 // Respond to each part, so that a long batch on a slow link does not make this node appear
                 // unresponsive.
                 return isTooLong
-                    ? self.refuse(.memoryShort) : .answer(.replicated(self.position(in: message.generation)))
+                    ? self.refuse(.memoryShort) : .response(.replicated(self.position(in: message.generation)))
             }
             let changes = try ReplicatedChanges.decode(complete.changes)
             if let comparison = complete.comparison, let received = self.received {
@@ -178,7 +178,7 @@ package struct ReplicaReceiver: Sendable {
     /// Stops updating the replica. If the primary can rebuild it here, it stays until the new one is complete.
     private mutating func refuse(_ refusal: ReplicaRefusal) -> Instruction {
         self.forget()
-        return refusal.canBeFilled ? .answer(.none(refusal)) : .delete(.none(refusal))
+        return refusal.canBeFilled ? .response(.none(refusal)) : .delete(.none(refusal))
     }
 
     private mutating func forget() {

@@ -207,10 +207,10 @@ package struct ReplicaSender: Sendable {
     /// before that.
     ///
     /// - Throws: `sequence` if it confirms something that was not sent.
-    package mutating func onAnswer(_ answer: ReplicationResponse, now: NIODeadline) throws(LinkError) -> [Instruction] {
+    package mutating func onResponse(_ response: ReplicationResponse, now: NIODeadline) throws(LinkError) -> [Instruction] {
         guard !self.hasGivenUp else { return [] }
-        guard self.isConnected else { return self.onConnected(answer, now) }
-        switch answer {
+        guard self.isConnected else { return self.onConnected(response, now) }
+        switch response {
         case .none(let refusal): return self.giveUp(.refused(refusal))
         case .replicated(let position):
             // The response may still refer to an earlier generation.
@@ -224,15 +224,15 @@ package struct ReplicaSender: Sendable {
         }
     }
 
-    private mutating func onConnected(_ answer: ReplicationResponse, _ now: NIODeadline) -> [Instruction] {
+    private mutating func onConnected(_ response: ReplicationResponse, _ now: NIODeadline) -> [Instruction] {
         self.isConnected = true
-        if case .none(let refusal) = answer, !refusal.canBeFilled { return self.giveUp(.refused(refusal)) }
+        if case .none(let refusal) = response, !refusal.canBeFilled { return self.giveUp(.refused(refusal)) }
         guard self.phase != .none else {
             self.waitingSince = nil
             return self.goOn()
         }
         var held = ReplicaPosition(generation: self.generation, batch: 0, page: 0)
-        if case .replicated(let position) = answer, position.generation == self.generation { held = position }
+        if case .replicated(let position) = response, position.generation == self.generation { held = position }
         guard held >= self.confirmed, held <= self.last else { return self.giveUp(.missingBatch) }
         // A new connection alone is no progress. Clients must not wait longer because it keeps breaking.
         if held > self.confirmed { self.waitingSince = now }
@@ -277,10 +277,10 @@ package struct ReplicaSender: Sendable {
         let isAwaited = self.phase == .inSync || self.isFull
         let lagMax: TimeAmount = isAwaited ? self.limits.lagMax : self.limits.fillLagMax
         if let first = self.unconfirmed.first, now - first.since >= lagMax { return self.giveUp(.silent) }
-        return self.askIfIdle(now) + self.compareNext(now)
+        return self.sendKeepAliveIfIdle(now) + self.compareNext(now)
     }
 
-    private mutating func askIfIdle(_ now: NIODeadline) -> [Instruction] {
+    private mutating func sendKeepAliveIfIdle(_ now: NIODeadline) -> [Instruction] {
         // A slow disk can hold up a page for many seconds, and its node must not count as unresponsive meanwhile.
         let isIdle = self.isConnected && (self.phase == .filling || self.phase == .inSync && self.waitingSince == nil)
         guard isIdle, now - self.lastSent >= self.limits.idleMax else { return [] }

@@ -143,14 +143,14 @@ package struct ReplicaSet: Sendable {
     /// A *copied* frame has arrived on the current connection to this member.
     ///
     /// - Throws: `LinkError` if the connection must be closed.
-    package mutating func onAnswer(
-        _ answer: ReplicationResponse,
+    package mutating func onResponse(
+        _ response: ReplicationResponse,
         from name: String,
         now: NIODeadline
     ) throws(LinkError) -> [Instruction] {
         guard let index = self.replicaNodes.firstIndex(where: { $0.name == name }) else { return [] }
         let wasInSync = self.replicaNodes[index].isInSync
-        let instructions = try self.replicaNodes[index].sender.onAnswer(answer, now: now)
+        let instructions = try self.replicaNodes[index].sender.onResponse(response, now: now)
         let isNew = !wasInSync && self.replicaNodes[index].isInSync
         return (isNew ? [.inSync(name)] : []) + self.carryOut(instructions, of: name, now) + self.update(now)
     }

@@ -2,7 +2,7 @@ package import DunlinClusterCore
 import NIOCore
 
 /// One member's response to a request for its report.
-package struct CheckAnswer: Hashable, Sendable {
+package struct CheckResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case report(CheckReport)
         /// It did not answer in time.
@@ -29,25 +29,25 @@ final class CheckGathering {
     /// More peers than any cluster has. It bounds the memory that a peer's report can use.
     private static let peersMax = 16_384
 
-    private var answers: [CheckAnswer]
+    private var responses: [CheckResponse]
     /// Peers whose responses are incomplete, and the parts received so far.
     private var waiting: [String: (epoch: UInt64, report: CheckReport?)] = [:]
-    private let promise: EventLoopPromise<[CheckAnswer]>
+    private let promise: EventLoopPromise<[CheckResponse]>
 
     /// - Parameter own: this node's own report.
-    init(own: CheckAnswer, promise: EventLoopPromise<[CheckAnswer]>) {
-        self.answers = [own]
+    init(own: CheckResponse, promise: EventLoopPromise<[CheckResponse]>) {
+        self.responses = [own]
         self.promise = promise
     }
 
     var isComplete: Bool { self.waiting.isEmpty }
 
-    func onAsked(_ name: String, epoch: UInt64) {
+    func onQueried(_ name: String, epoch: UInt64) {
         self.waiting[name] = (epoch, nil)
     }
 
     func onUnlinked(_ name: String, epoch: UInt64, reason: String?) {
-        self.answers.append(CheckAnswer(name: name, epoch: epoch, outcome: .unlinked(reason: reason)))
+        self.responses.append(CheckResponse(name: name, epoch: epoch, outcome: .unlinked(reason: reason)))
     }
 
     func onPart(_ part: CheckReport, from name: String, epoch: UInt64) throws(LinkError) {
@@ -62,14 +62,14 @@ final class CheckGathering {
             return
         }
         self.waiting[name] = nil
-        self.answers.append(CheckAnswer(name: name, epoch: epoch, outcome: .report(report)))
+        self.responses.append(CheckResponse(name: name, epoch: epoch, outcome: .report(report)))
     }
 
     /// Ends the wait. Peers that have not responded count as unresponsive.
     func finish() {
-        let silent = self.waiting.map { CheckAnswer(name: $0.key, epoch: $0.value.epoch, outcome: .silent) }
+        let silent = self.waiting.map { CheckResponse(name: $0.key, epoch: $0.value.epoch, outcome: .silent) }
         self.waiting = [:]
-        self.promise.succeed(self.answers + silent)
+        self.promise.succeed(self.responses + silent)
     }
 }
 

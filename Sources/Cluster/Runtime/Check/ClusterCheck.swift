@@ -24,7 +24,7 @@ package struct ClusterCheck: Sendable {
         var states: [UInt64: TableState] = [:]
     }
 
-    private var answers: [CheckAnswer] = []
+    private var responses: [CheckResponse] = []
     private var owners: [NodeID: Owner] = [:]
     /// The replicas' states in the previous round. A later report of the original may show what they should have been.
     private var observed: [Pair: TableState] = [:]
@@ -38,9 +38,9 @@ package struct ClusterCheck: Sendable {
 
     // MARK: Rounds
 
-    /// - Parameter answers: the asking node's own answer first.
-    package mutating func add(_ answers: [CheckAnswer]) {
-        self.answers = answers
+    /// - Parameter responses: the asking node's own answer first.
+    package mutating func add(_ responses: [CheckResponse]) {
+        self.responses = responses
         for (node, report) in self.reports {
             var owner = self.owners[node] ?? Owner(first: report.states.last?.sequence ?? 0)
             for state in report.states { owner.states[state.sequence] = state }
@@ -55,7 +55,7 @@ package struct ClusterCheck: Sendable {
             }
         }
         self.compareRetained()
-        self.judge()
+        self.evaluate()
     }
 
     private func isEqual(_ replica: TableState, in node: NodeID) -> Bool {
@@ -73,9 +73,9 @@ package struct ClusterCheck: Sendable {
     }
 
     private var reports: [(node: NodeID, report: CheckReport)] {
-        self.answers.compactMap { answer in
-            guard case .report(let report) = answer.outcome else { return nil }
-            return (NodeID(name: answer.name, epoch: answer.epoch), report)
+        self.responses.compactMap { response in
+            guard case .report(let report) = response.outcome else { return nil }
+            return (NodeID(name: response.name, epoch: response.epoch), report)
         }
     }
 
@@ -103,19 +103,19 @@ package struct ClusterCheck: Sendable {
     }
 
     /// Whether `tallies.members` counts this member.
-    package func includes(_ name: String) -> Bool { self.answers.contains(where: { $0.name == name }) }
+    package func includes(_ name: String) -> Bool { self.responses.contains(where: { $0.name == name }) }
 
     /// The number of the asking node's retained messages.
     package var retainedCount: UInt64 { self.reports.first?.report.retainedCount ?? 0 }
 
-    private mutating func judge() {
+    private mutating func evaluate() {
         var tallies = Tallies()
         var findings: [CheckFinding] = []
-        self.judgeAnswers(&tallies.members, &findings)
-        self.judgeLinks(&tallies.links, &findings)
-        self.judgeReplicas(&tallies.replicas, &findings)
-        self.judgeRetained(&tallies.retained, &findings)
-        self.judgeClocks(&findings)
+        self.checkResponses(&tallies.members, &findings)
+        self.checkLinks(&tallies.links, &findings)
+        self.checkReplicas(&tallies.replicas, &findings)
+        self.checkRetained(&tallies.retained, &findings)
+        self.checkClocks(&findings)
         self.checkReplication(&findings)
         self.tallies = tallies
         self.findings = findings
@@ -135,20 +135,20 @@ package struct ClusterCheck: Sendable {
         }
     }
 
-    private func judgeAnswers(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
-        for answer in self.answers {
-            switch answer.outcome {
+    private func checkResponses(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
+        for response in self.responses {
+            switch response.outcome {
             case .report:
                 tally.count(true)
             case .silent:
                 tally.count(false)
-                findings.append(.silent(answer.name))
+                findings.append(.silent(response.name))
             case .unlinked(let reason):
                 tally.count(false)
-                findings.append(.unlinked(answer.name, reason: reason))
+                findings.append(.unlinked(response.name, reason: reason))
             }
         }
-        let known = Set(self.answers.map(\.name))
+        let known = Set(self.responses.map(\.name))
         for (node, report) in self.reports {
             for peer in report.peers where !known.contains(peer.name) {
                 findings.append(.stranger(peer.name, knownBy: node.name))
@@ -157,7 +157,7 @@ package struct ClusterCheck: Sendable {
     }
 
     /// A link's initiator reports whether it is open. If the initiator did not respond, the acceptor's report is used.
-    private func judgeLinks(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
+    private func checkLinks(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
         let heard = Set(self.reports.map(\.node.name))
         for (node, report) in self.reports {
             for peer in report.peers {
@@ -172,7 +172,7 @@ package struct ClusterCheck: Sendable {
         }
     }
 
-    private func judgeReplicas(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
+    private func checkReplicas(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
         let reports = self.reports
         for (holder, report) in reports {
             let peers = Dictionary(report.peers.map { ($0.name, $0) }) { first, _ in first }
@@ -196,7 +196,7 @@ package struct ClusterCheck: Sendable {
 
     /// With three or more clocks the median is the reference, and with two the asking node's. Response times are small
     /// compared with the allowed difference.
-    private func judgeClocks(_ findings: inout [CheckFinding]) {
+    private func checkClocks(_ findings: inout [CheckFinding]) {
         let clocks = self.reports.map { node, report in
             (name: node.name, time: Int64(clamping: report.wallMilliseconds))
         }
@@ -207,7 +207,7 @@ package struct ClusterCheck: Sendable {
         }
     }
 
-    private func judgeRetained(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
+    private func checkRetained(_ tally: inout Tally, _ findings: inout [CheckFinding]) {
         guard let own = self.reports.first else { return }
         for (node, report) in self.reports {
             let differing = self.equalBuckets[node]?.count { !$0 } ?? 0

@@ -3,7 +3,7 @@ import NIOCore
 extension ClusterService {
     /// How long a difference must last to count, and how long a member may take to answer.
     private static let patience = TimeAmount.seconds(2)
-    private static let answerTimeout = TimeAmount.seconds(1)
+    private static let responseTimeout = TimeAmount.seconds(1)
     private static let pause = Duration.milliseconds(100)
 
     /// Compares the state that all members share, repeatedly, until nothing differs or two seconds have passed. Changes
@@ -13,10 +13,10 @@ extension ClusterService {
         var check = ClusterCheck()
         while true {
             // Fails only if the loop is gone, and the links with it.
-            let answers = try? await self.loop.flatSubmit {
-                self.state.value.requests.gatherReports(within: Self.answerTimeout)
+            let responses = try? await self.loop.flatSubmit {
+                self.state.value.requests.gatherReports(within: Self.responseTimeout)
             }.get()
-            check.add(answers ?? [])
+            check.add(responses ?? [])
             guard !check.findings.isEmpty, NIODeadline.now() < deadline else { return check }
             // Let changes in flight arrive, because every round asks all members. The sleep fails only if the task is
             // cancelled, which ends the check.

@@ -25,7 +25,7 @@ final class WillBarrier {
     func whenAnswerable(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced, _ body: @escaping () -> Void) {
         guard self.core.delays(claim, fenced) else { return body() }
         self.whenPassed { [weak self] in
-            self?.core.onAnswered(claim, fenced)
+            self?.core.onResponded(claim, fenced)
             body()
         }
     }
@@ -45,21 +45,21 @@ final class WillBarrier {
     }
 
     func onPassed(_ number: UInt64, wasLagging: Bool, at peer: String) {
-        if self.core.onAnswer(number, wasLagging: wasLagging, from: peer) { self.advance() }
+        if self.core.onResponse(number, wasLagging: wasLagging, from: peer) { self.advance() }
     }
 
     private func advance() {
         guard !self.waiting.isEmpty else { return }
         let hub = self.hub
-        let question = self.core.advance(
+        let request = self.core.advance(
             wills: self.wills(),
             peers: Set(hub.peers.keys.filter(self.failover.isLinked)),
             areDelivered: hub.peers.values.allSatisfy { $0.outgoing.isDelivered() },
             now: hub.loop.now
         )
-        if let question {
-            let barrier = MigrationMessage.barrier(question.number).encode()
-            for peer in question.peers.sorted() { hub.send(control: barrier, to: peer) }
+        if let request {
+            let barrier = MigrationMessage.barrier(request.number).encode()
+            for peer in request.peers.sorted() { hub.send(control: barrier, to: peer) }
         }
         let due = self.waiting.prefix { $0.wills <= self.core.passed }.map(\.body)
         self.waiting.removeFirst(due.count)

@@ -116,13 +116,13 @@ final class ClaimBatcher {
                 shell.reportReplicas(claim, peer)
                 unrelated.append(claim.number)
             } else {
-                self.answer(exchange(&unrelated, with: []), to: peer, flushes: false)
+                self.respond(exchange(&unrelated, with: []), to: peer, flushes: false)
                 try shell.onMessage(.claim(claim), from: peer)
             }
         }
         // Delaying the responses for a batch that is not yet due would make this node appear unresponsive.
         let sharesWrite: Bool = !self.pacer.isEmpty && self.pacer.isDue(load: self.load, now: shell.loop.now)
-        self.answer(unrelated, to: peer, flushes: !sharesWrite)
+        self.respond(unrelated, to: peer, flushes: !sharesWrite)
     }
 
     private static func isUnrelated(_ claim: MigrationMessage.Claim, to shell: MigrationShell) -> Bool {
@@ -131,7 +131,7 @@ final class ClaimBatcher {
             && !shell.broker.hasSession(of: claim.clientID) && !shell.broker.hasRecentWill(of: claim.clientID)
     }
 
-    private func answer(_ numbers: [UInt64], to peer: String, flushes: Bool) {
+    private func respond(_ numbers: [UInt64], to peer: String, flushes: Bool) {
         guard !numbers.isEmpty else { return }
         let message: MigrationMessage = .noSessions(claims: numbers)
         self.shell.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting, flushes: flushes)

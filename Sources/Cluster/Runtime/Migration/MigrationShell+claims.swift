@@ -11,7 +11,7 @@ extension MigrationShell {
         /// The claim is a transfer: only that node is asked, and no client is waiting.
         var isTransfer = false
 
-        func asks(_ peer: String) -> Bool { !self.isTransfer || self.owner == peer }
+        func queries(_ peer: String) -> Bool { !self.isTransfer || self.owner == peer }
     }
 
     /// A client has connected and waits for its session.
@@ -95,7 +95,7 @@ extension MigrationShell {
                 )
             }
         self.claims[number] = claim
-        if self.broker.hasRecentWill(of: claim.clientID) { self.core.requireAllAnswers(to: number) }
+        if self.broker.hasRecentWill(of: claim.clientID) { self.core.requireAllResponses(to: number) }
         if let owner = pending.owner { self.queue.onStarted(number, owner: owner, now: self.loop.now) }
         if pending.isTransfer { self.carryOut(actions) } else { self.batcher.onStarted(number, actions) }
     }

@@ -42,7 +42,7 @@ extension MigrationShell {
         case .residual(let claim, let laggingPeer, _, let isLast, let part) where isLast && part.readableBytes > 0:
             return self.onLastResidualPart(message, claim: claim, laggingPeer: laggingPeer, from: peer)
         case .residualStored(let claim, let laggingPeer, let isStored):
-            self.residualQueues.onAnswer(ClaimKey(newOwner: peer, number: claim), laggingPeer: laggingPeer, isStored: isStored)
+            self.residualQueues.onResponse(ClaimKey(newOwner: peer, number: claim), laggingPeer: laggingPeer, isStored: isStored)
         case .absences(let members): self.failover.onAbsences(members)
         case .heldReplicas(let owners): self.failover.core.heldReplicas[peer] = owners
         case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)

@@ -41,7 +41,7 @@ extension MigrationShell {
     ///
     /// - Parameter since: the time of the first attempt, if this is a retry.
     func compare(_ session: HeldSession, _ peer: String, since: NIODeadline? = nil) {
-        guard self.queue[session.clientID]?.asks(peer) != true else { return }
+        guard self.queue[session.clientID]?.queries(peer) != true else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // After an interrupted transfer, a host may have the start of a queue and its promoted replica the remainder.
@@ -72,7 +72,7 @@ extension MigrationShell {
 
     /// Adopts a session that a peer offers.
     func adopt(_ session: OfferedSession, _ peer: String) {
-        guard self.queue[session.clientID]?.asks(peer) != true else { return self.expedite(session.clientID) }
+        guard self.queue[session.clientID]?.queries(peer) != true else { return self.expedite(session.clientID) }
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         self.broker.adopt(session) { claim in
             if let claim {

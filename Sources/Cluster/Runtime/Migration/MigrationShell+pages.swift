@@ -45,7 +45,7 @@ extension MigrationShell {
             self.pagingLog.onEnd(.incoming(number), now: self.loop.now)
         case .leave(let key, _):
             self.pagingLog.onEnd(.outgoing(key), now: self.loop.now)
-        case .send(.answer(let number, .refused, _), let peer):
+        case .send(.response(let number, .refused, _), let peer):
             let key: ClaimKey = ClaimKey(newOwner: peer, number: number)
             self.pagingLog.onEnd(.outgoing(key), failure: "the client has reconnected", now: self.loop.now)
         case .takeBack(let key):

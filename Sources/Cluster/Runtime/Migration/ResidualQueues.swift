@@ -86,7 +86,7 @@ final class ResidualQueues {
         }
     }
 
-    func onAnswer(_ key: ClaimKey, laggingPeer: NodeID, isStored: Bool) {
+    func onResponse(_ key: ClaimKey, laggingPeer: NodeID, isStored: Bool) {
         guard let serial = self.serials[Address(key: key, laggingPeer: laggingPeer)], let chunk = self.chunks[serial] else {
             return
         }

@@ -106,7 +106,7 @@ extension ClusterService.Links {
         self.failover.replicaCount = { [weak shell] in shell?.replicaCount(of: $0) ?? 0 }
         self.failover.wantsSeveralReplicas = replicas.count > 1
         self.failover.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
-        hub.onDeferredVerdict = { [weak shell] in shell?.updateMembers() }
+        hub.onDeferredDeath = { [weak shell] in shell?.updateMembers() }
         hub.onConnected = { [weak shell] in shell?.beginIfDue() }
         self.failover.promotions = promotions
         self.failover.replication = { [weak shell] in shell?.status }
@@ -138,7 +138,7 @@ extension ClusterService.Links {
         status.promotedReplicas = self.failover.promotions?.status ?? []
         status.unsafeBacklog = self.failover.unsafeBacklogMessages
         status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0
-        status.unsafeAnswers +=
+        status.unsafeAcknowledgements +=
             self.failover.backlogs.unsafeTotal + (self.failover.promotions?.unsafeMessages ?? 0)
         return status
     }

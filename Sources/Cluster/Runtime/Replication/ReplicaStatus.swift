@@ -60,7 +60,7 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var replicas: [HostedReplica] = []
     package var promotedReplicas: [PromotedReplica] = []
     /// The messages that were acknowledged while no replica was in sync, and for how many seconds none was.
-    package var unsafeAnswers: UInt64 = 0
+    package var unsafeAcknowledgements: UInt64 = 0
     package var aloneSeconds: UInt64 = 0
     /// Messages for the persistent sessions of unreachable nodes that are only in this node's memory.
     package var unsafeBacklog: Int = 0

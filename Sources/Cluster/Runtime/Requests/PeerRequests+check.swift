@@ -7,21 +7,21 @@ extension PeerRequests {
     /// Asks every member once.
     ///
     /// - Returns: this node's own report first, then one answer for each member, after `timeout` at the latest.
-    func gatherReports(within timeout: TimeAmount) -> EventLoopFuture<[CheckAnswer]> {
+    func gatherReports(within timeout: TimeAmount) -> EventLoopFuture<[CheckResponse]> {
         self.lastCheck += 1
         let request = self.lastCheck
-        let own = CheckAnswer(
+        let own = CheckResponse(
             name: self.hub.configuration.name,
             epoch: self.hub.configuration.epoch,
             outcome: .report(self.withoutPromotedReplicas(self.report(for: request)))
         )
-        let promise = self.hub.loop.makePromise(of: [CheckAnswer].self)
+        let promise = self.hub.loop.makePromise(of: [CheckResponse].self)
         let gathering = CheckGathering(own: own, promise: promise)
         self.gatherings[request] = gathering
         // If a link fails meanwhile, its peer counts as unresponsive.
         for peer in self.hub.peers.values where !self.failover.isPromotedReplica(peer.name) {
             if peer.outgoing.phase == .up {
-                gathering.onAsked(peer.name, epoch: peer.epoch)
+                gathering.onQueried(peer.name, epoch: peer.epoch)
                 peer.outgoing.send(.checkRequest(request))
             } else {
                 gathering.onUnlinked(peer.name, epoch: peer.epoch, reason: peer.outgoing.failure)

@@ -9,7 +9,7 @@ final class PeerRequests: LinkRequestHandler {
     /// request.
     private static let patienceWithSilent = TimeAmount.milliseconds(50)
     /// How many requests from one peer are handled at a time.
-    private static let questionsMax: Int = 16
+    private static let requestsMax: Int = 16
 
     unowned let hub: LinkHub
     let failover: FailoverCoordinator
@@ -21,10 +21,10 @@ final class PeerRequests: LinkRequestHandler {
     var gatherings: [UInt64: CheckGathering] = [:]
     var lastCheck: UInt64 = 0
     /// Pending requests, by number.
-    private(set) var questions: [UInt64: PeerQuestion] = [:]
+    private(set) var requests: [UInt64: PendingPeerRequest] = [:]
     /// The pending requests that wait for their full timeout.
-    private var patientQuestions: Set<UInt64> = []
-    private var lastQuestion: UInt64 = 0
+    private var fullTimeoutRequests: Set<UInt64> = []
+    private var lastRequest: UInt64 = 0
     /// Peers that did not respond to the last request.
     private var silentPeers: Set<String> = []
 
@@ -35,35 +35,35 @@ final class PeerRequests: LinkRequestHandler {
 
     /// - Parameter names: the nodes to ask; nil for all members.
     /// - Parameter isPatient: whether the full timeout also applies to peers that missed the last request.
-    func ask(
-        _ question: ByteBuffer,
+    func query(
+        _ request: ByteBuffer,
         of names: Set<String>?,
         within timeout: TimeAmount,
         isPatient: Bool = false
-    ) -> EventLoopFuture<[PeerAnswer]> {
-        self.lastQuestion += 1
-        let number = self.lastQuestion
-        let promise = self.hub.loop.makePromise(of: [PeerAnswer].self)
-        let asked = PeerQuestion(promise: promise)
+    ) -> EventLoopFuture<[PeerResponse]> {
+        self.lastRequest += 1
+        let number = self.lastRequest
+        let promise = self.hub.loop.makePromise(of: [PeerResponse].self)
+        let pending = PendingPeerRequest(promise: promise)
         guard !self.hub.isStopping else {
-            asked.finish()
+            pending.finish()
             return promise.futureResult
         }
-        self.questions[number] = asked
-        if isPatient { self.patientQuestions.insert(number) }
+        self.requests[number] = pending
+        if isPatient { self.fullTimeoutRequests.insert(number) }
         // If a link fails meanwhile, its peer counts as unresponsive.
         for peer in self.hub.peers.values where names?.contains(peer.name) ?? !self.failover.isPromotedReplica(peer.name) {
             guard peer.outgoing.phase == .up else {
-                asked.onNotAsked(peer.name, .unlinked)
+                pending.onNotQueried(peer.name, .unlinked)
                 continue
             }
-            asked.onAsked(peer.name)
-            peer.outgoing.send(.question(number: number, question))
+            pending.onQueried(peer.name)
+            peer.outgoing.send(.request(number: number, request))
         }
-        self.finishIfAnswered(number)
+        self.finishIfComplete(number)
         self.hub.loop.assumeIsolated().scheduleTask(in: min(timeout, Self.patienceWithSilent)) { [weak self] in
-            guard !isPatient, let self, let asked = self.questions[number] else { return }
-            if asked.silent.allSatisfy(self.silentPeers.contains) { self.finish(number) }
+            guard !isPatient, let self, let pending = self.requests[number] else { return }
+            if pending.silent.allSatisfy(self.silentPeers.contains) { self.finish(number) }
         }
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finish(number) }
         return promise.futureResult
@@ -71,7 +71,7 @@ final class PeerRequests: LinkRequestHandler {
 
     func onLinkUp(_ name: String) {
         // These were sent on an earlier link, so their responses cannot arrive.
-        for number in self.patientQuestions where self.questions[number]?.silent.contains(name) == true {
+        for number in self.fullTimeoutRequests where self.requests[number]?.silent.contains(name) == true {
             self.finish(number)
         }
         for observer in self.linkObservers { observer(name) }
@@ -81,38 +81,38 @@ final class PeerRequests: LinkRequestHandler {
         // The handler refers to this node, so break the reference cycle.
         self.answerer = nil
         self.linkObservers = []
-        for number in Array(self.questions.keys) { self.finish(number) }
+        for number in Array(self.requests.keys) { self.finish(number) }
         self.finishChecks()
     }
 
-    private func finishIfAnswered(_ number: UInt64) {
-        if self.questions[number]?.silent.isEmpty == true { self.finish(number) }
+    private func finishIfComplete(_ number: UInt64) {
+        if self.requests[number]?.silent.isEmpty == true { self.finish(number) }
     }
 
     private func finish(_ number: UInt64) {
-        guard let question = self.questions.removeValue(forKey: number) else { return }
-        guard self.patientQuestions.remove(number) == nil else { return question.finish() }
+        guard let request = self.requests.removeValue(forKey: number) else { return }
+        guard self.fullTimeoutRequests.remove(number) == nil else { return request.finish() }
         // Names of peers that are gone are not kept.
-        self.silentPeers = self.silentPeers.union(question.silent).filter { self.hub.peers[$0] != nil }
-        question.finish()
+        self.silentPeers = self.silentPeers.union(request.silent).filter { self.hub.peers[$0] != nil }
+        request.finish()
     }
 
     /// A part of a peer's response has arrived. It is ignored if the request has ended.
-    func onAnswer(_ part: ByteBuffer, isLast: Bool, to number: UInt64, from name: String) throws(LinkError) {
+    func onResponse(_ part: ByteBuffer, isLast: Bool, to number: UInt64, from name: String) throws(LinkError) {
         self.silentPeers.remove(name)
-        try self.questions[number]?.onPart(part, isLast: isLast, from: name)
-        self.finishIfAnswered(number)
+        try self.requests[number]?.onPart(part, isLast: isLast, from: name)
+        self.finishIfComplete(number)
     }
 
-    /// Responds in parts, which other frames may separate. Requests beyond `questionsMax` get no response.
-    func onQuestion(_ question: ByteBuffer, _ number: UInt64, on link: IncomingLink) {
-        guard let answerer = self.answerer, link.openQuestions < Self.questionsMax else { return }
-        link.openQuestions += 1
+    /// Responds in parts, which other frames may separate. Requests beyond `requestsMax` get no response.
+    func onRequest(_ request: ByteBuffer, _ number: UInt64, on link: IncomingLink) {
+        guard let answerer = self.answerer, link.openRequests < Self.requestsMax else { return }
+        link.openRequests += 1
         let bound = NIOLoopBound(link, eventLoop: self.hub.loop)
         let loop = self.hub.loop
         Task {
-            let answer = await answerer(question)
-            loop.execute { bound.value.send(answer: answer, to: number) }
+            let response = await answerer(request)
+            loop.execute { bound.value.send(response: response, to: number) }
         }
     }
 }
@@ -121,12 +121,12 @@ final class PeerRequests: LinkRequestHandler {
 extension PeerRequests: Sendable {}
 
 extension IncomingLink {
-    fileprivate func send(answer: ByteBuffer, to number: UInt64) {
-        self.openQuestions -= 1
-        var rest = answer
+    fileprivate func send(response: ByteBuffer, to number: UInt64) {
+        self.openRequests -= 1
+        var rest = response
         while rest.readableBytes > 0 {
-            let part = rest.readSlice(length: min(rest.readableBytes, PeerQuestion.partBytesMax)) ?? ByteBuffer()
-            self.send(.answer(number: number, isLast: rest.readableBytes == 0, part))
+            let part = rest.readSlice(length: min(rest.readableBytes, PendingPeerRequest.partBytesMax)) ?? ByteBuffer()
+            self.send(.response(number: number, isLast: rest.readableBytes == 0, part))
         }
     }
 }

@@ -77,7 +77,7 @@ package final class FailoverReplay: Sendable {
     /// Starts recording. Call it before clients are accepted.
     package func attach(to broker: Broker) async {
         for index in broker.shards.indices {
-            _ = await broker.ask(index) { shard in
+            _ = await broker.query(index) { shard in
                 // The shards' own streams come first.
                 let stream = shard.shared.firstStream + UInt64(shard.shared.shardCount + index)
                 shard.delivery.recorder = ReplayRecorder(self, stream: stream)
@@ -87,7 +87,7 @@ package final class FailoverReplay: Sendable {
 
     /// Includes every message that the broker has accepted before the call.
     package func messages(of broker: Broker) async -> ReplayBuffer {
-        for index in broker.shards.indices { _ = await broker.ask(index) { $0.delivery.recorder?.flush() } }
+        for index in broker.shards.indices { _ = await broker.query(index) { $0.delivery.recorder?.flush() } }
         return self.buffer.withLock { $0 }
     }
 

@@ -22,7 +22,7 @@ extension Broker {
         requiresClient: Bool = false,
         done: @escaping (Bool) -> Void
     ) {
-        let answer: @Sendable (Bool) -> Void = self.returningToLinkLoop(done)
+        let respond: @Sendable (Bool) -> Void = self.returningToLinkLoop(done)
         self.withTarget(of: claim) { shard, session in
             let isAbandoned: Bool = requiresClient && claim.connection?.value.isOpen == false
             guard let session, session.acceptsPages, session.sink == nil, !isAbandoned,
@@ -32,11 +32,11 @@ extension Broker {
                     nowMilliseconds: shard.nowMilliseconds,
                     shift: shift
                 )
-            else { return answer(false) }
+            else { return respond(false) }
             // The journal submits nothing while it waits for an arriving session.
             shard.onArrivalStored(session)
             session.sink = PageSink(decoded, for: session, claim: claim, shard: shard)
-            answer(true)
+            respond(true)
         }
     }
 
@@ -49,10 +49,10 @@ extension Broker {
         shift: Int64,
         done: @escaping (_ safeThrough: UInt64?) -> Void
     ) {
-        let answer: @Sendable (UInt64?) -> Void = self.returningToLinkLoop(done)
+        let respond: @Sendable (UInt64?) -> Void = self.returningToLinkLoop(done)
         self.withTarget(of: claim) { _, session in
-            guard let sink = session?.sink else { return answer(nil) }
-            sink.add(page, through: through, shift: shift, done: answer)
+            guard let sink = session?.sink else { return respond(nil) }
+            sink.add(page, through: through, shift: shift, done: respond)
         }
     }
 

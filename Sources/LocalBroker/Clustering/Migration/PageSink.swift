@@ -25,8 +25,8 @@ final class PageSink {
     private var syncedBytes: Int = 0
     /// The source may delete its messages up to this number.
     private var safeThrough: UInt64 = 0
-    private var unanswered: [(UInt64?) -> Void] = []
-    private var answeredCount: Int = 0
+    private var pendingResponses: [(UInt64?) -> Void] = []
+    private var respondedCount: Int = 0
     private var isDropped: Bool = false
 
     init(_ head: QueueHead, for session: Session, claim: SessionClaim, shard: Shard) {
@@ -58,13 +58,13 @@ final class PageSink {
 
     /// - Parameter done: called once, with the number up to which the source may delete messages, or nil on failure.
     func add(_ encoded: ByteBuffer, through: UInt64, shift: Int64, done: @escaping (UInt64?) -> Void) {
-        self.unanswered.append(done)
+        self.pendingResponses.append(done)
         guard !self.isDropped, self.session.acceptsPages,
             let page = SessionImage.decodeMessages(encoded, shift: shift, shares: self.shares),
             self.bytes + page.byteCount <= self.bytesMax
         else { return self.drop() }
         self.bytes += page.byteCount
-        let count: Int = self.answeredCount + self.unanswered.count
+        let count: Int = self.respondedCount + self.pendingResponses.count
         switch self.target {
         case .staged(let queue):
             queue.append(page)
@@ -78,7 +78,7 @@ final class PageSink {
 
     /// Ends an interrupted transfer. Merged messages stay, and so does a queue of which the source has deleted a part.
     func drop() {
-        for done in exchange(&self.unanswered, with: []) { done(nil) }
+        for done in exchange(&self.pendingResponses, with: []) { done(nil) }
         guard !self.isDropped else { return }
         self.isDropped = true
         switch self.target {
@@ -124,8 +124,8 @@ final class PageSink {
 
     /// - Parameter count: how many pages have been appended.
     private func onAppended(count: Int, through: UInt64) {
-        guard self.shard.shared.storage != nil else { return self.answer(count: count) }
-        self.shard.whenStored { self.answer(count: count) }
+        guard self.shard.shared.storage != nil else { return self.respond(count: count) }
+        self.shard.whenStored { self.respond(count: count) }
         guard let syncBytes = self.syncBytes, self.bytes - self.syncedBytes > syncBytes else { return }
         self.syncedBytes = self.bytes
         if case .staged(let queue) = self.target { queue.storeAsSession() }
@@ -133,10 +133,10 @@ final class PageSink {
     }
 
     /// After a failed write, a later page can be reported first. The earlier ones are then stored too.
-    private func answer(count: Int) {
-        while self.answeredCount < count, !self.unanswered.isEmpty {
-            self.answeredCount += 1
-            let done: (UInt64?) -> Void = self.unanswered.removeFirst()
+    private func respond(count: Int) {
+        while self.respondedCount < count, !self.pendingResponses.isEmpty {
+            self.respondedCount += 1
+            let done: (UInt64?) -> Void = self.pendingResponses.removeFirst()
             done(self.safeThrough)
         }
     }

@@ -96,7 +96,7 @@ final class PageSource {
         let tail: OutboundLog.Tail = self.session.state.log.tail
         let last: UInt64 = min(self.end, self.session.state.log.lastMessage)
         let hasTail: Bool = tail.count > 0 && self.cursor < last
-        guard page.isEmpty, hasTail else { return self.answer(page, isCaughtUp: !hasMore && !hasTail) }
+        guard page.isEmpty, hasTail else { return self.respond(page, isCaughtUp: !hasMore && !hasTail) }
         let expected: Int = bytes / (tail.bytes / tail.count + OutboundLog.entryBytes) + 1
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
         let source: NIOLoopBound<PageSource> = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
@@ -156,10 +156,10 @@ final class PageSource {
             self.releases = false
             self.unreleased = CircularBuffer(initialCapacity: 1)
         }
-        self.answer(page, isCaughtUp: self.cursor >= last)
+        self.respond(page, isCaughtUp: self.cursor >= last)
     }
 
-    private func answer(_ page: OutboundLog, isCaughtUp: Bool) {
+    private func respond(_ page: OutboundLog, isCaughtUp: Bool) {
         guard let request = self.requests.popFirst() else { return }
         if !self.requests.isEmpty { self.later { self.serve() } }
         request.done(page, isCaughtUp)

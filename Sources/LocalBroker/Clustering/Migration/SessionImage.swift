@@ -91,7 +91,7 @@ enum SessionImage {
         guard let failedPrimary else { return }
         buffer.writeInteger(failedPrimary.node)
         buffer.writeInteger(failedPrimary.batch)
-        let messages = failedPrimary.messages.filter { !$0.isAnswered }
+        let messages = failedPrimary.messages.filter { !$0.isRetransmitted }
         buffer.writeInteger(UInt32(messages.count))
         for message in messages {
             buffer.writeInteger(message.packetID)

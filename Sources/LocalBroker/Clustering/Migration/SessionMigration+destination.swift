@@ -64,7 +64,7 @@ extension SessionMigration {
     func finish(_ claim: SessionClaim, _ arrived: ArraySlice<ArrivingSession>, _ reply: ClaimReply) {
         self.shard.beginTick()
         guard let session = arrived.first?.session else {
-            return self.answer(claim, reply, group: nil)
+            return self.respond(claim, reply, group: nil)
         }
         if reply.states.isEmpty, claim.connection == nil, !claim.isNew { self.holdRedirections(at: claim.target) }
         session.phase = .departing
@@ -96,7 +96,7 @@ extension SessionMigration {
             let group: StorageGroup? = self.shard.leaveArrived(session, to: Int(claim.target.shard))
             let remaining: ArraySlice<ArrivingSession> = arrived.dropFirst()
             if remaining.isEmpty {
-                self.answer(claim, reply, group: group)
+                self.respond(claim, reply, group: group)
             } else {
                 // Several nodes had a session for the client, as after a network partition.
                 if let group { self.shard.join(group) }
@@ -116,7 +116,7 @@ extension SessionMigration {
         self.shard.shared.mailboxes[Int(target.shard)].post(.command(hold))
     }
 
-    private func answer(_ claim: SessionClaim, _ reply: ClaimReply, group: StorageGroup?) {
+    private func respond(_ claim: SessionClaim, _ reply: ClaimReply, group: StorageGroup?) {
         let target: Int = Int(claim.target.shard)
         guard target != self.shard.index else { return claim.reply(self.shard, reply) }
         self.shard.shared.mailboxes[target].post(

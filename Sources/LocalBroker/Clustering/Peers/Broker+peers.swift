@@ -257,7 +257,7 @@ extension Shard {
                 if self.shared.storage != nil, message.qos != .atMostOnce { intake.areStored = false }
                 return
             }
-            let message = message.origin.count > 0 ? self.delivery.judgeOrigin(message) : message
+            let message = message.origin.count > 0 ? self.delivery.checkOrigin(message) : message
             let awaits =
                 message.groups.count > 0
                 ? self.delivery.publishToGroups(message, isOwnFirst: true)

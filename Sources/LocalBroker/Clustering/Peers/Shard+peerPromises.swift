@@ -155,7 +155,7 @@ extension Shard {
         promise.connections = []
         let afterwards = promise.afterwards
         promise.afterwards = []
-        for connection in connections { connection.releaseAnswers() }
+        for connection in connections { connection.releaseAcknowledgements() }
         for body in afterwards { body(outcome == .safe) }
     }
 
@@ -237,7 +237,7 @@ extension Shard {
     }
 
     /// Ends the waits that have timed out. Called every second.
-    func releaseOverdueAnswers() {
+    func releaseOverdueAcknowledgements() {
         let now = self.eventLoop.now
         for case let outlet? in self.delivery.outlets {
             if let until = outlet.awaitedUntil, until <= now {

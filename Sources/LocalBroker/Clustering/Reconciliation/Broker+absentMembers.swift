@@ -67,7 +67,7 @@ extension Broker {
         guard epoch == self.lastBootEpoch, let last = self.storage?.host.lastPosition else { return }
         // A power loss erases a replica's last batches. If the last batch was still waiting for the replica, the
         // process did not continue on its own.
-        guard batch >= last.answered || isOnlyPartner && last.answered < last.number else { return }
+        guard batch >= last.acknowledged || isOnlyPartner && last.acknowledged < last.number else { return }
         self.shared.absence.wereSessionsAdopted.store(true, ordering: .relaxed)
     }
 

@@ -104,7 +104,7 @@ final class PagedMerge {
         self.shard.appendAndStore(current, to: session)
         self.scan?.skipAppended(after: previous)
         // The other copy may be from a time when the client had more permissions.
-        session.connection?.judgeMessages()
+        session.connection?.beginCheckingMessages()
         session.connection?.pump()
         if !hadTail { self.shard.shrinkQueue(of: session) }
         if session.connection != nil { self.shard.readTail(of: session) }

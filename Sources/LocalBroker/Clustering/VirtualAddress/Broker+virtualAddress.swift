@@ -28,7 +28,7 @@ extension Broker {
         self.shared.virtualAddress.withLock { $0?.isHeld = isHeld }
         guard !isHeld else { return }
         for index in self.shards.indices {
-            _ = await self.ask(index) { shard in
+            _ = await self.query(index) { shard in
                 shard.beginTick()
                 for connection in shard.virtualConnections { connection.close() }
             }
@@ -39,7 +39,7 @@ extension Broker {
     package func virtualClients() async -> [VirtualClient] {
         var clients: [VirtualClient] = []
         for index in self.shards.indices {
-            clients += await self.ask(index) { $0.virtualConnections.compactMap(\.virtualClient) } ?? []
+            clients += await self.query(index) { $0.virtualConnections.compactMap(\.virtualClient) } ?? []
         }
         return clients.sorted { $0.number < $1.number }
     }
@@ -47,7 +47,7 @@ extension Broker {
     /// Disconnects the clients of the virtual address. They reconnect to the same address, so no server is named.
     package func disconnectVirtualClients() async {
         for index in self.shards.indices {
-            _ = await self.ask(index) { shard in
+            _ = await self.query(index) { shard in
                 shard.beginTick()
                 for connection in shard.virtualConnections { connection.disconnect(.serverShuttingDown) }
             }

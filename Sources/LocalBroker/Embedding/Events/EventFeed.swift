@@ -70,13 +70,13 @@ final class EventFeed: Sendable {
     }
 
     private func wait(_ number: UInt64, _ waiter: Waiter) {
-        let answer: BrokerEvent?? = self.state.withLock { state in
+        let response: BrokerEvent?? = self.state.withLock { state in
             if let event = state.buffer.next() { return .some(event) }
             // The cancellation handler may have run before the task was added to `waiting`.
             if state.isFinished || Task.isCancelled { return .some(nil) }
             state.waiting.append((number, waiter))
             return nil
         }
-        if let answer { waiter.resume(returning: answer) }
+        if let response { waiter.resume(returning: response) }
     }
 }

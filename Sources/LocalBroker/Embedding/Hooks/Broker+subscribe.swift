@@ -75,22 +75,22 @@ extension Broker {
     ) async -> SessionAttempt {
         let shard = self.shards[owner.shard]
         return await withCheckedContinuation { continuation in
-            let answer = SessionAnswer(continuation)
-            let isPosted = self.shared.access.questions.post(on: shard.eventLoop) {
+            let response = SessionResponse(continuation)
+            let isPosted = self.shared.access.checks.post(on: shard.eventLoop) {
                 let shard = shard.value
                 shard.beginTick()
                 guard let session = shard.sessions[clientID], session.owner == owner, session.phase == .present,
                     !session.isMerging
-                else { return answer.give(.inTransit) }
+                else { return response.give(.inTransit) }
                 // This task fails if the event loop shuts down before there is a result.
                 let end = shard.eventLoop.scheduleTask(in: .hours(24 * 365)) {}
-                end.futureResult.whenFailure { _ in answer.give(.stopped) }
+                end.futureResult.whenFailure { _ in response.give(.stopped) }
                 body(shard, session) { reasons in
-                    answer.give(.done(reasons))
+                    response.give(.done(reasons))
                     end.cancel()
                 }
             }
-            if !isPosted { answer.give(.stopped) }
+            if !isPosted { response.give(.stopped) }
         }
     }
 }
@@ -103,14 +103,14 @@ private enum SessionAttempt: Sendable {
 }
 
 /// Resumes the waiting task with the first result, and ignores later ones.
-private final class SessionAnswer: Sendable {
+private final class SessionResponse: Sendable {
     private let waiter: Mutex<CheckedContinuation<SessionAttempt, Never>?>
 
     init(_ waiter: CheckedContinuation<SessionAttempt, Never>) {
         self.waiter = Mutex(waiter)
     }
 
-    func give(_ answer: SessionAttempt) {
-        self.waiter.withLock { $0.take() }?.resume(returning: answer)
+    func give(_ response: SessionAttempt) {
+        self.waiter.withLock { $0.take() }?.resume(returning: response)
     }
 }

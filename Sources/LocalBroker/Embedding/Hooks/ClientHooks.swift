@@ -58,7 +58,7 @@ final class PublishReview {
     struct Entry: Sendable {
         var packet: PublishedPacket
         /// False if the hook does not intercept the topic. Such a message is in the batch only to preserve the order.
-        var isAsked: Bool
+        var isIntercepted: Bool
         /// The range of the message's `MessageRecord` in `records`.
         var record: Range<Int>
     }
@@ -70,10 +70,10 @@ final class PublishReview {
     /// The packet identifiers of the batch's QoS 2 messages.
     private(set) var receipts = PacketIDSet()
     /// The series is retained by its task, which ends even if the verdicts are never collected.
-    weak var series: HookSeries<Judgement>?
+    weak var series: HookSeries<HookDecision>?
     /// Whether backpressure on the publisher is delaying messages that already have a verdict.
     var isPaused = false
-    @exclusivity(unchecked) private var outcomes = CircularBuffer<HookSeries<Judgement>.Outcome>(initialCapacity: 1)
+    @exclusivity(unchecked) private var outcomes = CircularBuffer<HookSeries<HookDecision>.Outcome>(initialCapacity: 1)
     @exclusivity(unchecked) private var settledCount = 0
 
     init(arrival: UInt64) {
@@ -81,17 +81,17 @@ final class PublishReview {
     }
 
     /// Adds a message. Returns false if it must wait, because the batch is full or it duplicates a QoS 2 message in it.
-    func add(_ message: MessageView, _ packet: PublishedPacket, isAsked: Bool) -> Bool {
+    func add(_ message: MessageView, _ packet: PublishedPacket, isIntercepted: Bool) -> Bool {
         guard self.records.readableBytes < Self.bytesMax,
             packet.qos != .exactlyOnce || self.receipts.insert(packet.packetID)
         else { return false }
         let start = self.records.writerIndex
         MessageRecord.append(message, qos: message.qos, to: &self.records)
-        self.entries.append(Entry(packet: packet, isAsked: isAsked, record: start..<self.records.writerIndex))
+        self.entries.append(Entry(packet: packet, isIntercepted: isIntercepted, record: start..<self.records.writerIndex))
         return true
     }
 
-    func add(_ outcomes: [HookSeries<Judgement>.Outcome]) {
+    func add(_ outcomes: [HookSeries<HookDecision>.Outcome]) {
         self.outcomes.append(contentsOf: outcomes)
     }
 
@@ -101,7 +101,7 @@ final class PublishReview {
     var isDone: Bool { self.settledCount == self.entries.count }
 
     /// Removes and returns the next message that has a verdict.
-    func next() -> (PublishedPacket, HookSeries<Judgement>.Outcome)? {
+    func next() -> (PublishedPacket, HookSeries<HookDecision>.Outcome)? {
         guard let outcome = self.outcomes.popFirst() else { return nil }
         defer { self.settledCount += 1 }
         return (self.entries[self.settledCount].packet, outcome)

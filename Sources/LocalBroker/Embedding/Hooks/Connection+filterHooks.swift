@@ -14,49 +14,49 @@ extension Connection {
     /// Passes the filters of a SUBSCRIBE that the ACL allows to the hook.
     ///
     /// - Returns: false if the hook need not be called.
-    func askHook(about requests: [SubscriptionRequest], _ packet: SubscribePacket) -> Bool {
+    func runHook(about requests: [SubscriptionRequest], _ packet: SubscribePacket) -> Bool {
         guard let access = self.clientAccess, let hooks = self.hooks(of: access), let hook = hooks.subscribe else {
             return false
         }
         // The limits are checked before the hook, and again for the filter that it returns.
-        let asked = requests.indices.filter {
-            requests[$0].answer == nil && self.shard.isWithinLimits(topic: requests[$0].filter)
+        let intercepted = requests.indices.filter {
+            requests[$0].reasonCode == nil && self.shard.isWithinLimits(topic: requests[$0].filter)
         }
-        guard !asked.isEmpty else { return false }
+        guard !intercepted.isEmpty else { return false }
         let client = self.clientInfo()
-        let questions = asked.map { requests[$0].subscription }
+        let candidates = intercepted.map { requests[$0].subscription }
         self.hold(for: hooks, access)
-        self.ask(hooks, count: questions.count) { index in
-            var wanted = questions[index]
+        self.callHook(hooks, count: candidates.count) { index in
+            var wanted = candidates[index]
             let verdict = try await hook(&wanted, client)
-            return JudgedSubscription(verdict: verdict, subscription: wanted)
+            return CheckedSubscription(verdict: verdict, subscription: wanted)
         } then: { connection, outcomes in
-            connection.settle(asked, outcomes, of: requests, packet)
+            connection.settle(intercepted, outcomes, of: requests, packet)
             connection.goOn(after: hooks, access)
         }
         return true
     }
 
     private func settle(
-        _ asked: [Int],
-        _ outcomes: [HookSeries<JudgedSubscription>.Outcome],
+        _ intercepted: [Int],
+        _ outcomes: [HookSeries<CheckedSubscription>.Outcome],
         of requests: [SubscriptionRequest],
         _ packet: SubscribePacket
     ) {
         guard self.isOpen, let session = self.session else { return }
         var requests = requests
-        for (index, outcome) in zip(asked, outcomes) {
+        for (index, outcome) in zip(intercepted, outcomes) {
             switch outcome {
             case .failure(let failure):
                 self.noteHookFailure("subscriptions", failure.reason)
-                requests[index].answer = .implementationSpecificError
-            case .success(let judged):
-                switch judged.verdict {
-                case .accept: requests[index] = self.changed(judged.subscription)
-                case .drop: requests[index].answer = ReasonCode(granted: judged.subscription.maximumQoS)
+                requests[index].reasonCode = .implementationSpecificError
+            case .success(let checked):
+                switch checked.verdict {
+                case .accept: requests[index] = self.changed(checked.subscription)
+                case .drop: requests[index].reasonCode = ReasonCode(granted: checked.subscription.maximumQoS)
                 case .refuse(let reason):
                     self.shard.statistics.subscriptionsDenied += 1
-                    requests[index].answer = Self.reason(reason, in: .subAck)
+                    requests[index].reasonCode = Self.reason(reason, in: .subAck)
                 case .disconnect(let reason): return self.disconnect(reason, becauseOf: "subscription")
                 }
             }
@@ -66,7 +66,7 @@ extension Connection {
 
     private func changed(_ subscription: Subscription) -> SubscriptionRequest {
         let request = SubscriptionRequest(subscription)
-        if request.answer != nil { self.noteHookFailure("subscriptions", "it produced an invalid topic filter") }
+        if request.reasonCode != nil { self.noteHookFailure("subscriptions", "it produced an invalid topic filter") }
         return request
     }
 
@@ -79,7 +79,7 @@ extension Connection {
     private func hold(for hooks: ClientHooks, _ access: ClientAccess) {
         hooks.isRunning = true
         self.authorization.checkNextMessage()
-        access.isAsking = true
+        access.isAuthorizing = true
         self.stall(for: hooks)
     }
 
@@ -89,20 +89,20 @@ extension Connection {
     /// rewritten.
     ///
     /// - Returns: false if no hook needs to be called.
-    func askHook(about requests: [UnsubscriptionRequest], packetID: UInt16, _ session: Session) -> Bool {
+    func runHook(about requests: [UnsubscriptionRequest], packetID: UInt16, _ session: Session) -> Bool {
         guard let access = self.clientAccess, let hooks = self.hooks(of: access) else { return false }
         let isKnown = requests.map { session.state.subscriptions[FilterKey($0.filter)] != nil }
         guard hooks.unsubscribe != nil || hooks.subscribe != nil && isKnown.contains(false) else { return false }
         let (subscribe, unsubscribe, client) = (hooks.subscribe, hooks.unsubscribe, self.clientInfo())
         let filters = requests.map { String(decoding: $0.filter, as: UTF8.self) }
         self.hold(for: hooks, access)
-        self.ask(hooks, count: filters.count) { index in
+        self.callHook(hooks, count: filters.count) { index in
             // The subscribe hook rewrites the filter as it did for SUBSCRIBE. Whether it would still allow it does not
             // matter.
             var subscription = Subscription(filter: filters[index], maximumQoS: .exactlyOnce)
             let verdict = try await unsubscribe?(filters[index], client) ?? .accept
             if verdict == .accept, !isKnown[index] { _ = try await subscribe?(&subscription, client) }
-            return JudgedSubscription(verdict: verdict, subscription: subscription)
+            return CheckedSubscription(verdict: verdict, subscription: subscription)
         } then: { connection, outcomes in
             connection.settle(outcomes, of: requests, packetID: packetID)
             connection.goOn(after: hooks, access)
@@ -111,7 +111,7 @@ extension Connection {
     }
 
     private func settle(
-        _ outcomes: [HookSeries<JudgedSubscription>.Outcome],
+        _ outcomes: [HookSeries<CheckedSubscription>.Outcome],
         of requests: [UnsubscriptionRequest],
         packetID: UInt16
     ) {
@@ -121,12 +121,12 @@ extension Connection {
             switch outcome {
             case .failure(let failure):
                 self.noteHookFailure("unsubscribing", failure.reason)
-                requests[index].answer = .implementationSpecificError
-            case .success(let judged):
-                switch judged.verdict {
-                case .accept: requests[index].filter = Array(judged.subscription.filter.utf8)
-                case .drop: requests[index].answer = .success
-                case .refuse(let reason): requests[index].answer = Self.reason(reason, in: .unsubAck)
+                requests[index].reasonCode = .implementationSpecificError
+            case .success(let checked):
+                switch checked.verdict {
+                case .accept: requests[index].filter = Array(checked.subscription.filter.utf8)
+                case .drop: requests[index].reasonCode = .success
+                case .refuse(let reason): requests[index].reasonCode = Self.reason(reason, in: .unsubAck)
                 case .disconnect(let reason): return self.disconnect(reason, becauseOf: "unsubscription")
                 }
             }
@@ -136,7 +136,7 @@ extension Connection {
 }
 
 /// A hook's decision, and the subscription with the hook's changes.
-private struct JudgedSubscription: Sendable {
+private struct CheckedSubscription: Sendable {
     var verdict: SubscribeVerdict
     var subscription: Subscription
 }

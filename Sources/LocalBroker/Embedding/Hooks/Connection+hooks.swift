@@ -26,19 +26,19 @@ extension Connection {
     ///   - deliversTogether: `then` needs all outcomes in one call.
     ///   - then: called on this loop, even if the connection has ended in the meantime.
     @discardableResult
-    func ask<Answer: Sendable>(
+    func callHook<Response: Sendable>(
         _ hooks: ClientHooks,
         count: Int,
         deliversTogether: Bool = true,
-        call: @escaping @Sendable (Int) async throws -> Answer,
-        then: @escaping (Connection, [HookSeries<Answer>.Outcome]) -> Void
-    ) -> HookSeries<Answer> {
+        call: @escaping @Sendable (Int) async throws -> Response,
+        then: @escaping (Connection, [HookSeries<Response>.Outcome]) -> Void
+    ) -> HookSeries<Response> {
         let bound = NIOLoopBound((connection: self, then: then), eventLoop: self.shard.eventLoop)
         let series = HookSeries(
             count: count,
             timeout: hooks.timeout,
             deliversTogether: deliversTogether,
-            pool: self.shard.shared.access.questions,
+            pool: self.shard.shared.access.checks,
             origin: self.remote.origin,
             loop: self.shard.eventLoop,
             call: call,
@@ -54,7 +54,7 @@ extension Connection {
 
     /// Counts and logs a hook that failed or returned an invalid result.
     func noteHookFailure(_ what: String, _ reason: String) {
-        guard let unsaid = self.shard.shared.access.questions.hooks.noteFailure(self.shard.now) else { return }
+        guard let unsaid = self.shard.shared.access.checks.hooks.noteFailure(self.shard.now) else { return }
         var metadata = self.metadata
         if unsaid > 0 { metadata["unsaid"] = "\(unsaid)" }
         self.shard.logger.error("the hook for \(what) failed: \(reason.logged)", metadata: metadata)
@@ -99,7 +99,7 @@ extension Connection {
         hooks.review = nil
         hooks.isRunning = false
         hooks.hasHeldBack = false
-        access.isAsking = false
+        access.isAuthorizing = false
         self.endStall(for: hooks)
         guard self.isOpen else { return }
         // If the connection is stalled for a slow subscriber, reading resumes when that stall ends.
@@ -108,6 +108,6 @@ extension Connection {
             if self.shard.now < access.endDeadline { self.resume() }
         }
         // A connection that the client has closed was kept only for these packets.
-        if self.isEnding, !access.isAsking { self.onClosed() }
+        if self.isEnding, !access.isAuthorizing { self.onClosed() }
     }
 }

@@ -30,15 +30,15 @@ extension Connection {
         _ hooks: ClientHooks,
         _ access: ClientAccess
     ) -> Permission {
-        let isAsked = self.delivery.hookTopics.contains(message.topic)
-        guard isAsked || hooks.review != nil else { return .passes }
-        if case .immediate(let body)? = hooks.publish?.form { return self.judge(message, packet, session, body) }
-        return self.collect(message, packet, session, hooks, access, isAsked: isAsked)
+        let isIntercepted = self.delivery.hookTopics.contains(message.topic)
+        guard isIntercepted || hooks.review != nil else { return .passes }
+        if case .immediate(let body)? = hooks.publish?.form { return self.evaluate(message, packet, session, body) }
+        return self.collect(message, packet, session, hooks, access, isIntercepted: isIntercepted)
     }
 
     /// Whether the packet retransmits a QoS 2 message that the hook has already seen, or exceeds the receive maximum,
     /// which ends the connection anyway.
-    private func needsNoVerdict(_ packet: PublishedPacket, _ session: Session, open: Int = 0) -> Bool {
+    private func bypassesHook(_ packet: PublishedPacket, _ session: Session, open: Int = 0) -> Bool {
         guard packet.qos == .exactlyOnce else { return false }
         return session.state.received.contains(packet.packetID)
             || session.state.received.count + open >= self.connect.receivedLimit
@@ -46,17 +46,17 @@ extension Connection {
 
     // MARK: Hooks that decide at once
 
-    private func judge(
+    private func evaluate(
         _ message: MessageView,
         _ packet: PublishedPacket,
         _ session: Session,
         _ body: (inout Message, ClientInfo) throws -> PublishVerdict
     ) -> Permission {
-        guard !self.needsNoVerdict(packet, session) else { return .passes }
+        guard !self.bypassesHook(packet, session) else { return .passes }
         let arrival = self.shard.nowMilliseconds
-        let outcome: HookSeries<Judgement>.Outcome
+        let outcome: HookSeries<HookDecision>.Outcome
         do {
-            let original = try Judgement.message(message, arrival: arrival)
+            let original = try HookDecision.message(message, arrival: arrival)
             var changed = original
             let verdict = try body(&changed, self.clientInfo())
             if case .accept = verdict, changed.isUnchanged(from: original) { return .passes }
@@ -64,7 +64,7 @@ extension Connection {
             let bytesMax = max(self.shard.shared.configuration.maximumPacketSize, size)
             outcome = .success(
                 verdict == .accept
-                    ? .accept(changed, arrival: arrival, bytesMax: bytesMax) : Judgement(verdict: verdict)
+                    ? .accept(changed, arrival: arrival, bytesMax: bytesMax) : HookDecision(verdict: verdict)
             )
         } catch {
             outcome = .failure(HookFailure(reason: "\(error)"))
@@ -81,15 +81,15 @@ extension Connection {
         _ session: Session,
         _ hooks: ClientHooks,
         _ access: ClientAccess,
-        isAsked: Bool
+        isIntercepted: Bool
     ) -> Permission {
-        if self.needsNoVerdict(packet, session, open: hooks.review?.receipts.count ?? 0) {
+        if self.bypassesHook(packet, session, open: hooks.review?.receipts.count ?? 0) {
             guard hooks.review != nil else { return .passes }
             self.holdBack(behind: hooks)
             return .waits
         }
         let review = hooks.review ?? self.beginReview(hooks, access)
-        guard review.add(message, packet, isAsked: isAsked) else {
+        guard review.add(message, packet, isIntercepted: isIntercepted) else {
             self.holdBack(behind: hooks)
             return .waits
         }
@@ -100,7 +100,7 @@ extension Connection {
     private func beginReview(_ hooks: ClientHooks, _ access: ClientAccess) -> PublishReview {
         let review = PublishReview(arrival: self.shard.nowMilliseconds)
         hooks.review = review
-        access.isAsking = true
+        access.isAuthorizing = true
         let bound = NIOLoopBound((connection: self, review: review), eventLoop: self.shard.eventLoop)
         self.shard.eventLoop.execute { bound.value.connection.start(bound.value.review) }
         return review
@@ -115,17 +115,17 @@ extension Connection {
         if hooks.hasHeldBack { self.setReading(false) }
         let (entries, records, arrival, client) = (review.entries, review.records, review.arrival, self.clientInfo())
         let sizeMax = self.shard.shared.configuration.maximumPacketSize
-        review.series = self.ask(hooks, count: entries.count, deliversTogether: false) { index in
+        review.series = self.callHook(hooks, count: entries.count, deliversTogether: false) { index in
             let entry = entries[index]
             guard let record = records.getSlice(at: entry.record.lowerBound, length: entry.record.count) else {
                 preconditionFailure("a message that was collected is missing")
             }
-            guard entry.isAsked else { return Judgement(verdict: .accept, record: record) }
-            let original = try Judgement.message(in: record, arrival: arrival)
+            guard entry.isIntercepted else { return HookDecision(verdict: .accept, record: record) }
+            let original = try HookDecision.message(in: record, arrival: arrival)
             var message = original
             let verdict = try await body(&message, client)
-            guard verdict == .accept else { return Judgement(verdict: verdict) }
-            if message.isUnchanged(from: original) { return Judgement(verdict: .accept, record: record) }
+            guard verdict == .accept else { return HookDecision(verdict: verdict) }
+            if message.isUnchanged(from: original) { return HookDecision(verdict: .accept, record: record) }
             return .accept(message, arrival: arrival, bytesMax: max(sizeMax, record.readableBytes))
         } then: { connection, outcomes in
             review.add(outcomes)
@@ -179,11 +179,11 @@ extension Connection {
         }
     }
 
-    private func settle(_ packet: PublishedPacket, _ outcome: HookSeries<Judgement>.Outcome, _ session: Session) {
+    private func settle(_ packet: PublishedPacket, _ outcome: HookSeries<HookDecision>.Outcome, _ session: Session) {
         switch outcome {
-        case .success(let judgement):
-            if let mistake = judgement.mistake { self.noteHookFailure("messages", mistake) }
-            self.settle(packet, judgement, session)
+        case .success(let decision):
+            if let mistake = decision.mistake { self.noteHookFailure("messages", mistake) }
+            self.settle(packet, decision, session)
         case .failure(let failure):
             self.noteHookFailure("messages", failure.reason)
             if self.version == .v5 || packet.qos == .atMostOnce {
@@ -195,10 +195,10 @@ extension Connection {
         }
     }
 
-    private func settle(_ packet: PublishedPacket, _ judgement: Judgement, _ session: Session) {
-        switch judgement.verdict {
+    private func settle(_ packet: PublishedPacket, _ decision: HookDecision, _ session: Session) {
+        switch decision.verdict {
         case .accept:
-            judgement.record.withUnsafeReadableBytes { record in
+            decision.record.withUnsafeReadableBytes { record in
                 guard let message = self.publishable(record, session.clientID) else {
                     self.noteHookFailure("messages", "it produced a topic that clients may not publish to")
                     return self.refuse(packet, .topicNameInvalid)
@@ -228,10 +228,10 @@ extension Connection {
     /// hook, they would have been published before that. The client retransmits the others, which are not acknowledged.
     private func settleLate(_ review: PublishReview, _ access: ClientAccess) {
         while let (packet, outcome) = review.next() {
-            guard packet.qos == .atMostOnce, case .success(let judgement) = outcome, judgement.verdict == .accept else {
+            guard packet.qos == .atMostOnce, case .success(let decision) = outcome, decision.verdict == .accept else {
                 continue
             }
-            judgement.record.withUnsafeReadableBytes { record in
+            decision.record.withUnsafeReadableBytes { record in
                 guard let message = self.publishable(record, ClientID(text: access.clientID)) else { return }
                 self.delivery.publish(message)
             }

@@ -4,59 +4,59 @@ import Protocol
 /// Checks a will when its client connects: first with the authorizer, then with the publish hook.
 extension Connection {
     /// - Parameters:
-    ///   - question: the request for the authorizer.
+    ///   - request: the request for the authorizer.
     ///   - then: gets the result. It is not called if the client has been refused.
-    func judge(
+    func evaluate(
         _ will: Will,
-        _ question: TopicQuestion,
+        _ request: TopicCheck,
         _ access: ClientAccess,
-        then: @escaping (Connection, [TopicQuestion: Bool], _ isComplete: Bool) -> Void
+        then: @escaping (Connection, [TopicCheck: Bool], _ isComplete: Bool) -> Void
     ) {
-        let ruling = question.topic.withUnsafeBytes {
+        let ruling = request.topic.withUnsafeBytes {
             access.ruling(topic: $0, qos: will.qos, retain: will.retain, now: self.shard.now)
         }
-        guard ruling == .unknown else { return self.askHook(about: will, question, access, then) }
-        self.askAuthorizer([question], access) { connection, answers, isComplete in
+        guard ruling == .unknown else { return self.runHook(about: will, request, access, then) }
+        self.queryAuthorizer([request], access) { connection, responses, isComplete in
             // A held result does not expire, and would apply to the client's first message whenever that arrives.
             access.releaseHeld()
             if !isComplete, connection.isOpen {
                 // Many clients do not retry after "not authorized".
                 return connection.refuse(.serverBusy, "client refused: authorization of its will timed out")
             }
-            guard answers[question] == true, connection.isOpen else { return then(connection, answers, isComplete) }
-            connection.askHook(about: will, question, access, then)
+            guard responses[request] == true, connection.isOpen else { return then(connection, responses, isComplete) }
+            connection.runHook(about: will, request, access, then)
         }
     }
 
-    private func askHook(
+    private func runHook(
         about will: Will,
-        _ question: TopicQuestion,
+        _ request: TopicCheck,
         _ access: ClientAccess,
-        _ then: @escaping (Connection, [TopicQuestion: Bool], Bool) -> Void
+        _ then: @escaping (Connection, [TopicCheck: Bool], Bool) -> Void
     ) {
         guard let hooks = self.hooks(of: access), let hook = hooks.publish,
-            question.topic.withUnsafeBytes({ hook.topics.contains($0) })
-        else { return then(self, [question: true], true) }
+            request.topic.withUnsafeBytes({ hook.topics.contains($0) })
+        else { return then(self, [request: true], true) }
         let client = self.clientInfo()
         let message = Message(will)
-        let finish = { (connection: Connection, outcome: HookSeries<JudgedWill>.Outcome) in
+        let finish = { (connection: Connection, outcome: HookSeries<CheckedWill>.Outcome) in
             guard connection.isOpen else { return }
-            if let isAllowed = connection.settle(outcome) { then(connection, [question: isAllowed], true) }
+            if let isAllowed = connection.settle(outcome) { then(connection, [request: isAllowed], true) }
         }
         switch hook.form {
         case .immediate(let body):
             do {
                 var message = message
                 let verdict = try body(&message, client)
-                finish(self, .success(JudgedWill(verdict: verdict, message: message)))
+                finish(self, .success(CheckedWill(verdict: verdict, message: message)))
             } catch {
                 finish(self, .failure(HookFailure(reason: "\(error)")))
             }
         case .waiting(let body):
-            self.ask(hooks, count: 1) { _ in
+            self.callHook(hooks, count: 1) { _ in
                 var message = message
                 let verdict = try await body(&message, client)
-                return JudgedWill(verdict: verdict, message: message)
+                return CheckedWill(verdict: verdict, message: message)
             } then: { connection, outcomes in
                 for outcome in outcomes { finish(connection, outcome) }
             }
@@ -64,15 +64,15 @@ extension Connection {
     }
 
     /// Returns whether the client may connect; nil if it has been refused.
-    private func settle(_ outcome: HookSeries<JudgedWill>.Outcome) -> Bool? {
+    private func settle(_ outcome: HookSeries<CheckedWill>.Outcome) -> Bool? {
         switch outcome {
         case .failure(let failure):
             self.noteHookFailure("wills", failure.reason)
             self.refuse(.implementationSpecificError, "client refused: its will could not be validated")
             return nil
-        case .success(let judged):
-            switch judged.verdict {
-            case .accept: return self.accept(judged.message)
+        case .success(let checked):
+            switch checked.verdict {
+            case .accept: return self.accept(checked.message)
             case .drop:
                 self.will = nil
                 return true
@@ -105,7 +105,7 @@ extension Connection {
 }
 
 /// A will with the publish hook's decision.
-private struct JudgedWill: Sendable {
+private struct CheckedWill: Sendable {
     var verdict: PublishVerdict
     var message: Message
 }

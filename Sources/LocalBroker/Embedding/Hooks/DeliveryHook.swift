@@ -24,7 +24,7 @@ final class DeliveryHook {
         guard session.feed == nil else { return true }
         if self.message == nil {
             // This throws only for properties that every node rejects.
-            self.message = try? Judgement.message(view, arrival: nowMilliseconds)
+            self.message = try? HookDecision.message(view, arrival: nowMilliseconds)
             // Subscription identifiers are specific to one receiver.
             if view.properties.count > 0 { self.message?.properties.subscriptionIdentifiers = [] }
         }

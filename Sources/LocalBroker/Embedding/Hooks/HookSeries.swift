@@ -13,8 +13,8 @@ struct HookFailure: Error {
 /// Each call has a timeout. After it, the task is abandoned and a new task handles the remaining items. An abandoned
 /// task keeps its slot in the pool until it ends, which bounds their number. If such tasks hold all slots, a series
 /// that is waiting for a slot fails too.
-final class HookSeries<Answer: Sendable>: Sendable {
-    typealias Outcome = Result<Answer, HookFailure>
+final class HookSeries<Response: Sendable>: Sendable {
+    typealias Outcome = Result<Response, HookFailure>
 
     /// How long outcomes may be held back for batching.
     private static var moment: TimeAmount { .milliseconds(10) }
@@ -33,7 +33,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         /// Whether a call is running. Otherwise the task is waiting for a slot.
         var isCalling = false
         /// The total number of outcomes, and those not yet delivered to the event loop.
-        var answered = 0
+        var completed = 0
         var outcomes: [Outcome] = []
         /// Whether a delivery has been posted to the event loop.
         var isPosted = false
@@ -52,7 +52,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
     private let pool: DecisionPool
     private let origin: AddressOrigin?
     private let loop: any EventLoop
-    private let call: @Sendable (Int) async throws -> Answer
+    private let call: @Sendable (Int) async throws -> Response
     private let then: @Sendable ([Outcome]) -> Void
 
     /// - Parameters:
@@ -68,7 +68,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         pool: DecisionPool,
         origin: AddressOrigin?,
         loop: any EventLoop,
-        call: @escaping @Sendable (Int) async throws -> Answer,
+        call: @escaping @Sendable (Int) async throws -> Response,
         then: @escaping @Sendable ([Outcome]) -> Void
     ) {
         self.count = count
@@ -95,7 +95,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
     func cancel() {
         let (task, look, limit) = self.state.withLock { state in
             state.round += 1
-            state.answered = self.count
+            state.completed = self.count
             state.outcomes = []
             return (state.task.take(), state.look.take(), state.limit.take())
         }
@@ -124,11 +124,11 @@ final class HookSeries<Answer: Sendable>: Sendable {
     private func begin(_ round: Int) -> Int? {
         let now = NIODeadline.now()
         return self.state.withLock { state in
-            guard state.round == round, state.answered < self.count, !self.pool.isClosed else { return nil }
+            guard state.round == round, state.completed < self.count, !self.pool.isClosed else { return nil }
             state.isCalling = true
             state.calls += 1
             state.callStart = now
-            return state.answered
+            return state.completed
         }
     }
 
@@ -138,14 +138,14 @@ final class HookSeries<Answer: Sendable>: Sendable {
         let (next, mustPost) = self.state.withLock { state -> (Int?, Bool) in
             guard state.round == round else { return (nil, false) }
             state.outcomes.append(outcome)
-            state.answered += 1
-            let isLast = state.answered == self.count
+            state.completed += 1
+            let isLast = state.completed == self.count
             let mustPost = !state.isPosted && (isLast || !self.deliversTogether && state.look == nil)
             if mustPost { state.isPosted = true }
             guard !isLast, !self.pool.isClosed else { return (nil, mustPost) }
             state.calls += 1
             state.callStart = now
-            return (state.answered, mustPost)
+            return (state.completed, mustPost)
         }
         if mustPost { self.pool.post(on: self.loop) { self.deliver() } }
         return next
@@ -156,7 +156,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
     private func deliver() {
         let (outcomes, isDone, look, limit) = self.state.withLock { state in
             state.isPosted = false
-            let isDone = state.answered == self.count
+            let isDone = state.completed == self.count
             guard isDone || !self.deliversTogether else {
                 return ([Outcome](), false, Scheduled<Void>?.none, Scheduled<Void>?.none)
             }
@@ -180,7 +180,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
     private func onLook() {
         let mustWatch = self.state.withLock { state in
             state.look = nil
-            return state.limit == nil && state.answered < self.count
+            return state.limit == nil && state.completed < self.count
         }
         if mustWatch { self.watch(in: self.timeout) }
         self.deliver()
@@ -203,22 +203,22 @@ final class HookSeries<Answer: Sendable>: Sendable {
         case .giveUp(let task):
             task?.cancel()
             self.deliver()
-            if self.state.withLock({ $0.answered < self.count }) { self.start() }
+            if self.state.withLock({ $0.completed < self.count }) { self.start() }
         }
     }
 
     private func step(_ calls: Int, _ ended: UInt64) -> Step {
         let now = NIODeadline.now()
         return self.state.withLock { state in
-            guard state.answered < self.count else { return .end }
+            guard state.completed < self.count else { return .end }
             if state.calls != calls { return .wait(max(.zero, state.callStart + self.timeout - now)) }
             if !state.isCalling, self.pool.hooks.endedCount != ended { return .wait(self.timeout) }
-            let failed = state.isCalling ? 1 : self.count - state.answered
+            let failed = state.isCalling ? 1 : self.count - state.completed
             let failure = HookFailure(
                 reason: state.isCalling ? "it timed out" : "it timed out waiting for earlier hook calls to finish"
             )
             state.outcomes.append(contentsOf: repeatElement(.failure(failure), count: failed))
-            state.answered += failed
+            state.completed += failed
             state.isCalling = false
             state.round += 1
             state.limit = nil

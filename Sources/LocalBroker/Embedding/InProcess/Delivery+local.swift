@@ -83,7 +83,7 @@ extension Delivery {
         /// The number of bytes of the batch that were published.
         var bytes = 0
         var cost = 0
-        var awaits = AnswerWait()
+        var awaits = AckRequirements()
         var refusal: BrokerRefusal?
     }
 
@@ -161,7 +161,7 @@ extension Delivery {
             isStored = message.qos != .atMostOnce && session.state.storedNumber != 0
         }
         self.shard.flushes.flushOverdue()
-        self.hold(receipt, AnswerWait(storage: isStored))
+        self.hold(receipt, AckRequirements(storage: isStored))
         receipt.end()
         return true
     }
@@ -169,7 +169,7 @@ extension Delivery {
     // MARK: Receipts
 
     /// Delays a call's completion until this tick's messages are stored or confirmed by peers, as `awaits` requires.
-    func hold(_ receipt: LocalReceipt, _ awaits: AnswerWait) {
+    func hold(_ receipt: LocalReceipt, _ awaits: AckRequirements) {
         guard awaits.storage || awaits.peers else { return }
         self.watchLoop()
         receipt.begin()

@@ -144,7 +144,7 @@ extension Connection {
         delayed.receiptsInRetry = []
         for message in unrouted where self.version != .v5 && self.isOpen { self.retry(message, of: session) }
         if !hasUnstored, delayed.unrouted.isEmpty { self.delayed = nil }
-        self.releaseAnswers()
+        self.releaseAcknowledgements()
         guard self.delayed === delayed else { return }
         let isOverdue: Bool = self.version != .v5 && self.shard.now - delayed.lastProgress >= self.closingDelay
         if isOverdue || delayed.unrouted.first?.isKept == false && self.acknowledgements.isEmpty {

@@ -5,24 +5,24 @@ import Synchronization
 package final class Admission: Sendable {
     /// How many connections beyond the limit may wait to be refused with a CONNACK. Further ones are closed
     /// immediately.
-    static let answeredMax = 256
+    static let refusalsMax = 256
 
     private let connectionLimit: Atomic<Int> = Atomic(0)
-    /// `answeredMax`, or less if the process's open file limit is low.
-    private let answered: Int
+    /// `refusalsMax`, or less if the process's open file limit is low.
+    private let refusalLimit: Int
     /// `Int.max` for no limit.
     private let perOriginMax: Atomic<Int> = Atomic(0)
     private let open = Atomic<Int>(0)
     private let origins = Mutex<[AddressOrigin: Int]>([:])
 
     init(_ configuration: BrokerConfiguration) {
-        self.answered = min(Self.answeredMax, (FileDescriptors.limit ?? .max) / 4)
+        self.refusalLimit = min(Self.refusalsMax, (FileDescriptors.limit ?? .max) / 4)
         self.apply(configuration)
     }
 
     /// Open connections stay open. Those from before an address limit was enabled do not count towards it.
     func apply(_ configuration: BrokerConfiguration) {
-        let possible: Int = max((FileDescriptors.limit ?? .max) - 2 * self.answered, 1)
+        let possible: Int = max((FileDescriptors.limit ?? .max) - 2 * self.refusalLimit, 1)
         self.connectionLimit.store(configuration.maximumConnections ?? possible, ordering: .relaxed)
         self.perOriginMax.store(configuration.maximumConnectionsPerAddress ?? .max, ordering: .relaxed)
     }
@@ -42,7 +42,7 @@ package final class Admission: Sendable {
             count.subtractingSaturated(self.connectionsMax),
             own.subtractingSaturated(listener.configuration.maximumConnections ?? .max)
         )
-        if excess > self.answered { return .accept }
+        if excess > self.refusalLimit { return .accept }
         if count > self.connectionsMax { return .connections }
         return excess > 0 ? .listenerConnections : nil
     }

@@ -19,7 +19,7 @@ extension Broker {
             guard let listener = new.listeners.first(where: { $0.name == context.configuration.name }) else { continue }
             context.connectRate.withLock { $0 = listener.connectRate }
         }
-        for shard in self.shards.indices { _ = await self.ask(shard) { $0.apply(current) } }
+        for shard in self.shards.indices { _ = await self.query(shard) { $0.apply(current) } }
     }
 }
 

@@ -171,7 +171,7 @@ extension Broker {
         for index in self.shards.indices {
             var next: Int? = 0
             while let first: Int = next {
-                let part: (queues: [FillingQueue], next: Int?)? = await self.ask(index) { shard in
+                let part: (queues: [FillingQueue], next: Int?)? = await self.query(index) { shard in
                     var found: [FillingQueue] = []
                     let next: Int? = shard.walkSessions(from: first, stepsMax: 10_000) { session in
                         if let queue: FillingQueue = shard.fillingQueue(of: session) { found.append(queue) }

@@ -7,7 +7,7 @@ struct FailedPrimary: Hashable, Sendable {
         /// The replica has the message.
         var isReplicated = false
         /// The client has retransmitted the message, so any later use of the identifier is a new one.
-        var isAnswered = false
+        var isRetransmitted = false
     }
 
     /// The boot epoch of the failed node.
@@ -26,12 +26,12 @@ struct FailedPrimary: Hashable, Sendable {
     mutating func messageSentAgain(_ packetID: UInt16) -> MessageOrigin.Earlier? {
         if let index = self.messages.firstIndex(where: { $0.packetID == packetID }) {
             let message = self.messages[index]
-            guard !message.isAnswered else { return nil }
-            self.messages[index].isAnswered = true
+            guard !message.isRetransmitted else { return nil }
+            self.messages[index].isRetransmitted = true
             return MessageOrigin.Earlier(node: self.node, batch: message.batch, isReplicated: message.isReplicated)
         }
         guard self.batch != .max else { return nil }
-        self.messages.append(Message(packetID: packetID, batch: self.batch, isAnswered: true))
+        self.messages.append(Message(packetID: packetID, batch: self.batch, isRetransmitted: true))
         return MessageOrigin.Earlier(node: self.node, batch: self.batch, isReplicated: false)
     }
 

@@ -4,7 +4,7 @@
 /// Subtrees without a match are skipped by one search each. So a walk takes time in proportion to the part of the topic
 /// tree that the filter's levels lead through, not to the whole store.
 struct RetainedFilter {
-    enum Verdict: Equatable {
+    enum Decision: Equatable {
         case match
         /// No topic from here up to this key matches.
         case skip(to: [UInt8])
@@ -57,7 +57,7 @@ struct RetainedFilter {
     private var beginsWithWildcard: Bool { !self.levels[0].isLiteral }
 
     /// Checks a topic. All topics before it must have been checked.
-    func judge(_ topic: UnsafeRawBufferPointer) -> Verdict {
+    func evaluate(_ topic: UnsafeRawBufferPointer) -> Decision {
         if self.beginsWithWildcard, topic.first == 0x24 {
             // Skip all topics that begin with "$". [MQTT-4.7.2-1]
             return .skip(to: [0x25])
@@ -92,7 +92,7 @@ struct RetainedFilter {
         return start > topic.count ? .match : self.pass(topic, free)
     }
 
-    private func pass(_ topic: UnsafeRawBufferPointer, _ free: Int?) -> Verdict {
+    private func pass(_ topic: UnsafeRawBufferPointer, _ free: Int?) -> Decision {
         guard let free else {
             return .end
         }

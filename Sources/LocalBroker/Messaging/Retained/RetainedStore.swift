@@ -155,8 +155,8 @@ package final class RetainedStore: Sendable {
         let filter = RetainedFilter(filter)
         let start = cursor == .start ? RetainedCursor(key: filter.firstKey) : cursor
         return self.walk(from: start, limit: limit) { entry in
-            let verdict = entry.withTopic { filter.judge($0) }
-            return (verdict, verdict == .match && Self.isVisible(entry, nowMilliseconds))
+            let decision = entry.withTopic { filter.evaluate($0) }
+            return (decision, decision == .match && Self.isVisible(entry, nowMilliseconds))
         }
     }
 
@@ -179,7 +179,7 @@ package final class RetainedStore: Sendable {
     private func walk(
         from cursor: RetainedCursor,
         limit: Int,
-        _ judge: (RetainedEntry) -> (verdict: RetainedFilter.Verdict, isTaken: Bool)
+        _ evaluate: (RetainedEntry) -> (decision: RetainedFilter.Decision, isTaken: Bool)
     ) -> RetainedChunk<RetainedCursor> {
         precondition(limit > 0)
         return self.state.withLock { state in
@@ -191,11 +191,11 @@ package final class RetainedStore: Sendable {
                     return RetainedChunk(entries: entries, next: RetainedCursor(key: entry.topic))
                 }
                 steps -= 1
-                let (verdict, isTaken) = judge(entry)
+                let (decision, isTaken) = evaluate(entry)
                 if isTaken {
                     entries.append(entry)
                 }
-                switch verdict {
+                switch decision {
                 case .match:
                     position = state.byTopic.position(after: position)
                 case .skip(let key):

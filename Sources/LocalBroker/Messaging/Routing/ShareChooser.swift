@@ -13,7 +13,7 @@ import Darwin
 /// Owned by one event loop.
 struct ShareChooser {
     /// What the choice depends on besides the group.
-    struct Question {
+    struct Request {
         /// Chooses the member if the strategy is a hash.
         var key: UInt32 = 0
         /// Choose only among this node's own members.
@@ -55,16 +55,16 @@ struct ShareChooser {
     mutating func choose(
         _ members: ShareMembers,
         ofGroup number: UInt32,
-        _ question: Question,
+        _ request: Request,
         hashes: () -> NodeHashes,
         keepsUp: (Route) -> Bool
     ) -> Route? {
         if let own = self.chooseOwn(members.present, ofGroup: number, keepsUp: keepsUp) { return own }
-        let peers = question.isOwnOnly ? UnsafeBufferPointer(start: nil, count: 0) : members.peers
+        let peers = request.isOwnOnly ? UnsafeBufferPointer(start: nil, count: 0) : members.peers
         let online = peers.reduce(0) { $0 + Int($1.online) }
         guard !members.present.isEmpty || online > 0 else {
             if let route = self.chooseOffline(members.away, peers, number) { return route }
-            return question.isForwarded ? nil : peers.first(where: { $0.offline == .departed })
+            return request.isForwarded ? nil : peers.first(where: { $0.offline == .departed })
         }
         let choice = Choice(present: members.present, peers: peers, online: online)
         switch self.strategy {
@@ -81,7 +81,7 @@ struct ShareChooser {
             self.last[number] = route.subscriber
             return route
         case .hashClient, .hashTopic:
-            return choice.route(key: question.key, hashes)
+            return choice.route(key: request.key, hashes)
         }
     }
 

@@ -9,7 +9,7 @@ extension Connection {
     /// Acknowledges a message once storage and the peers have it, as far as `awaits` requires. All earlier
     /// acknowledgements are sent first.
     @inline(__always)
-    func acknowledge(_ kind: AckKind, _ packetID: UInt16, after awaits: AnswerWait) {
+    func acknowledge(_ kind: AckKind, _ packetID: UInt16, after awaits: AckRequirements) {
         if awaits.storage || awaits.peers || !self.acknowledgements.isEmpty {
             self.hold(kind, packetID, .success, nil, after: awaits)
         } else {
@@ -23,7 +23,7 @@ extension Connection {
         _ packetID: UInt16,
         _ reason: ReasonCode,
         _ explanation: String?,
-        after awaits: AnswerWait
+        after awaits: AckRequirements
     ) {
         defer {
             if self.shard.configuration.writeDelayMilliseconds > 0,
@@ -73,7 +73,7 @@ extension Connection {
     }
 
     /// Sends all acknowledgements up to the first that still has to wait.
-    func releaseAnswers() {
+    func releaseAcknowledgements() {
         self.releaseAcknowledgements()
         while self.isOpen, let entry = self.releases.popReady(storeAgain: { self.shard.awaitStorage(for: self) }) {
             self.acknowledge(entry.kind, entry.packetID, entry.reason)
@@ -104,7 +104,7 @@ extension Connection {
 
     /// Sends an acknowledgement at once, with a reason string if the client wants one.
     func acknowledge(_ kind: AckKind, _ packetID: UInt16, _ reason: ReasonCode, explanation: String?) {
-        self.answer(.ack(Ack(kind, packetID: packetID, reason: reason, properties: self.explained(explanation))))
+        self.respond(.ack(Ack(kind, packetID: packetID, reason: reason, properties: self.explained(explanation))))
     }
 
     /// Tells an MQTT 5 client that its message could not be stored.

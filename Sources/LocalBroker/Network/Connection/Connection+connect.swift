@@ -169,28 +169,28 @@ extension Connection {
             return
         }
         let shared: BrokerShared = self.shard.shared
-        var answer = ConnAck(sessionPresent: isPresent, reason: .success)
-        answer.properties.receiveMaximum = shared.configuration.receiveMaximum
-        answer.properties.maximumPacketSize = UInt32(clamping: shared.configuration.maximumPacketSize)
-        answer.properties.topicAliasMaximum = shared.configuration.topicAliasMaximum
+        var connAck = ConnAck(sessionPresent: isPresent, reason: .success)
+        connAck.properties.receiveMaximum = shared.configuration.receiveMaximum
+        connAck.properties.maximumPacketSize = UInt32(clamping: shared.configuration.maximumPacketSize)
+        connAck.properties.topicAliasMaximum = shared.configuration.topicAliasMaximum
         // [MQTT-3.2.2-9]
         if self.listener.configuration.maximumQoS < .exactlyOnce {
-            answer.properties.maximumQoS = self.listener.configuration.maximumQoS
+            connAck.properties.maximumQoS = self.listener.configuration.maximumQoS
         }
-        if !shared.configuration.allowsRetained { answer.properties.retainAvailable = false }
-        if self.connect.isKeepAliveOurs { answer.properties.serverKeepAlive = self.connect.keepAlive }
+        if !shared.configuration.allowsRetained { connAck.properties.retainAvailable = false }
+        if self.connect.isKeepAliveOurs { connAck.properties.serverKeepAlive = self.connect.keepAlive }
         if self.connect.wantsResponseInformation, let information = shared.configuration.responseInformation {
             let information = information.replacing("%c", with: self.clientID)
             // With a long client identifier the text may not fit into a property.
-            if information.utf8.count <= UInt16.max { answer.properties.responseInformation = information }
+            if information.utf8.count <= UInt16.max { connAck.properties.responseInformation = information }
         }
-        answer.properties.assignedClientIdentifier = self.connect.assignedClientID
-        answer.properties.authenticationMethod = self.clientAccess?.method
-        answer.properties.authenticationData = self.login?.finalData
+        connAck.properties.assignedClientIdentifier = self.connect.assignedClientID
+        connAck.properties.authenticationMethod = self.clientAccess?.method
+        connAck.properties.authenticationData = self.login?.finalData
         if self.connect.grantedSessionExpiry != self.connect.requestedSessionExpiry {
-            answer.properties.sessionExpiryInterval = self.connect.grantedSessionExpiry
+            connAck.properties.sessionExpiryInterval = self.connect.grantedSessionExpiry
         }
-        guard self.appendIfTaken({ self.encode(.connAck(answer), into: &$0) }) else {
+        guard self.appendIfTaken({ self.encode(.connAck(connAck), into: &$0) }) else {
             // No DISCONNECT may come before CONNACK.
             self.shard.statistics.connectionsRefused += 1
             self.noteRefused(.packetTooLarge)

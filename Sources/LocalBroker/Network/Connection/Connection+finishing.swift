@@ -34,7 +34,7 @@ extension Broker {
         while !open.isEmpty, !Task.isCancelled {
             let elapsed = NIODeadline.now() - start
             for index in exchange(&open, with: []) {
-                let isFinished = await self.ask(index) { shard in
+                let isFinished = await self.query(index) { shard in
                     shard.beginTick()
                     let connections = shard.connections.values.filter {
                         onlyAtVirtualAddress ? $0.isAtVirtualAddress : !$0.isBridgeLink

@@ -232,7 +232,7 @@ extension Connection {
             }
             // The original may not have been acknowledged, because storage had failed or the peers had not confirmed
             // it.
-            var awaits = AnswerWait(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())
+            var awaits = AckRequirements(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())
             awaits.earlierMessages = true
             self.acknowledge(.pubRec, packet.packetID, after: awaits)
             return
@@ -258,12 +258,12 @@ extension Connection {
     func drop(_ packet: PublishedPacket, _ session: Session) {
         switch packet.qos {
         case .atMostOnce: break
-        case .atLeastOnce: self.acknowledge(.pubAck, packet.packetID, after: AnswerWait())
-        case .exactlyOnce: self.keepReceipt(packet.packetID, session, after: AnswerWait())
+        case .atLeastOnce: self.acknowledge(.pubAck, packet.packetID, after: AckRequirements())
+        case .exactlyOnce: self.keepReceipt(packet.packetID, session, after: AckRequirements())
         }
     }
 
-    private func keepReceipt(_ packetID: UInt16, _ session: Session, after awaits: AnswerWait) {
+    private func keepReceipt(_ packetID: UInt16, _ session: Session, after awaits: AckRequirements) {
         var awaits = awaits
         _ = session.state.received.insert(packetID)
         if self.shard.storeReceipt(packetID, of: session) { awaits.storage = true }
@@ -288,14 +288,14 @@ extension Connection {
         let kind: AckKind = packet.qos == .atLeastOnce ? .pubAck : .pubRec
         guard self.version == .v5 else {
             if kind == .pubRec { _ = self.session?.state.received.insert(packet.packetID) }
-            self.acknowledge(kind, packet.packetID, after: AnswerWait())
+            self.acknowledge(kind, packet.packetID, after: AckRequirements())
             return
         }
         if kind == .pubRec, let session = self.session {
             PublisherReceipts(shard: self.shard, session: session).onRefused(packet.packetID)
         }
         guard self.acknowledgements.isEmpty else {
-            self.hold(kind, packet.packetID, reason, explanation, after: AnswerWait())
+            self.hold(kind, packet.packetID, reason, explanation, after: AckRequirements())
             return
         }
         self.acknowledge(kind, packet.packetID, reason, explanation: explanation)

@@ -16,7 +16,7 @@ extension Connection {
             requests.reserveCapacity(subscribe.count)
             while let request = self.next(of: &remaining, span, bytes) { requests.append(request) }
             self.clientAccess?.releaseHeld()
-            if !self.askHook(about: requests, packet) { self.subscribe(session, to: requests, packet) }
+            if !self.runHook(about: requests, packet) { self.subscribe(session, to: requests, packet) }
             return true
         }
         let count = subscribe.count
@@ -40,7 +40,7 @@ extension Connection {
         var request = SubscriptionRequest(view, filter: self.filter(at: view.filter, in: bytes))
         // [MQTT-3.2.2-10]
         if self.checksMessages { request.maximumQoS = min(request.maximumQoS, self.listener.configuration.maximumQoS) }
-        request.answer = self.refusal(of: request)
+        request.reasonCode = self.refusal(of: request)
         return request
     }
 
@@ -63,21 +63,21 @@ extension Connection {
     private func finish(_ change: SubscriptionChange, of session: Session, _ packet: SubscribePacket) {
         let round = self.replay == nil ? nil : self.beginRound(for: change, of: session)
         guard round != nil || !self.shard.applyAtOnce(change.operations, of: session) else {
-            self.answer(packet, change)
+            self.respond(packet, change)
             return self.shard.recycle(change)
         }
         let visibility: RouteVisibility? = self.beginPending(change, of: session)
         self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true, visibility: visibility) {
             let acknowledge = { (replayed: Set<[UInt8]>) in
                 self.endPending(change, of: session)
-                self.answer(packet, change, replayed: replayed)
+                self.respond(packet, change, replayed: replayed)
             }
             if let round { self.request(round, acknowledge: acknowledge) } else { acknowledge([]) }
         }
     }
 
-    private func answer(_ packet: SubscribePacket, _ change: SubscriptionChange, replayed: Set<[UInt8]> = []) {
-        self.answer {
+    private func respond(_ packet: SubscribePacket, _ change: SubscriptionChange, replayed: Set<[UInt8]> = []) {
+        self.respond {
             ShortPackets.writeSubAck(packetID: packet.id, reasons: change.reasons, version: self.version, into: &$0)
         }
         guard let session = self.session else { return }
@@ -93,7 +93,7 @@ extension Connection {
             while let filter = remaining.next(in: span) {
                 requests.append(UnsubscriptionRequest(filter: self.filter(at: filter, in: bytes)))
             }
-            if self.askHook(about: requests, packetID: unsubscribe.packetID, session) { return }
+            if self.runHook(about: requests, packetID: unsubscribe.packetID, session) { return }
             return self.unsubscribe(session, from: requests, packetID: unsubscribe.packetID)
         }
         let change = self.shard.takeChange()
@@ -112,18 +112,18 @@ extension Connection {
     private func finishUnsubscribing(_ change: SubscriptionChange, of session: Session, packetID: UInt16) {
         guard !self.delivery.fanOuts.isEmpty || !self.shard.applyAtOnce(change.operations, of: session) else {
             self.shard.forgetRetained(change, of: session)
-            self.answerUnsubscribe(packetID, change)
+            self.sendUnsubAck(packetID, change)
             return self.shard.recycle(change)
         }
         self.shard.apply(change.operations, of: session, for: self) {
             if let session = self.session { self.shard.forgetRetained(change, of: session) }
             // Deliver earlier messages first. [MQTT-3.10.4-2]
-            self.delivery.afterFanOuts { self.answerUnsubscribe(packetID, change) }
+            self.delivery.afterFanOuts { self.sendUnsubAck(packetID, change) }
         }
     }
 
-    private func answerUnsubscribe(_ packetID: UInt16, _ change: SubscriptionChange) {
-        self.answer {
+    private func sendUnsubAck(_ packetID: UInt16, _ change: SubscriptionChange) {
+        self.respond {
             ShortPackets.writeUnsubAck(packetID: packetID, reasons: change.reasons, version: self.version, into: &$0)
         }
     }

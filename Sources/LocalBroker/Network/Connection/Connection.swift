@@ -15,7 +15,7 @@ final class Connection: ChannelInboundHandler {
     /// A send buffer of this size is written before the tick ends.
     static let flushThreshold = 64 * 1024
     /// How many bytes of responses may be buffered for a client in addition to its messages.
-    static let maximumAnswerBytes = 1024 * 1024
+    static let maximumResponseBytes = 1024 * 1024
     /// How much of an incomplete CONNECT is kept while memory is short.
     static let maximumStrangerBytes = 8 * 1024
 
@@ -143,7 +143,7 @@ final class Connection: ChannelInboundHandler {
     }
 
     private func closeWhenDecided() {
-        guard let access = self.clientAccess, access.isAsking else { return self.onClosed() }
+        guard let access = self.clientAccess, access.isAuthorizing else { return self.onClosed() }
         // The client's last packets wait for the authorizer. They still count, but for a bounded time.
         let seconds = self.shard.shared.access.configuration.decisionTimeoutSeconds
         access.endDeadline = self.shard.now + .seconds(Int64(max(1, seconds)))
@@ -180,7 +180,7 @@ final class Connection: ChannelInboundHandler {
 
     /// Disconnects a client that sends requests and never reads the responses, whose buffer would grow without limit.
     private func checkBacklog() {
-        let limit = self.shard.configuration.maximumQueuedBytes + Self.maximumAnswerBytes
+        let limit = self.shard.configuration.maximumQueuedBytes + Self.maximumResponseBytes
         guard self.backlog > limit, self.isOpen, !self.isBridgeLink else { return }
         // A large queued message may have joined a buffer that QoS 0 messages had almost filled.
         self.measureLink()
@@ -311,7 +311,7 @@ final class Connection: ChannelInboundHandler {
         session.state.log.onReconnect()
         PublisherReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)
-        if hasNewRules { self.reauthorizeTopics() } else { self.judgeMessages() }
+        if hasNewRules { self.reauthorizeTopics() } else { self.beginCheckingMessages() }
         if self.version == .v5, !self.isBridgeLink {
             self.connect.receivedLimit =
                 session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)

@@ -16,14 +16,14 @@ struct ConnectionCore {
         case closed
     }
 
-    enum PacketVerdict: Equatable {
+    enum PacketDecision: Equatable {
         case handle
         /// Keep the packet until the client has its session.
         case hold
         case refuse(ReasonCode, requirement: String)
     }
 
-    enum SilenceVerdict {
+    enum IdleDecision {
         case isAllowed
         /// Longer than allowed, but packets may be unread: check again after the sockets have been read.
         case isDoubtful
@@ -50,7 +50,7 @@ struct ConnectionCore {
     var handlesPackets: Bool { self.phase != .closed && !self.hasFailed }
 
     /// Whether a packet of this type may be handled now.
-    func onPacket(_ type: PacketType) -> PacketVerdict {
+    func onPacket(_ type: PacketType) -> PacketDecision {
         guard type.isAllowed(from: .client) else {
             return .refuse(.protocolError, requirement: "MQTT 2.1.2")
         }
@@ -81,7 +81,7 @@ struct ConnectionCore {
     }
 
     /// The client's AUTH is being checked. Later packets wait.
-    mutating func onAnswer() {
+    mutating func onAuthResponse() {
         precondition(self.phase == .authenticating)
         self.phase = .connecting
     }
@@ -98,7 +98,7 @@ struct ConnectionCore {
     ///
     /// If this process was delayed, by a busy machine or a pause, packets may still be unread when the keep alive
     /// expires. The connection therefore times out only if a second check finds no packet either.
-    mutating func checkSilence(since lastRead: NIODeadline, now: NIODeadline) -> SilenceVerdict {
+    mutating func checkSilence(since lastRead: NIODeadline, now: NIODeadline) -> IdleDecision {
         guard let limit = self.silenceLimit, now - lastRead >= limit else { return .isAllowed }
         guard self.doubtfulSince != lastRead else { return .isTooLong }
         self.doubtfulSince = lastRead

@@ -14,7 +14,7 @@ struct PendingAcknowledgements {
         var peers: PeerPromise?
         /// The entry also represents this many PUBACKs with the following packet identifiers.
         var following: UInt16 = 0
-        /// See `AnswerWait.earlierMessages`.
+        /// See `AckRequirements.earlierMessages`.
         var awaitsEarlierMessages: Bool = false
         /// Set if the message has not been routed yet.
         var unrouted: UnroutedMessage?

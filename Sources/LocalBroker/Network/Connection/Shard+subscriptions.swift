@@ -46,8 +46,8 @@ extension Shard {
 
     @inline(__always)
     func subscribe(_ session: Session, to request: SubscriptionRequest, _ change: SubscriptionChange) {
-        let answer = request.answer ?? self.refusal(of: request.filter, for: session)
-        change.reasons.append(answer ?? self.add(request, to: session, change))
+        let reasonCode = request.reasonCode ?? self.refusal(of: request.filter, for: session)
+        change.reasons.append(reasonCode ?? self.add(request, to: session, change))
     }
 
     /// The route options that all of a session's subscriptions share.
@@ -150,8 +150,8 @@ extension Shard {
     func unsubscribe(_ session: Session, from requests: [UnsubscriptionRequest]) -> SubscriptionChange {
         let change = self.takeChange()
         for request in requests {
-            if let answer = request.answer {
-                change.reasons.append(answer)
+            if let reasonCode = request.reasonCode {
+                change.reasons.append(reasonCode)
             } else {
                 self.unsubscribe(session, from: request.filter, change)
             }
@@ -162,7 +162,7 @@ extension Shard {
 
     func endUnsubscribing(_ session: Session) {
         guard session.connection?.clientAccess?.suspension.onUnsubscribed(session) == true else { return }
-        session.connection?.judgeMessages()
+        session.connection?.beginCheckingMessages()
     }
 
     /// Ends one subscription, for filters that are parsed one at a time. `endUnsubscribing` must follow the last.

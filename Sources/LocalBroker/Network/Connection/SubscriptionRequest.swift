@@ -8,7 +8,7 @@ struct SubscriptionRequest: Sendable {
     var retainAsPublished: Bool
     var retainHandling: Subscription.RetainHandling
     /// The reason code for SUBACK if no subscription is made for this filter; nil if one is to be made.
-    var answer: ReasonCode?
+    var reasonCode: ReasonCode?
 
     init(_ request: SubscriptionView, filter: [UInt8]) {
         self.filter = filter
@@ -27,7 +27,7 @@ struct SubscriptionRequest: Sendable {
         self.retainHandling = subscription.retainHandling
         let isValid = self.filter.withUnsafeBytes { TopicFilter.isValid($0) }
         // [MQTT-3.8.3-4]
-        if !isValid || self.isShared && self.noLocal { self.answer = .topicFilterInvalid }
+        if !isValid || self.isShared && self.noLocal { self.reasonCode = .topicFilterInvalid }
     }
 
     var isShared: Bool { RouteTrie.isShared(self.filter) }
@@ -56,7 +56,7 @@ struct SubscriptionRequest: Sendable {
 struct UnsubscriptionRequest: Sendable {
     var filter: [UInt8]
     /// The reason code for UNSUBACK if the subscription stays; nil if it is to be removed.
-    var answer: ReasonCode?
+    var reasonCode: ReasonCode?
 }
 
 /// A change to a session's subscriptions, and the work that remains for it.

@@ -17,7 +17,7 @@ extension Broker {
         var selection = ClientSelection(query)
         var listings: [NIOLoopBound<ClientListing>] = []
         for shard in self.shards.indices {
-            guard let listing = await self.ask(shard, { $0.beginListing() }) else { return nil }
+            guard let listing = await self.query(shard, { $0.beginListing() }) else { return nil }
             listings.append(listing)
         }
         let selections = await withTaskGroup(of: ClientSelection?.self) { group in
@@ -30,7 +30,7 @@ extension Broker {
         }
         for (shard, listing) in listings.enumerated() {
             let filter = selection.filter
-            guard let rest = await self.ask(shard, { $0.endListing(listing.value, filter) }) else { return nil }
+            guard let rest = await self.query(shard, { $0.endListing(listing.value, filter) }) else { return nil }
             selection.add(rest)
         }
         return selection.takePage()
@@ -65,7 +65,7 @@ extension Broker {
         from first: Int,
         _ slice: @escaping @Sendable (Shard, _ slot: Int) -> (clients: [Client], next: Int?)
     ) async -> (clients: [Client], next: Int?)? {
-        await self.shared.questions.ask { answer in
+        await self.shared.requests.request { respond in
             self.shared.mailboxes[shard].post(
                 .command { shard in
                     var found: [Client] = []
@@ -76,7 +76,7 @@ extension Broker {
                         guard let next = part.next, found.count < Self.foundMax else { return (found, part.next) }
                         slot = next
                         return nil
-                    }.whenSuccess(answer)
+                    }.whenSuccess(respond)
                 }
             )
         }

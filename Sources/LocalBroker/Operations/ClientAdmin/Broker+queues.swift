@@ -27,11 +27,11 @@ extension Broker {
     package func step(_ scan: QueueScan, client: String) async -> QueueScan.Outcome {
         let clientID = ClientID(text: client)
         guard let owner: SessionDirectory.Owner = self.shared.directory.owner(of: clientID) else { return .missing }
-        let outcome: QueueScan.Outcome? = await self.shared.questions.ask { answer in
+        let outcome: QueueScan.Outcome? = await self.shared.requests.request { respond in
             self.shared.mailboxes[owner.shard].post(
                 .command { shard in
-                    guard let session: Session = shard.sessions.find(clientID, owner) else { return answer(.busy) }
-                    QueueScanStep(scan, of: session, on: shard, done: answer).run()
+                    guard let session: Session = shard.sessions.find(clientID, owner) else { return respond(.busy) }
+                    QueueScanStep(scan, of: session, on: shard, done: respond).run()
                 }
             )
         }

@@ -45,6 +45,6 @@ extension Broker {
     public func setAccepting(_ isAccepting: Bool) async {
         self.shared.takesClients.store(isAccepting, ordering: .relaxed)
         // Waits for each loop, since one may have just read the old value.
-        for shard in self.shards.indices { _ = await self.ask(shard) { _ in true } }
+        for shard in self.shards.indices { _ = await self.query(shard) { _ in true } }
     }
 }

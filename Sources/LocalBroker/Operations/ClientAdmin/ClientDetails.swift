@@ -27,7 +27,7 @@ extension Broker {
     package func details(of id: String) async -> ClientDetails? {
         let clientID = ClientID(text: id)
         while let owner = self.shared.directory.owner(of: clientID) {
-            switch await self.ask(owner.shard, { $0.details(of: clientID, owner) }) {
+            switch await self.query(owner.shard, { $0.details(of: clientID, owner) }) {
             case .here(let details)?: return details
             case .elsewhere?: continue
             case nil: return nil

@@ -69,7 +69,7 @@ extension Broker {
     public func client(_ id: String) async -> ClientStatus? {
         let clientID = ClientID(text: id)
         while let owner = self.shared.directory.owner(of: clientID) {
-            switch await self.ask(owner.shard, { $0.describe(clientID, owner) }) {
+            switch await self.query(owner.shard, { $0.describe(clientID, owner) }) {
             case .here(let client)?: return client
             case .elsewhere?: continue
             case nil: return nil

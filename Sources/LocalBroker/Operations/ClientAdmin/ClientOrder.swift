@@ -35,8 +35,8 @@ extension Broker {
     func carryOut(_ id: String, _ farewell: Farewell, isDeletion: Bool) async -> Bool {
         let clientID = ClientID(text: id)
         while let owner = self.shared.directory.owner(of: clientID) {
-            let isDone = await self.shared.questions.ask { (answer: @escaping @Sendable (Bool) -> Void) in
-                let order = ClientOrder(farewell: farewell, isDeletion: isDeletion) { answer(true) }
+            let isDone = await self.shared.requests.request { (respond: @escaping @Sendable (Bool) -> Void) in
+                let order = ClientOrder(farewell: farewell, isDeletion: isDeletion) { respond(true) }
                 let request = ShardTransferRequest(
                     clientID: clientID,
                     previous: owner,
@@ -45,7 +45,7 @@ extension Broker {
                     discards: false,
                     requester: .application(order)
                 ) { _ in
-                    answer(false)
+                    respond(false)
                 }
                 self.shared.mailboxes[owner.shard].post(.command { $0.transferSession(request) })
             }

@@ -13,10 +13,10 @@ extension Broker {
         await self.permission(of: id) { connection in
             guard TopicName.isValid(topic) else { return .denied }
             guard let access = connection.clientAccess else { return .allowed }
-            let verdict = Array(topic.utf8).withUnsafeBytes {
-                access.verdict(topic: $0, qos: .atMostOnce, retain: false, now: connection.shard.now)
+            let decision = Array(topic.utf8).withUnsafeBytes {
+                access.decision(topic: $0, qos: .atMostOnce, retain: false, now: connection.shard.now)
             }
-            return switch verdict {
+            return switch decision {
             case .allowed: .allowed
             case .denied: .denied
             case .unknown: .undecided
@@ -30,19 +30,19 @@ extension Broker {
             guard TopicFilter.isValid(filter) else { return .denied }
             guard let access = connection.clientAccess else { return .allowed }
             if access.rules?.coverage(of: Array(filter.utf8)) == .nothing { return .denied }
-            return !access.asksAboutTopics && access.hooks?.subscribe == nil ? .allowed : .undecided
+            return !access.checksTopics && access.hooks?.subscribe == nil ? .allowed : .undecided
         }
     }
 
     private func permission(
         of id: String,
-        _ judge: @escaping @Sendable (Connection) -> ClientPermission
+        _ evaluate: @escaping @Sendable (Connection) -> ClientPermission
     ) async -> ClientPermission? {
         let clientID = ClientID(text: id)
         guard let owner = self.shared.directory.owner(of: clientID) else { return nil }
-        let answer = await self.ask(owner.shard) { shard in
-            shard.sessions.find(clientID, owner)?.connection.map(judge)
+        let response = await self.query(owner.shard) { shard in
+            shard.sessions.find(clientID, owner)?.connection.map(evaluate)
         }
-        return answer ?? nil
+        return response ?? nil
     }
 }

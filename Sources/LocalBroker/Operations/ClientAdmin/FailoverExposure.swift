@@ -83,7 +83,7 @@ extension Broker {
         for index in self.shards.indices {
             var next: Int? = 0
             while let first = next {
-                let slice = await self.ask(index) { shard in
+                let slice = await self.query(index) { shard in
                     var summary = ProtectionSummary()
                     let next = shard.walkSessions(from: first, stepsMax: 2_048) { session in
                         guard session.phase == .present, session.isSubscriber else { return 0 }

@@ -58,11 +58,11 @@ extension Broker {
         by isWanted: @escaping @Sendable ([UInt8]) -> Bool
     ) async -> TopicReceivers {
         var receivers = TopicReceivers()
-        guard let found = await self.ask(0, { $0.subscribers(to: topic, countMax: countMax) }) else { return receivers }
+        guard let found = await self.query(0, { $0.subscribers(to: topic, countMax: countMax) }) else { return receivers }
         let places = Dictionary(grouping: found.prefix(countMax)) { Int($0.shard) }
         for (shard, places) in places {
             receivers.clients +=
-                await self.ask(shard) { $0.receivers(in: places, reading: isFilter ? nil : topic, by: isWanted) } ?? []
+                await self.query(shard) { $0.receivers(in: places, reading: isFilter ? nil : topic, by: isWanted) } ?? []
         }
         receivers.clients.sort { $0.client.id < $1.client.id }
         receivers.hasMore = found.count > countMax || receivers.clients.count > TopicReceivers.countMax

@@ -138,12 +138,12 @@ extension Broker {
         } catch {
             return .refused(error.text)
         }
-        let outcome: ImportOutcome? = await self.shared.questions.ask { answer in
+        let outcome: ImportOutcome? = await self.shared.requests.request { respond in
             self.shared.mailboxes[shard].post(
                 .command { shard in
                     shard.beginTick()
                     let step = SessionImport(shard: shard, imported: imported, owner: owner, mode: mode, epoch: epoch)
-                    if let state { step.apply(state, done: answer) } else { answer(step.appendBacklog()) }
+                    if let state { step.apply(state, done: respond) } else { respond(step.appendBacklog()) }
                 }
             )
         }
@@ -154,11 +154,11 @@ extension Broker {
     /// Calls `body` on each shard, and waits until that shard's changes are stored.
     private func awaitEachShard(_ body: @escaping @Sendable (Shard) -> Void) async throws(BrokerRefusal) {
         for mailbox in self.shared.mailboxes {
-            let isStored: Bool? = await self.shared.questions.ask { answer in
+            let isStored: Bool? = await self.shared.requests.request { respond in
                 mailbox.post(
                     .command { shard in
                         body(shard)
-                        shard.whenStored { answer(true) }
+                        shard.whenStored { respond(true) }
                     }
                 )
             }

@@ -16,7 +16,7 @@ final class ClientTrace: Sendable {
         var packets: [(number: UInt64, packet: TracedPacket)] = []
         /// The number of the latest packet, whether or not it was recorded.
         var last: UInt64 = 0
-        var askedAt: NIODeadline
+        var polledAt: NIODeadline
         /// The current second, and the number of packets that may still be recorded in it.
         var second: UInt64 = 0
         var left = 0
@@ -32,10 +32,10 @@ final class ClientTrace: Sendable {
     private let state: Mutex<State>
 
     init(now: NIODeadline) {
-        self.state = Mutex(State(askedAt: now))
+        self.state = Mutex(State(polledAt: now))
     }
 
-    func isWanted(now: NIODeadline) -> Bool { self.state.withLock { now - $0.askedAt < Self.patience } }
+    func isWanted(now: NIODeadline) -> Bool { self.state.withLock { now - $0.polledAt < Self.patience } }
 
     func add(_ packet: TracedPacket, now: NIODeadline) {
         self.state.withLock { state in
@@ -52,7 +52,7 @@ final class ClientTrace: Sendable {
     /// - Parameter number: `next` of the previous part; 0 for the first.
     func read(after number: UInt64, now: NIODeadline) -> TracePart {
         self.state.withLock { state in
-            state.askedAt = now
+            state.polledAt = now
             // The cursor may belong to an earlier trace.
             let number = number > state.last ? 0 : number
             let found = state.packets.drop { $0.number <= number }.prefix(Self.partMax)

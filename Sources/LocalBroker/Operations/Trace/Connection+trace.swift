@@ -64,7 +64,7 @@ extension Broker {
         if isNew {
             // A client that connects from now on starts its own trace.
             for shard in self.shards.indices {
-                _ = await self.ask(shard) { $0.sessions[clientID]?.connection?.beginTrace() }
+                _ = await self.query(shard) { $0.sessions[clientID]?.connection?.beginTrace() }
             }
         }
         return trace.read(after: number, now: .now())

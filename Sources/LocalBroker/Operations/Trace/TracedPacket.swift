@@ -94,7 +94,7 @@ extension TracedPacket {
     /// Adds the details of a packet other than PUBLISH.
     fileprivate mutating func describe(_ packet: Packet?) {
         switch packet {
-        case .connAck(let answer)?: self.text = "\(answer.reason)"
+        case .connAck(let response)?: self.text = "\(response.reason)"
         case .ack(let ack)?:
             self.packetID = ack.packetID
             if ack.reason != .success { self.text = "\(ack.reason)" }
@@ -102,15 +102,15 @@ extension TracedPacket {
             self.packetID = subscribe.packetID
             self.text = subscribe.subscriptions.map { "\($0.filter) QoS \($0.maximumQoS.rawValue)" }
                 .joined(separator: ", ")
-        case .subAck(let answer)?:
-            self.packetID = answer.packetID
-            self.text = answer.reasons.map { "\($0)" }.joined(separator: ", ")
+        case .subAck(let response)?:
+            self.packetID = response.packetID
+            self.text = response.reasons.map { "\($0)" }.joined(separator: ", ")
         case .unsubscribe(let unsubscribe)?:
             self.packetID = unsubscribe.packetID
             self.text = unsubscribe.filters.joined(separator: ", ")
-        case .unsubAck(let answer)?:
-            self.packetID = answer.packetID
-            self.text = answer.reasons.map { "\($0)" }.joined(separator: ", ")
+        case .unsubAck(let response)?:
+            self.packetID = response.packetID
+            self.text = response.reasons.map { "\($0)" }.joined(separator: ", ")
         case .disconnect(let disconnect)?: self.text = "\(disconnect.reason)"
         default: break
         }

@@ -21,7 +21,7 @@ extension Broker {
     package func loadSessions(taken: UInt64?, isOld: Bool = false) async throws -> Int {
         guard let storage = self.storage?.host else { return 0 }
         defer { storage.writer.release() }
-        let needed = storage.lastPosition.map { isOld ? $0.number : $0.answered }
+        let needed = storage.lastPosition.map { isOld ? $0.number : $0.acknowledged }
         let areGone = if let taken, let needed { taken >= needed } else { false }
         return try await storage.loadSessions(
             into: self.shards,

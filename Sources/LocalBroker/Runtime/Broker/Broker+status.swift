@@ -12,7 +12,7 @@ extension Broker {
     ///
     /// - Throws: an error if the broker has been stopped.
     public func status() async throws -> BrokerStatus {
-        guard !self.shared.questions.isClosed else { throw BrokerStopped() }
+        guard !self.shared.requests.isClosed else { throw BrokerStopped() }
         return try await Self.status(shards: self.shards, shared: self.shared, on: self.linkLoop).get()
     }
 
@@ -81,7 +81,7 @@ extension Broker {
             for part in parts { status += part }
             status.statistics.memoryAlarms = shared.memoryAlarms.load(ordering: .relaxed)
             status.discarded = shared.discards.withLock { $0 }.totals
-            status.hookFailures = shared.access.questions.hooks.failureCount
+            status.hookFailures = shared.access.checks.hooks.failureCount
             status.uptimeSeconds = Int((NIODeadline.now() - shared.startedAt).nanoseconds / 1_000_000_000)
             status.retainedMessages = shared.retained.count
             status.retainedBytes = shared.retained.bytes

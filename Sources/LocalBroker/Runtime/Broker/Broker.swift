@@ -397,7 +397,7 @@ public final class Broker: Sendable {
         }
         for shard in self.shards { await self.onLoop(shard) { $0.submitEvents() } }
         self.shared.events.finish()
-        self.shared.questions.close()
+        self.shared.requests.close()
         do {
             try await self.group.shutdownGracefully()
         } catch {

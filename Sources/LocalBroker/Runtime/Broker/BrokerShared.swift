@@ -47,7 +47,7 @@ final class BrokerShared: Sendable {
     let completedJobs = CompletedJobs()
     let failingJobs = FailingJobs()
     let recentArrivals: Mutex<RecentArrivals> = Mutex(RecentArrivals())
-    let unansweredReleases: Mutex<AttemptCounts> = Mutex(AttemptCounts())
+    let unacknowledgedReleases: Mutex<AttemptCounts> = Mutex(AttemptCounts())
     let waitingPublishers = WaitingPublishers()
     let retainedConflicts = RetainedConflicts()
     /// Peers that are members but have no link from here.
@@ -80,7 +80,7 @@ final class BrokerShared: Sendable {
     let takesClients = Atomic(true)
     let events = EventReaders()
     let clientEvents: ClientEventPublisher = ClientEventPublisher()
-    let questions = OpenQuestions()
+    let requests = PendingLoopRequests()
     /// Nil if clients may connect as often as they like.
     let flapping: Mutex<FlapDetector?>
     let disallowedTopics: DisallowedTopics

@@ -44,7 +44,7 @@ extension Shard {
         self.purgeRetained()
         self.watchClocks()
         self.wills.renewContested()
-        self.releaseOverdueAnswers()
+        self.releaseOverdueAcknowledgements()
         self.shared.storageFault.update(isFailing: self.shared.storage?.isFailing == true, now: self.now)
         self.awaitSecond()
     }

@@ -212,7 +212,7 @@ final class Shard {
         self.submitEvents()
         self.delivery.postOutboxes()
         self.flushes.flushOutlets()
-        self.answerDelivered()
+        self.acknowledgeDelivered()
         self.flushes.flushOverdue()
         self.flushes.flushDirty()
         self.goOnFanningOut()

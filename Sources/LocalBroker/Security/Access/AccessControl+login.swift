@@ -13,28 +13,28 @@ extension AccessControl {
             || self.keepsClientInfo.load(ordering: .relaxed)
     }
 
-    /// Authenticates a client if that needs no waiting; nil if `verdict` must be called.
-    func immediateVerdict(
+    /// Authenticates a client if that needs no waiting; nil if `loginResult` must be called.
+    func immediateResult(
         _ request: AuthenticationRequest,
         policy: BrokerConfiguration.AnonymousPolicy?,
         passwords: AccessFile = .inherited
-    ) -> LoginVerdict? {
+    ) -> LoginResult? {
         if self.configuration.authenticator != nil { return nil }
         if let user = request.certificateUser { return .accepted(AcceptedClient(userName: user), .none) }
-        guard self.configuration.checksCredentials(with: passwords) else { return self.openVerdict(request, policy) }
-        if request.isAnonymous { return Self.anonymousVerdict(request, policy ?? .nobody) }
+        guard self.configuration.checksCredentials(with: passwords) else { return self.openResult(request, policy) }
+        if request.isAnonymous { return Self.anonymousResult(request, policy ?? .nobody) }
         guard let user = request.userName, let password = request.password else { return nil }
-        return self.cachedVerdict(user: user, password: password, passwords)
+        return self.cachedResult(user: user, password: password, passwords)
     }
 
     /// Decides for a listener without authentication. User names and passwords are ignored, and no user's ACL rules
     /// apply, since anyone could claim to be that user.
-    private func openVerdict(
+    private func openResult(
         _ request: AuthenticationRequest,
         _ policy: BrokerConfiguration.AnonymousPolicy?
-    ) -> LoginVerdict {
+    ) -> LoginResult {
         if let policy = policy ?? (self.authenticatesSomeClients ? .nobody : nil) {
-            return Self.anonymousVerdict(request, policy)
+            return Self.anonymousResult(request, policy)
         }
         if self.directory.ignoresUsers { return .refused(.notAuthorized, "client refused: \(Self.ignoredUsers)") }
         guard !self.allowsPublicAddresses, !request.isFromPrivateAddress else { return .anonymous }
@@ -44,10 +44,10 @@ extension AccessControl {
         )
     }
 
-    private static func anonymousVerdict(
+    private static func anonymousResult(
         _ request: AuthenticationRequest,
         _ policy: BrokerConfiguration.AnonymousPolicy
-    ) -> LoginVerdict {
+    ) -> LoginResult {
         var setting: String {
             let name = request.listener
             let hasFlag = ["mqtt", "mqtts", "ws", "wss"].contains(name)
@@ -67,35 +67,35 @@ extension AccessControl {
     }
 
     /// Authenticates a client by all configured means, one after the other.
-    func verdict(
+    func loginResult(
         _ request: AuthenticationRequest,
         policy: BrokerConfiguration.AnonymousPolicy?,
         passwords: AccessFile,
         now: UInt64
-    ) async -> LoginVerdict {
-        if let verdict = await self.authenticatorVerdict(request) { return verdict }
-        return await self.explained(self.ownVerdict(request, policy, passwords, now: now), request)
+    ) async -> LoginResult {
+        if let loginResult = await self.authenticatorResult(request) { return loginResult }
+        return await self.explained(self.ownResult(request, policy, passwords, now: now), request)
     }
 
     /// Authenticates a client by the broker's own means.
-    private func ownVerdict(
+    private func ownResult(
         _ request: AuthenticationRequest,
         _ policy: BrokerConfiguration.AnonymousPolicy?,
         _ passwords: AccessFile,
         now: UInt64
-    ) async -> LoginVerdict {
+    ) async -> LoginResult {
         if let user = request.certificateUser { return .accepted(AcceptedClient(userName: user), .none) }
-        if request.isAnonymous { return Self.anonymousVerdict(request, policy ?? .nobody) }
+        if request.isAnonymous { return Self.anonymousResult(request, policy ?? .nobody) }
         if let tokens = self.tokens, let password = request.password, JWTKeySet.looksLikeToken(password) {
-            return await tokens.verdict(password, userName: request.userName, now: now)
+            return await tokens.loginResult(password, userName: request.userName, now: now)
         }
         if let service = self.service(for: request, passwords) {
-            return await service.verdict(request, now: now)
+            return await service.loginResult(request, now: now)
         }
         guard let password = request.password else {
             return .refused(.badUserNameOrPassword, "client refused: no password given")
         }
-        return await self.passwordVerdict(request, password, passwords)
+        return await self.passwordResult(request, password, passwords)
     }
 
     /// The authentication service, unless a local source decides on these credentials.
@@ -108,7 +108,7 @@ extension AccessControl {
     }
 
     /// The decision of the embedder's authenticator; nil if there is none or it leaves the decision to others.
-    func authenticatorVerdict(_ request: AuthenticationRequest) async -> LoginVerdict? {
+    func authenticatorResult(_ request: AuthenticationRequest) async -> LoginResult? {
         guard let authenticator = self.configuration.authenticator else { return nil }
         let decision = await PasswordTurns.$origin.withValue(request.origin) {
             await authenticator.authenticate(request)
@@ -116,24 +116,24 @@ extension AccessControl {
         switch decision {
         case .accept(let client): return await self.explained(Self.accepted(client), request)
         case .refuse(let reason):
-            let verdict = LoginVerdict.refused(
+            let loginResult = LoginResult.refused(
                 Self.connAckReason(reason),
                 "client refused: rejected by the authenticator"
             )
-            return await self.explained(verdict, request)
+            return await self.explained(loginResult, request)
         case .pass: return nil
         }
     }
 
     /// Adds the application's explanation to a refusal. Only MQTT 5 can send it to the client.
-    private func explained(_ verdict: LoginVerdict, _ request: AuthenticationRequest) async -> LoginVerdict {
-        guard request.version == .v5, case .refused(let reason, let text) = verdict,
+    private func explained(_ loginResult: LoginResult, _ request: AuthenticationRequest) async -> LoginResult {
+        guard request.version == .v5, case .refused(let reason, let text) = loginResult,
             let explanation = await self.configuration.authenticator?.explanation(of: reason, for: request)
-        else { return verdict }
+        else { return loginResult }
         return .explained(reason, text, explanation)
     }
 
-    static func accepted(_ client: AcceptedClient) -> LoginVerdict {
+    static func accepted(_ client: AcceptedClient) -> LoginResult {
         if let wrong = client.grant?.invalidFilter {
             return .refused(
                 .notAuthorized,

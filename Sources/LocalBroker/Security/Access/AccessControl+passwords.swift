@@ -17,18 +17,18 @@ extension AccessControl {
     }
 
     /// Accepts a password that has been verified before; nil for any other.
-    func cachedVerdict(user: String, password: [UInt8], _ passwords: AccessFile) -> LoginVerdict? {
+    func cachedResult(user: String, password: [UInt8], _ passwords: AccessFile) -> LoginResult? {
         guard let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords),
             self.verifiedPasswords.contains(password, for: hashes)
         else { return nil }
         return .accepted(AcceptedClient(userName: user), .password(hashes))
     }
 
-    func passwordVerdict(
+    func passwordResult(
         _ request: AuthenticationRequest,
         _ password: [UInt8],
         _ passwords: AccessFile
-    ) async -> LoginVerdict {
+    ) async -> LoginResult {
         let user: String = request.userName ?? ""
         let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords) ?? []
         guard await self.verify(password, of: user, hashes, passwords, from: request.origin),
@@ -103,7 +103,7 @@ extension AccessControl {
     }
 
     /// The client proved its password by SCRAM with this verifier.
-    func verdict(provedBy verifier: SCRAMVerifier, user: String, passwords: AccessFile) -> LoginVerdict {
+    func loginResult(provedBy verifier: SCRAMVerifier, user: String, passwords: AccessFile) -> LoginResult {
         let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords) ?? []
         guard hashes.count == 1, hashes[0].scram == verifier else {
             return .refused(self.scramFailure, "client refused: the password has changed")

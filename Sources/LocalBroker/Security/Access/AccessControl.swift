@@ -33,7 +33,7 @@ final class AccessControl: Sendable {
     let logins: DecisionPool
     /// A separate pool for logins through the authentication service, so that they cannot crowd out local users.
     let serviceLogins: DecisionPool
-    let questions: DecisionPool
+    let checks: DecisionPool
     /// Whether hooks or event readers may need the details of any client. If so, every client gets a `ClientAccess`
     /// with a complete `ClientInfo` when it connects. Set it before accepting clients.
     let keepsClientInfo = Atomic(false)
@@ -76,7 +76,7 @@ final class AccessControl: Sendable {
         let (pendingMax, timer) = (access.maximumPendingDecisions, access.decisionTimer)
         self.logins = DecisionPool(pendingMax: pendingMax, timeout: timeout, timer: timer)
         self.serviceLogins = DecisionPool(pendingMax: pendingMax, timeout: .minutes(1), timer: timer)
-        self.questions = DecisionPool(pendingMax: pendingMax, timeout: timeout, timer: timer)
+        self.checks = DecisionPool(pendingMax: pendingMax, timeout: timeout, timer: timer)
     }
 
     private static func read<Value>(
@@ -134,7 +134,7 @@ final class AccessControl: Sendable {
         self.tokens?.stop()
         self.logins.close()
         self.serviceLogins.close()
-        self.questions.close()
+        self.checks.close()
         // This fails only for a shared pool.
         try? await self.pool?.shutdownGracefully()
     }

@@ -55,7 +55,7 @@ extension AuthenticationService {
     package func watchFiles(_ reloader: FileReloader) {}
 
     /// - Parameter now: seconds since the Unix epoch.
-    func verdict(_ request: AuthenticationRequest, now: UInt64) async -> LoginVerdict {
+    func loginResult(_ request: AuthenticationRequest, now: UInt64) async -> LoginResult {
         switch await self.logIn(request) {
         case .accepted(let client, let topics):
             if let expiresAt: UInt64 = client.expiresAt, expiresAt <= now {

@@ -10,7 +10,7 @@ final class EnhancedExchange {
 
     enum Outcome: Sendable {
         case challenge([UInt8]?)
-        case decided(LoginVerdict, data: [UInt8]?)
+        case decided(LoginResult, data: [UInt8]?)
     }
 
     /// The method, which each AUTH packet of the connection must name. [MQTT-4.12.0-5]
@@ -118,7 +118,7 @@ final class EnhancedExchange {
             return .decided(.refused(access.scramFailure, "client refused: \(explanation)"), data: nil)
         case .success(let user, let serverFinal):
             guard let verifier = self.verifier else { preconditionFailure("SCRAM succeeded without a verifier") }
-            return .decided(access.verdict(provedBy: verifier, user: user, passwords: passwords), data: serverFinal)
+            return .decided(access.loginResult(provedBy: verifier, user: user, passwords: passwords), data: serverFinal)
         }
     }
 }

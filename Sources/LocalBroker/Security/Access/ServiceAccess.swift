@@ -3,36 +3,36 @@ import NIOCore
 /// One client's `TopicService` and its cached decisions about messages. Owned by the connection's event loop.
 final class ServiceAccess {
     /// Gateways publish to hundreds of topics, and every miss costs a network round trip.
-    static let answersMax: Int = 1024
+    static let responsesMax: Int = 1024
 
-    struct Answer {
+    struct Response {
         var isAllowed: Bool
         var until: NIODeadline
     }
 
     let topics: any TopicService
-    private var answers: [TopicQuestion: Answer] = [:]
+    private var responses: [TopicCheck: Response] = [:]
 
     init(_ topics: any TopicService) {
         self.topics = topics
     }
 
-    func answer(to question: TopicQuestion, now: NIODeadline) -> Answer? {
-        guard let answer: Answer = self.answers[question], now < answer.until else { return nil }
-        return answer
+    func response(to check: TopicCheck, now: NIODeadline) -> Response? {
+        guard let response: Response = self.responses[check], now < response.until else { return nil }
+        return response
     }
 
-    func remember(_ answers: [TopicQuestion: Bool], until: NIODeadline) {
+    func remember(_ responses: [TopicCheck: Bool], until: NIODeadline) {
         guard self.topics.cacheSeconds > 0 else { return }
-        for (question, isAllowed) in answers
-        where question.kind != TopicQuestion.subscribe && question.topic.count <= TopicQuestion.rememberedBytesMax {
+        for (check, isAllowed) in responses
+        where check.kind != TopicCheck.subscribe && check.topic.count <= TopicCheck.rememberedBytesMax {
             // Evicting the oldest entry would miss every time for a client that cycles through more topics than fit.
-            if self.answers.count >= Self.answersMax, self.answers[question] == nil,
-                let evicted: TopicQuestion = self.answers.keys.randomElement()
+            if self.responses.count >= Self.responsesMax, self.responses[check] == nil,
+                let evicted: TopicCheck = self.responses.keys.randomElement()
             {
-                self.answers[evicted] = nil
+                self.responses[evicted] = nil
             }
-            self.answers[question] = Answer(isAllowed: isAllowed, until: until)
+            self.responses[check] = Response(isAllowed: isAllowed, until: until)
         }
     }
 }

@@ -70,7 +70,7 @@ final class TokenVerifier: Sendable {
     /// - Parameters:
     ///   - userName: from CONNECT.
     ///   - now: seconds since the Unix epoch.
-    func verdict(_ token: [UInt8], userName: String?, now: UInt64) async -> LoginVerdict {
+    func loginResult(_ token: [UInt8], userName: String?, now: UInt64) async -> LoginResult {
         let local: JWTKeySet? = self.fileKeys.withLock { $0 }
         var verified: Verified? = await local?.verify(token)
         if verified == nil, let remote: RemoteKeys = self.remote {

@@ -73,28 +73,28 @@ struct TopicRules: Sendable, Equatable {
     /// read.
     func coverage(of filter: [UInt8], qos: UInt8 = 0) -> Coverage {
         let part = Self.matchingPart(of: filter)
-        return part.withUnsafeBytes { asked in
-            let decision: Bool? = self.ordered?.allowsSubscription(to: asked, qos: qos)
+        return part.withUnsafeBytes { requested in
+            let decision: Bool? = self.ordered?.allowsSubscription(to: requested, qos: qos)
             if decision == false { return .nothing }
-            if self.isSparkplugAware, let original = Sparkplug.original(of: asked) {
+            if self.isSparkplugAware, let original = Sparkplug.original(of: requested) {
                 let coverage = self.coverage(of: original, qos: qos)
-                if coverage == .full, self.ordered?.hides(partOf: asked, qos: qos) != true,
-                    !self.denied.contains(where: { FilterRelation.overlaps($0, asked) })
+                if coverage == .full, self.ordered?.hides(partOf: requested, qos: qos) != true,
+                    !self.denied.contains(where: { FilterRelation.overlaps($0, requested) })
                 {
                     return .full
                 }
                 return coverage == .nothing || part.count < filter.count ? .nothing : .part
             }
             let isAllowed: Bool = decision ?? self.allowsOthers
-            if isAllowed || self.subscribe.contains(where: { FilterRelation.covers($0, asked) }),
-                self.ordered?.hides(partOf: asked, qos: qos) != true,
-                !self.denied.contains(where: { FilterRelation.overlaps($0, asked) })
+            if isAllowed || self.subscribe.contains(where: { FilterRelation.covers($0, requested) }),
+                self.ordered?.hides(partOf: requested, qos: qos) != true,
+                !self.denied.contains(where: { FilterRelation.overlaps($0, requested) })
             {
                 return .full
             }
             guard part.count == filter.count,
-                isAllowed || self.subscribe.contains(where: { FilterRelation.overlaps($0, asked) }),
-                !self.denied.contains(where: { FilterRelation.covers($0, asked) })
+                isAllowed || self.subscribe.contains(where: { FilterRelation.overlaps($0, requested) }),
+                !self.denied.contains(where: { FilterRelation.covers($0, requested) })
             else { return .nothing }
             return .part
         }

@@ -10,10 +10,10 @@ import Darwin
 /// A connected client's permissions and credentials. An anonymous, unrestricted client normally has no such object.
 /// Owned by the connection's event loop.
 final class ClientAccess {
-    static let answersMax = 32
+    static let responsesMax = 32
 
     /// An authorizer's decision about a topic.
-    private struct Answer {
+    private struct Response {
         var kind: UInt8
         var topic: [UInt8]
         var isAllowed: Bool
@@ -31,7 +31,7 @@ final class ClientAccess {
     /// Set if the authentication service that admitted the client also authorizes its topics.
     let service: ServiceAccess?
     /// Whether the authorizer or the service must approve what the rules allow.
-    let asksAboutTopics: Bool
+    let checksTopics: Bool
     /// The method of enhanced authentication that CONNECT named.
     let method: String?
     /// The exchange of a re-authentication in progress.
@@ -51,13 +51,13 @@ final class ClientAccess {
     private var lastKind: UInt8 = 0
     private var lastUntil = NIODeadline.uptimeNanoseconds(0)
     /// Cached decisions of the authorizer, and the index of the next one to replace.
-    private var answers: [Answer] = []
-    private var nextAnswer = 0
+    private var responses: [Response] = []
+    private var nextResponse = 0
     /// The decisions for the packet that is waiting for them.
-    @exclusivity(unchecked) private var heldAnswers: [TopicQuestion: Bool] = [:]
+    @exclusivity(unchecked) private var heldResponses: [TopicCheck: Bool] = [:]
     /// The authorizer or a hook is being asked, and the client's packets wait.
-    var isAsking = false
-    /// The authorizer timed out or was overloaded, so a denial in `heldAnswers` is not its decision.
+    var isAuthorizing = false
+    /// The authorizer timed out or was overloaded, so a denial in `heldResponses` is not its decision.
     var isUndecided: Bool = false
     var suspension = Suspension()
     /// How long the last packets of a closed connection may wait for their decisions.
@@ -83,15 +83,15 @@ final class ClientAccess {
         self.hasOrderedRules = rules?.ordered != nil
         self.authorizer = authorizer
         self.method = method
-        let asksAboutTopics: Bool = authorizer != nil || proof.topics != nil
+        let checksTopics: Bool = authorizer != nil || proof.topics != nil
         self.service = proof.topics.map { ServiceAccess($0) }
-        self.asksAboutTopics = asksAboutTopics
-        self.hasRules = rules != nil || asksAboutTopics
+        self.checksTopics = checksTopics
+        self.hasRules = rules != nil || checksTopics
         self.mayHaveHooks = proof.info != nil
     }
 
-    func inquiry(isSparkplugAware: Bool = false) -> TopicInquiry {
-        TopicInquiry(
+    func topicAuthorization(isSparkplugAware: Bool = false) -> TopicAuthorization {
+        TopicAuthorization(
             authorizer: self.authorizer,
             service: self.service?.topics,
             clientID: self.clientID,
@@ -115,14 +115,14 @@ final class ClientAccess {
         self.expiry = expiry
         self.rules = rules
         self.hasOrderedRules = rules?.ordered != nil
-        self.hasRules = rules != nil || self.asksAboutTopics
+        self.hasRules = rules != nil || self.checksTopics
         self.lastTopic = []
-        self.answers = []
+        self.responses = []
     }
 
     // MARK: Messages
 
-    enum Verdict {
+    enum Decision {
         case allowed
         case denied
         /// The authorizer must be asked, or for a will perhaps the publish hook.
@@ -130,37 +130,37 @@ final class ClientAccess {
     }
 
     /// Whether the client may have a will.
-    func verdict(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Verdict {
-        let verdict = self.ruling(topic: topic, qos: qos, retain: retain, now: now)
-        return verdict == .allowed && (self.mayHaveHooks || self.hooks?.publish != nil) ? .unknown : verdict
+    func decision(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Decision {
+        let decision = self.ruling(topic: topic, qos: qos, retain: retain, now: now)
+        return decision == .allowed && (self.mayHaveHooks || self.hooks?.publish != nil) ? .unknown : decision
     }
 
     /// Whether the rules and the authorizer let the client publish a message. Needs no allocation for a topic that it
     /// published to before.
-    func ruling(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Verdict {
-        let kind = self.asksAboutTopics || self.hasOrderedRules ? TopicQuestion.kind(qos, retain) : 0
+    func ruling(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Decision {
+        let kind = self.checksTopics || self.hasOrderedRules ? TopicCheck.kind(qos, retain) : 0
         if self.lastKind == kind, now < self.lastUntil, Self.equals(self.lastTopic, topic) { return .allowed }
         if let rules, !rules.allowsPublish(to: topic, qos: qos, retain: retain) { return .denied }
-        guard self.mustAsk(unless: { $0.allowsPublish(to: topic, qos: qos, retain: retain) }) else {
+        guard self.needsAuthorizer(unless: { $0.allowsPublish(to: topic, qos: qos, retain: retain) }) else {
             self.rememberLast(topic, kind, until: .distantFuture)
             return .allowed
         }
-        let question: TopicQuestion = TopicQuestion(kind: kind, topic: Array(topic))
-        if let answer = self.heldAnswers[question] { return answer ? .allowed : .denied }
-        if let answer: ServiceAccess.Answer = self.service?.answer(to: question, now: now) {
-            if answer.isAllowed { self.rememberLast(topic, kind, until: answer.until) }
-            return answer.isAllowed ? .allowed : .denied
+        let check: TopicCheck = TopicCheck(kind: kind, topic: Array(topic))
+        if let response = self.heldResponses[check] { return response ? .allowed : .denied }
+        if let response: ServiceAccess.Response = self.service?.response(to: check, now: now) {
+            if response.isAllowed { self.rememberLast(topic, kind, until: response.until) }
+            return response.isAllowed ? .allowed : .denied
         }
-        for answer in self.answers where answer.kind == kind && now < answer.until && Self.equals(answer.topic, topic) {
-            if answer.isAllowed { self.rememberLast(topic, kind, until: answer.until) }
-            return answer.isAllowed ? .allowed : .denied
+        for response in self.responses where response.kind == kind && now < response.until && Self.equals(response.topic, topic) {
+            if response.isAllowed { self.rememberLast(topic, kind, until: response.until) }
+            return response.isAllowed ? .allowed : .denied
         }
         return .unknown
     }
 
     /// The service is not asked again about what the rules in its login response allow.
-    private func mustAsk(unless isAllowed: (OrderedRules) -> Bool?) -> Bool {
-        self.asksAboutTopics && (self.authorizer != nil || self.rules?.ordered.flatMap(isAllowed) != true)
+    private func needsAuthorizer(unless isAllowed: (OrderedRules) -> Bool?) -> Bool {
+        self.checksTopics && (self.authorizer != nil || self.rules?.ordered.flatMap(isAllowed) != true)
     }
 
     private static func equals(_ text: [UInt8], _ topic: UnsafeRawBufferPointer) -> Bool {
@@ -172,7 +172,7 @@ final class ClientAccess {
     }
 
     private func rememberLast(_ topic: UnsafeRawBufferPointer, _ kind: UInt8, until: NIODeadline) {
-        guard topic.count <= TopicQuestion.rememberedBytesMax else { return }
+        guard topic.count <= TopicCheck.rememberedBytesMax else { return }
         self.lastTopic.removeAll(keepingCapacity: true)
         self.lastTopic.append(contentsOf: topic)
         self.lastKind = kind
@@ -183,41 +183,41 @@ final class ClientAccess {
 
     /// How much of a filter the client may subscribe to; `nothing` if it needs an approval that has not been given.
     func coverage(of filter: [UInt8], qos: UInt8) -> TopicRules.Coverage {
-        if let question = self.question(about: filter, qos: qos), self.heldAnswers[question] != true { return .nothing }
+        if let check = self.check(about: filter, qos: qos), self.heldResponses[check] != true { return .nothing }
         return self.rules?.coverage(of: filter, qos: qos) ?? .full
     }
 
     /// Nil unless a subscription needs the approval of the authorizer or the service.
-    func question(about filter: [UInt8], qos: UInt8) -> TopicQuestion? {
+    func check(about filter: [UInt8], qos: UInt8) -> TopicCheck? {
         let part: ArraySlice<UInt8> = TopicRules.matchingPart(of: filter)
         // The pointer does not escape.
-        guard self.mustAsk(unless: { rules in part.withUnsafeBytes { rules.allowsSubscription(to: $0, qos: qos) } })
+        guard self.needsAuthorizer(unless: { rules in part.withUnsafeBytes { rules.allowsSubscription(to: $0, qos: qos) } })
         else { return nil }
-        return TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(part), subscriptionQoS: qos)
+        return TopicCheck(kind: TopicCheck.subscribe, topic: Array(part), subscriptionQoS: qos)
     }
 
     /// The checks for the authorizer: the filters that the rules allow and that have no decision for this packet yet.
-    func questions(about filters: some Sequence<(filter: [UInt8], qos: UInt8)>) -> [TopicQuestion] {
-        guard self.asksAboutTopics else { return [] }
+    func checks(about filters: some Sequence<(filter: [UInt8], qos: UInt8)>) -> [TopicCheck] {
+        guard self.checksTopics else { return [] }
         return filters.filter { self.rules?.coverage(of: $0.filter, qos: $0.qos) != .nothing }
-            .compactMap { self.question(about: $0.filter, qos: $0.qos) }
-            .filter { self.heldAnswers[$0] == nil }
+            .compactMap { self.check(about: $0.filter, qos: $0.qos) }
+            .filter { self.heldResponses[$0] == nil }
     }
 
     // MARK: Decisions
 
     /// Keeps the authorizer's decisions for the waiting packet, and caches those about messages.
-    func hold(_ answers: [TopicQuestion: Bool], until: NIODeadline) {
-        self.heldAnswers.merge(answers) { $1 }
-        if let service: ServiceAccess = self.service { return service.remember(answers, until: until) }
-        for (question, isAllowed) in answers
-        where question.kind != TopicQuestion.subscribe && question.topic.count <= TopicQuestion.rememberedBytesMax {
-            let answer = Answer(kind: question.kind, topic: question.topic, isAllowed: isAllowed, until: until)
-            if self.answers.count < Self.answersMax {
-                self.answers.append(answer)
+    func hold(_ responses: [TopicCheck: Bool], until: NIODeadline) {
+        self.heldResponses.merge(responses) { $1 }
+        if let service: ServiceAccess = self.service { return service.remember(responses, until: until) }
+        for (check, isAllowed) in responses
+        where check.kind != TopicCheck.subscribe && check.topic.count <= TopicCheck.rememberedBytesMax {
+            let response = Response(kind: check.kind, topic: check.topic, isAllowed: isAllowed, until: until)
+            if self.responses.count < Self.responsesMax {
+                self.responses.append(response)
             } else {
-                self.answers[self.nextAnswer] = answer
-                self.nextAnswer = (self.nextAnswer + 1) % Self.answersMax
+                self.responses[self.nextResponse] = response
+                self.nextResponse = (self.nextResponse + 1) % Self.responsesMax
             }
         }
     }
@@ -225,8 +225,8 @@ final class ClientAccess {
     /// Discards the decisions for a packet that has been handled.
     @inline(__always)
     func releaseHeld() {
-        guard !self.heldAnswers.isEmpty else { return }
-        self.heldAnswers = [:]
+        guard !self.heldResponses.isEmpty else { return }
+        self.heldResponses = [:]
         self.isUndecided = false
     }
 }

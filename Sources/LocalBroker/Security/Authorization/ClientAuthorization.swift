@@ -31,10 +31,10 @@ struct ClientAuthorization {
     ///
     /// - Parameter byApplication: the application or its hook has chosen the filters, which the rules may not allow.
     func onSubscribed(_ operations: [RouteOperation], of session: Session?, byApplication: Bool) -> Bool {
-        guard let access: ClientAccess = self.access, byApplication || access.asksAboutTopics else { return false }
+        guard let access: ClientAccess = self.access, byApplication || access.checksTopics else { return false }
         var isCovered: Bool = true
         for case .subscribe(let filter, let route) in operations {
-            if access.asksAboutTopics { access.suspension.approve(FilterKey(filter)) }
+            if access.checksTopics { access.suspension.approve(FilterKey(filter)) }
             guard byApplication, let coverage = access.rules?.coverage(of: filter, qos: route.options.qos) else {
                 continue
             }
@@ -42,7 +42,7 @@ struct ClientAuthorization {
             if coverage == .nothing { access.suspension.exempt(FilterKey(filter)) }
         }
         let needsApproval: Bool = self.queueFilter?.approved != nil || session?.readable.filter?.approved != nil
-        return !isCovered || access.asksAboutTopics && needsApproval
+        return !isCovered || access.checksTopics && needsApproval
     }
 
     /// Applies the present rules to the session's future and queued messages.

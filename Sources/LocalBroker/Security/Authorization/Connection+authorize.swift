@@ -42,8 +42,8 @@ extension Connection {
             return .waits
         }
         guard ruling == .denied else {
-            let kind = TopicQuestion.kind(message.qos, message.retain)
-            self.askAndHold([TopicQuestion(kind: kind, topic: Array(message.topic))], access)
+            let kind = TopicCheck.kind(message.qos, message.retain)
+            self.authorizeAndHold([TopicCheck(kind: kind, topic: Array(message.topic))], access)
             return .waits
         }
         let isUndecided: Bool = access.isUndecided
@@ -73,16 +73,16 @@ extension Connection {
 
     /// Whether a SUBSCRIBE must wait until the authorizer has answered.
     func mustHold(_ subscribe: SubscribeView, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) -> Bool {
-        guard let access = self.clientAccess, access.asksAboutTopics else { return false }
+        guard let access = self.clientAccess, access.checksTopics else { return false }
         var filters: [(filter: [UInt8], qos: UInt8)] = []
         var remaining = subscribe.subscriptions
         while let request = remaining.next(in: span) {
             let qos: QoS = min(request.maximumQoS, self.listener.configuration.maximumQoS)
             filters.append((self.mounted([UInt8](bytes[request.filter])), qos.rawValue))
         }
-        let questions = access.questions(about: filters)
-        guard !questions.isEmpty else { return false }
-        self.askAndHold(questions, access)
+        let checks = access.checks(about: filters)
+        guard !checks.isEmpty else { return false }
+        self.authorizeAndHold(checks, access)
         return true
     }
 
@@ -102,15 +102,15 @@ extension Connection {
     // MARK: Calling the authorizer
 
     /// Stops reading until the authorizer has answered. Then the current packet is handled again.
-    private func askAndHold(_ questions: [TopicQuestion], _ access: ClientAccess) {
-        guard !access.isAsking else { return }
-        access.isAsking = true
+    private func authorizeAndHold(_ checks: [TopicCheck], _ access: ClientAccess) {
+        guard !access.isAuthorizing else { return }
+        access.isAuthorizing = true
         self.inbound.isStalled = true
         self.setReading(false)
-        self.askAuthorizer(questions, access) { connection, _, isComplete in
-            access.isAsking = false
+        self.queryAuthorizer(checks, access) { connection, _, isComplete in
+            access.isAuthorizing = false
             if !isComplete, access.service != nil { return connection.onServiceUnavailable() }
-            connection.onAnswers(access)
+            connection.onAuthorizationResults(access)
         }
     }
 
@@ -124,53 +124,53 @@ extension Connection {
         self.setReading(true)
     }
 
-    private func onAnswers(_ access: ClientAccess) {
+    private func onAuthorizationResults(_ access: ClientAccess) {
         guard self.isOpen, self.clientAccess === access else { return }
         self.inbound.isStalled = false
         if self.shard.now < access.endDeadline { self.resume() }
         // A connection that the client has closed was kept only for these packets.
-        if self.isEnding, !access.isAsking { self.onClosed() }
+        if self.isEnding, !access.isAuthorizing { self.onClosed() }
     }
 
     /// Calls the authorizer, keeps its decisions in `access`, and passes them to `then` on the loop. A topic that is
     /// not decided in time is denied, and `isComplete` is then false.
-    func askAuthorizer(
-        _ questions: [TopicQuestion],
+    func queryAuthorizer(
+        _ checks: [TopicCheck],
         _ access: ClientAccess,
-        then: @escaping (Connection, [TopicQuestion: Bool], _ isComplete: Bool) -> Void
+        then: @escaping (Connection, [TopicCheck: Bool], _ isComplete: Bool) -> Void
     ) {
-        self.inquire(questions, access) { answers, isComplete in
+        self.inquire(checks, access) { results, isComplete in
             // A denial caused by a timeout applies only to the current packet, so it is not cached.
-            access.hold(answers, until: self.shard.now + (isComplete ? self.cacheTime(access) : .zero))
+            access.hold(results, until: self.shard.now + (isComplete ? self.cacheTime(access) : .zero))
             access.isUndecided = !isComplete
-            then(self, answers, isComplete)
+            then(self, results, isComplete)
         }
     }
 
     func cacheTime(_ access: ClientAccess) -> TimeAmount {
-        access.inquiry().cacheTime(authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds)
+        access.topicAuthorization().cacheTime(authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds)
     }
 
-    /// Like `askAuthorizer`, but keeps no decisions, so the client's packets need not wait for it.
+    /// Like `queryAuthorizer`, but keeps no decisions, so the client's packets need not wait for it.
     func inquire(
-        _ questions: [TopicQuestion],
+        _ checks: [TopicCheck],
         _ access: ClientAccess,
-        then: @escaping ([TopicQuestion: Bool], _ isComplete: Bool) -> Void
+        then: @escaping ([TopicCheck: Bool], _ isComplete: Bool) -> Void
     ) {
-        let answers = AnswerBox()
+        let results = AuthorizationResults()
         let bound = NIOLoopBound((shard: self.shard, then: then), eventLoop: self.shard.eventLoop)
-        let inquiry: TopicInquiry = access.inquiry(isSparkplugAware: self.delivery.isSparkplugAware)
-        _ = self.shard.shared.access.questions.decide(
+        let topicAuthorization: TopicAuthorization = access.topicAuthorization(isSparkplugAware: self.delivery.isSparkplugAware)
+        _ = self.shard.shared.access.checks.decide(
             for: self.remote.origin,
             on: self.shard.eventLoop,
             // Requests to the service queue instead, so that clients that publish simultaneously stay connected.
             isLimited: access.authorizer != nil,
             busy: false,
             late: { false },
-            work: { await inquiry.ask(questions, into: answers) },
+            work: { await topicAuthorization.query(checks, into: results) },
             then: { isComplete in
                 bound.value.shard.beginTick()
-                bound.value.then(Dictionary(questions.map { ($0, answers[$0]) }) { first, _ in first }, isComplete)
+                bound.value.then(Dictionary(checks.map { ($0, results[$0]) }) { first, _ in first }, isComplete)
             }
         )
     }

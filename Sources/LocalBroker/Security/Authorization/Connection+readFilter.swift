@@ -5,12 +5,12 @@ extension Connection {
         guard self.authorization.onSubscribed(change.operations, of: self.session, byApplication: byApplication) else {
             return
         }
-        self.judgeMessages()
+        self.beginCheckingMessages()
     }
 
     /// Updates the read filters after the rules have changed, or the session has gained unchecked subscriptions or
     /// messages.
-    func judgeMessages() {
+    func beginCheckingMessages() {
         guard let session = self.session else { return }
         session.listener = self.listener
         self.updateSuspension(of: session)
@@ -29,10 +29,10 @@ extension Shard {
     @inline(__always)
     func mayRead(_ topic: UnsafeRawBufferPointer, _ session: Session) -> Bool {
         if case .all = session.readable { return true }
-        return self.judge(topic, for: session)
+        return self.authorizeRead(topic, for: session)
     }
 
-    private func judge(_ topic: UnsafeRawBufferPointer, for session: Session) -> Bool {
+    private func authorizeRead(_ topic: UnsafeRawBufferPointer, for session: Session) -> Bool {
         // A session that is arriving has neither its user nor its subscriptions yet.
         if case .unknown = session.readable, session.phase == .present {
             let rules: [TopicRules] = self.rulesWhileOffline(session) ?? []

@@ -13,7 +13,7 @@ extension Connection {
         {
             self.onChanged(will, isDenied: access.suspension.hasWill, session)
         }
-        self.judgeMessages()
+        self.beginCheckingMessages()
     }
 
     private func onChanged(_ will: StoredWill, isDenied: Bool, _ session: Session) {
@@ -35,7 +35,7 @@ extension Connection {
     /// if the authorizer or the service did not respond in time.
     func authorizeSubscriptions(of session: Session, _ body: @escaping (_ isDecided: Bool) -> Void) {
         guard let access: ClientAccess = self.clientAccess, access.hasRules else { return body(true) }
-        if access.asksAboutTopics { access.suspension.requireApproval(of: session) }
+        if access.checksTopics { access.suspension.requireApproval(of: session) }
         self.requestApproval(access, session) { (isDecided: Bool) in
             if isDecided { self.updateSuspension(of: session) }
             body(isDecided)
@@ -43,19 +43,19 @@ extension Connection {
     }
 
     private func requestApproval(_ access: ClientAccess, _ session: Session, _ body: @escaping (Bool) -> Void) {
-        var questions: [FilterKey: TopicQuestion] = [:]
+        var checks: [FilterKey: TopicCheck] = [:]
         for filter in access.suspension.unapproved {
             guard let qos: UInt8 = session.state.subscriptions[filter]?.options.qos,
-                let question: TopicQuestion = access.question(about: filter.bytes, qos: qos)
+                let check: TopicCheck = access.check(about: filter.bytes, qos: qos)
             else {
                 access.suspension.approve(filter)
                 continue
             }
-            if access.rules?.coverage(of: filter.bytes, qos: qos) != .nothing { questions[filter] = question }
+            if access.rules?.coverage(of: filter.bytes, qos: qos) != .nothing { checks[filter] = check }
         }
-        guard !questions.isEmpty else { return body(true) }
-        self.inquire(Array(questions.values), access) { (answers: [TopicQuestion: Bool], isComplete: Bool) in
-            for (filter, question) in questions where answers[question] == true { access.suspension.approve(filter) }
+        guard !checks.isEmpty else { return body(true) }
+        self.inquire(Array(checks.values), access) { (responses: [TopicCheck: Bool], isComplete: Bool) in
+            for (filter, check) in checks where responses[check] == true { access.suspension.approve(filter) }
             body(isComplete)
         }
     }
@@ -85,7 +85,7 @@ extension Connection {
             self.shard.beginTick()
             self.requestApproval(access, session) { _ in
                 access.suspension.endRecheck()
-                self.judgeMessages()
+                self.beginCheckingMessages()
             }
         }
     }

@@ -39,13 +39,13 @@ extension Broker {
         if impact.endsOpenAccess { self.shared.access.warnAboutIgnoredUsers() }
         defer { self.shared.access.directory.onDeletionsApplied() }
         let remaining: NIOLockedValueBox<Int> = NIOLockedValueBox(self.shared.shardCount)
-        _ = await self.shared.questions.ask { (answer: @escaping @Sendable (Bool) -> Void) in
+        _ = await self.shared.requests.request { (respond: @escaping @Sendable (Bool) -> Void) in
             let sweep: DirectorySweep = DirectorySweep(impact: impact) {
                 let isLast: Bool = remaining.withLockedValue { (count: inout Int) -> Bool in
                     count -= 1
                     return count == 0
                 }
-                if isLast { answer(true) }
+                if isLast { respond(true) }
             }
             for mailbox in self.shared.mailboxes { mailbox.post(.command { sweep.start(on: $0) }) }
         }

@@ -33,12 +33,12 @@ extension Connection {
     /// Refuses an MQTT 5 client with as much of an explanation as fits its maximum packet size. [MQTT-3.2.2-19]
     private func refuse(_ reason: ReasonCode, _ text: String, _ explanation: RefusalExplanation) {
         for part in explanation.parts(for: reason) {
-            var answer = ConnAck(sessionPresent: false, reason: reason)
-            answer.properties.reasonString = part.text
-            answer.properties.serverReference = part.server
+            var connAck = ConnAck(sessionPresent: false, reason: reason)
+            connAck.properties.reasonString = part.text
+            connAck.properties.serverReference = part.server
             var bytes = ByteBuffer()
             // This throws if the application's text is not a valid MQTT string.
-            guard (try? Packet.connAck(answer).encode(into: &bytes, version: .v5)) != nil,
+            guard (try? Packet.connAck(connAck).encode(into: &bytes, version: .v5)) != nil,
                 bytes.readableBytes <= self.maximumPacketSize
             else { continue }
             self.shard.statistics.connectionsRefused += 1
@@ -116,19 +116,19 @@ extension Connection {
         guard self.will != nil, let access = self.clientAccess, access.isRestricted,
             let will: Will = self.login?.request.connect.will
         else { return body(self, true) }
-        let verdict = Array(will.topic.utf8).withUnsafeBytes {
-            access.verdict(topic: $0, qos: will.qos, retain: will.retain, now: self.shard.now)
+        let decision = Array(will.topic.utf8).withUnsafeBytes {
+            access.decision(topic: $0, qos: will.qos, retain: will.retain, now: self.shard.now)
         }
-        switch verdict {
+        switch decision {
         case .allowed: body(self, true)
         case .denied: body(self, false)
         case .unknown:
-            let question = TopicQuestion(
-                kind: TopicQuestion.kind(will.qos, will.retain),
+            let check = TopicCheck(
+                kind: TopicCheck.kind(will.qos, will.retain),
                 topic: Array(will.topic.utf8)
             )
-            self.judge(will, question, access) { connection, answers, _ in
-                if connection.isOpen { body(connection, answers[question] ?? false) }
+            self.evaluate(will, check, access) { connection, responses, _ in
+                if connection.isOpen { body(connection, responses[check] ?? false) }
             }
         }
     }
@@ -147,7 +147,7 @@ extension Connection {
 
     func onAuth(_ auth: Auth) throws(ProtocolError) {
         if self.core.phase == .authenticating, let login: Login = self.login {
-            return try login.onAuth(auth) { self.core.onAnswer() }
+            return try login.onAuth(auth) { self.core.onAuthResponse() }
         }
         guard let access = self.clientAccess, let method = access.method else {
             preconditionFailure("the core let AUTH through where no method was agreed on")
@@ -233,7 +233,7 @@ extension Connection {
         var auth = Auth(reason: reason)
         auth.properties.authenticationMethod = method
         auth.properties.authenticationData = data
-        self.answer(.auth(auth))
+        self.respond(.auth(auth))
     }
 
     /// Disconnects a client that is no longer allowed to be connected.

@@ -64,14 +64,14 @@ final class Login {
         }
         let (access, request, passwords) = (self.access, self.request, self.passwords)
         let policy: BrokerConfiguration.AnonymousPolicy? = self.listener.anonymousPolicy(access)
-        if let verdict: LoginVerdict = access.immediateVerdict(request, policy: policy, passwords: passwords) {
-            return self.onVerdict(verdict)
+        if let result: LoginResult = access.immediateResult(request, policy: policy, passwords: passwords) {
+            return self.onLoginResult(result)
         }
         let now: UInt64 = self.shared.wallClock() / 1000
         self.decide {
-            await access.verdict(request, policy: policy, passwords: passwords, now: now)
-        } then: { verdict in
-            if let verdict { self.onVerdict(verdict) }
+            await access.loginResult(request, policy: policy, passwords: passwords, now: now)
+        } then: { result in
+            if let result { self.onLoginResult(result) }
         }
     }
 
@@ -89,8 +89,8 @@ final class Login {
         self.exchange?.cancel()
     }
 
-    func onVerdict(_ verdict: LoginVerdict) {
-        switch verdict {
+    func onLoginResult(_ result: LoginResult) {
+        switch result {
         case .refused(let reason, let text): self.onStep?(.refuse(reason, text: text))
         case .explained(let reason, let text, let explanation): self.onStep?(.refuse(reason, text: text, explanation))
         case .accepted(let client, let proof): self.accept(client, proof)
@@ -140,7 +140,7 @@ final class Login {
     }
 
     /// Runs `work` outside the event loop, and passes its result to `then` unless the login has been cancelled.
-    private func decide(work: @escaping @Sendable () async -> LoginVerdict?, then: @escaping (LoginVerdict?) -> Void) {
+    private func decide(work: @escaping @Sendable () async -> LoginResult?, then: @escaping (LoginResult?) -> Void) {
         let bound = NIOLoopBound((login: self, then: then), eventLoop: self.eventLoop)
         let isLocal: Bool = self.access.service(for: self.request, self.passwords) == nil
         self.task = (isLocal ? self.access.logins : self.access.serviceLogins).decide(
@@ -149,8 +149,8 @@ final class Login {
             busy: .refused(.serverBusy, "client refused: too many authentication requests in progress"),
             late: { .refused(.serverBusy, "client refused: authentication timed out") },
             work: work,
-            then: { verdict in
-                if bound.value.login.onStep != nil { bound.value.then(verdict) }
+            then: { result in
+                if bound.value.login.onStep != nil { bound.value.then(result) }
             }
         )
     }
@@ -167,9 +167,9 @@ final class Login {
         self.exchange = exchange
         guard access.configuration.authenticator != nil else { return self.continueExchange(exchange, data) }
         self.decide {
-            await access.authenticatorVerdict(request)
-        } then: { verdict in
-            if let verdict { self.onVerdict(verdict) } else { self.continueExchange(exchange, data) }
+            await access.authenticatorResult(request)
+        } then: { result in
+            if let result { self.onLoginResult(result) } else { self.continueExchange(exchange, data) }
         }
     }
 
@@ -178,19 +178,19 @@ final class Login {
             guard self.onStep != nil, self.exchange === exchange else { return }
             switch outcome {
             case .challenge(let data): self.onStep?(.challenge(method: exchange.method, data: data))
-            case .decided(let verdict, let data):
+            case .decided(let result, let data):
                 self.finalData = data
-                self.onExchangeVerdict(verdict)
+                self.onExchangeResult(result)
             }
         }
     }
 
     /// The authenticated user must match the one named by the certificate or, without one, by CONNECT.
-    private func onExchangeVerdict(_ verdict: LoginVerdict) {
-        guard case .accepted(let client, _) = verdict,
-            let asked: String = self.request.certificateUser ?? self.request.userName, !asked.isEmpty,
-            client.userName.map({ UserName($0) }) != UserName(asked)
-        else { return self.onVerdict(verdict) }
+    private func onExchangeResult(_ result: LoginResult) {
+        guard case .accepted(let client, _) = result,
+            let claimed: String = self.request.certificateUser ?? self.request.userName, !claimed.isEmpty,
+            client.userName.map({ UserName($0) }) != UserName(claimed)
+        else { return self.onLoginResult(result) }
         let place: String = self.request.certificateUser == nil ? "CONNECT" : "its certificate"
         self.refuse(.notAuthorized, "the user name in \(place) does not match the authenticated user")
     }

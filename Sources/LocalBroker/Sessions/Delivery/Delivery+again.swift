@@ -16,11 +16,11 @@ extension Delivery {
         self.publishSerial &+= 1
         self.beginMessage()
         self.beginJoining()
-        let question = self.shareQuestion(message, context)
+        let request = self.shareRequest(message, context)
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] {
                 if route.subscriber.isGroup {
-                    self.shareAgain(message, group: route.subscriber.slot, question, &context)
+                    self.shareAgain(message, group: route.subscriber.slot, request, &context)
                 } else if route.subscriber.isPeer {
                     self.deliverToPeer(message, by: route, &context)
                 } else if route.options.mayMissRepeated {
@@ -30,7 +30,7 @@ extension Delivery {
         }
         self.finish(message, &context)
         self.deliverJoined(message, &context)
-        self.forwardShares(message, key: question.key, hops: 0, &context)
+        self.forwardShares(message, key: request.key, hops: 0, &context)
         self.shard.flushes.flushOverdue()
         if let reason = context.stall { source.stall(reason) }
     }
@@ -66,7 +66,7 @@ extension Delivery {
     private func shareAgain(
         _ message: MessageView,
         group: UInt32,
-        _ question: ShareChooser.Question,
+        _ request: ShareChooser.Request,
         _ context: inout PublishContext
     ) {
         if self.shareChooser.strategy == .local,
@@ -82,7 +82,7 @@ extension Delivery {
                 self.shareChooser.choose(
                     ShareMembers(present: present, away: away, peers: members.peers),
                     ofGroup: group,
-                    question,
+                    request,
                     hashes: { self.shared.nodeHashes.withLock { $0 } },
                     keepsUp: { _ in true }
                 )

@@ -34,11 +34,11 @@ extension Delivery {
             session.state.failedPrimary?.endRepetition()
         }
         guard origin.earlier != nil || origin.batch > 0 else { return message }
-        return self.judged(message, &origin)
+        return self.annotated(message, &origin)
     }
 
     /// Records a peer's message in `TakenMessages`. For a retransmission, it adds whether the original arrived here.
-    func judgeOrigin(_ message: MessageView) -> MessageView {
+    func checkOrigin(_ message: MessageView) -> MessageView {
         guard var origin = MessageOrigin(message.origin) else { return message }
         // A group's message may go to another member each time.
         guard message.groups.count == 0 else { return message }
@@ -46,12 +46,12 @@ extension Delivery {
             self.shared.takenMessages.withLock { $0.note(origin) }
             return message
         }
-        let judged = self.judged(message, &origin)
+        let annotated = self.annotated(message, &origin)
         if origin.batch > 0 { self.shared.takenMessages.withLock { $0.note(origin) } }
-        return judged
+        return annotated
     }
 
-    private func judged(_ message: MessageView, _ origin: inout MessageOrigin) -> MessageView {
+    private func annotated(_ message: MessageView, _ origin: inout MessageOrigin) -> MessageView {
         if let earlier = origin.earlier {
             origin.earlier?.takenAs = self.shared.takenMessages.withLock {
                 $0.number(of: earlier, publisher: origin.publisher, packetID: origin.packetID)

@@ -88,7 +88,7 @@ extension Delivery {
             self.deliverMatches(message, &context)
         }
         if !self.remoteShares.isEmpty {
-            self.forwardShares(message, key: self.shareQuestion(message, context).key, hops: 0, &context)
+            self.forwardShares(message, key: self.shareRequest(message, context).key, hops: 0, &context)
         }
         self.shard.flushes.flushOverdue()
         outcome.conclude(context, source: source)
@@ -389,17 +389,17 @@ extension Delivery {
 
 extension Outbox.Receiver {
     init(_ route: Route, message: MessageView) {
-        let asked = QoS(rawValue: route.options.qos) ?? .atMostOnce
+        let requested = QoS(rawValue: route.options.qos) ?? .atMostOnce
         self.init(
             slot: route.subscriber.slot,
             kind: route.subscriber.isPeer ? .peer : .session,
-            qos: min(asked, message.qos),
+            qos: min(requested, message.qos),
             retainAsPublished: route.options.retainAsPublished,
             subscriptionIdentifier: route.subscriptionIdentifier,
             share: route.share
         )
         let isAwaited = route.subscriber.isPeer ? route.options.isKept : route.options.isStored
         self.isAwaited = isAwaited && self.qos != .atMostOnce
-        if route.options.isBridge { self.qos = asked }
+        if route.options.isBridge { self.qos = requested }
     }
 }

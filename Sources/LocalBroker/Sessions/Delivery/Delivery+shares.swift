@@ -6,42 +6,42 @@ import Synchronization
 extension Delivery {
     /// Chooses which member of a group gets the current message. It may be a peer, which then chooses one of its own.
     @inline(__always)
-    func chooseMember(ofGroup number: UInt32, _ makeQuestion: @autoclosure () -> ShareChooser.Question) -> Route? {
+    func chooseMember(ofGroup number: UInt32, _ makeRequest: @autoclosure () -> ShareChooser.Request) -> Route? {
         let members = self.reader.members(ofGroup: number)
         if let own = self.shareChooser.chooseOwn(members.present, ofGroup: number, keepsUp: { self.keepsUp($0) }) {
             return own
         }
-        let question = makeQuestion()
+        let request = makeRequest()
         guard !members.peers.isEmpty, self.shared.unlinkedPeers.isAny else {
-            return self.choose(members, ofGroup: number, question)
+            return self.choose(members, ofGroup: number, request)
         }
-        return self.choose(linkedFirst: members, ofGroup: number, question)
+        return self.choose(linkedFirst: members, ofGroup: number, request)
     }
 
     @inline(never)
     private func choose(
         linkedFirst members: ShareMembers,
         ofGroup number: UInt32,
-        _ question: ShareChooser.Question
+        _ request: ShareChooser.Request
     ) -> Route? {
         let unlinked = self.shared.unlinkedPeers
         let peers = members.peers.map { unlinked.contains($0.subscriber.slot) ? $0.unreachable : $0 }
         return peers.withUnsafeBufferPointer { peers in
             var members = members
             members.peers = peers
-            return self.choose(members, ofGroup: number, question)
+            return self.choose(members, ofGroup: number, request)
         }
     }
 
     private func choose(
         _ members: ShareMembers,
         ofGroup number: UInt32,
-        _ question: ShareChooser.Question
+        _ request: ShareChooser.Request
     ) -> Route? {
         self.shareChooser.choose(
             members,
             ofGroup: number,
-            question,
+            request,
             hashes: { self.shared.nodeHashes.withLock { $0 } },
             keepsUp: { self.keepsUp($0) }
         )
@@ -56,14 +56,14 @@ extension Delivery {
     }
 
     /// The inputs for choosing a group's member.
-    func shareQuestion(_ message: MessageView, _ context: PublishContext = PublishContext()) -> ShareChooser.Question {
-        var question = ShareChooser.Question()
-        question.isOwnOnly = context.scope != .everyone
+    func shareRequest(_ message: MessageView, _ context: PublishContext = PublishContext()) -> ShareChooser.Request {
+        var request = ShareChooser.Request()
+        request.isOwnOnly = context.scope != .everyone
         switch self.shareChooser.strategy {
-        case .hashClient, .hashTopic: question.key = context.clientKey ?? Self.shareKey(message.topic)
+        case .hashClient, .hashTopic: request.key = context.clientKey ?? Self.shareKey(message.topic)
         case .local, .random, .roundRobin, .sticky: break
         }
-        return question
+        return request
     }
 
     @inline(never)
@@ -82,7 +82,7 @@ extension Delivery {
         let group: UInt32 = route.subscriber.slot
         // A peer names the share groups that a message is for, so a peer's message without names is for no group.
         guard context.scope != .clients,
-            let member: Route = self.chooseMember(ofGroup: group, self.shareQuestion(message, context))
+            let member: Route = self.chooseMember(ofGroup: group, self.shareRequest(message, context))
         else { return }
         guard collects, Int(member.subscriber.shard) == self.shard.index, !member.subscriber.isPeer else {
             return self.deliverToMember(message, by: member, ofGroup: group, &context)
@@ -120,16 +120,16 @@ extension Delivery {
                 return
             }
             if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
-            let question = self.shareQuestion(message)
+            let request = self.shareRequest(message)
             var context = PublishContext()
             self.beginMessage()
-            let hasMember: Bool = self.deliverToGroup(message, filter, question, &context)
+            let hasMember: Bool = self.deliverToGroup(message, filter, request, &context)
             if !hasMember, session.cutover != nil {
-                NamedGroups.append(message, forGroup: filter, key: question.key, to: &unassigned)
+                NamedGroups.append(message, forGroup: filter, key: request.key, to: &unassigned)
             } else if !hasMember, message.qos != .atMostOnce {
                 self.shard.noteDiscarded(of: session, .groupEnded)
             }
-            self.forwardShares(message, key: question.key, hops: 0, &context)
+            self.forwardShares(message, key: request.key, hops: 0, &context)
         }
         // A migrating session has not ended, and may be on a node that this one cannot reach.
         if unassigned.readableBytes > 0 { _ = self.keepUnassigned?(unassigned) }
@@ -140,12 +140,12 @@ extension Delivery {
     private func deliverToGroup(
         _ message: MessageView,
         _ filter: [UInt8],
-        _ question: ShareChooser.Question,
+        _ request: ShareChooser.Request,
         _ context: inout PublishContext
     ) -> Bool {
         guard let group = self.reader.group(filter) else { return false }
-        let ready: Route? = message.hasOnlyTime ? self.chooseReadyMember(ofGroup: group, filter, question) : nil
-        guard let member = ready ?? self.chooseMember(ofGroup: group, question) else { return false }
+        let ready: Route? = message.hasOnlyTime ? self.chooseReadyMember(ofGroup: group, filter, request) : nil
+        guard let member = ready ?? self.chooseMember(ofGroup: group, request) else { return false }
         self.publishSerial &+= 1
         self.deliverToMember(message, by: member, ofGroup: group, &context)
         self.finish(message, &context)
@@ -204,8 +204,8 @@ extension Delivery {
     /// - Parameter isOwnFirst: whether local members are preferred. It is false for a message that this node reassigns.
     /// - Returns: what must happen before the peer may delete the message.
     @discardableResult
-    func publishToGroups(_ message: MessageView, isOwnFirst: Bool) -> AnswerWait {
-        guard let groups = NamedGroups(message.groups) else { return AnswerWait() }
+    func publishToGroups(_ message: MessageView, isOwnFirst: Bool) -> AckRequirements {
+        guard let groups = NamedGroups(message.groups) else { return AckRequirements() }
         var context = PublishContext()
         self.shard.enterTable()
         self.beginMessage()
@@ -213,11 +213,11 @@ extension Delivery {
         message.groups = UnsafeRawBufferPointer(start: nil, count: 0)
         var unassigned = ByteBuffer()
         for filter in groups.filters {
-            var question = ShareChooser.Question(key: groups.key, isOwnOnly: true, isForwarded: isOwnFirst)
-            if isOwnFirst, self.deliverToGroup(message, filter, question, &context) { continue }
+            var request = ShareChooser.Request(key: groups.key, isOwnOnly: true, isForwarded: isOwnFirst)
+            if isOwnFirst, self.deliverToGroup(message, filter, request, &context) { continue }
             if self.replicatedShares?.withhold(message, for: filter, key: groups.key) == true { continue }
-            question.isOwnOnly = groups.hops >= NamedGroups.hopsMax
-            if self.deliverToGroup(message, filter, question, &context) || message.qos == .atMostOnce { continue }
+            request.isOwnOnly = groups.hops >= NamedGroups.hopsMax
+            if self.deliverToGroup(message, filter, request, &context) || message.qos == .atMostOnce { continue }
             NamedGroups.append(message, forGroup: filter, key: groups.key, to: &unassigned)
         }
         self.forwardShares(message, key: groups.key, hops: groups.hops, &context)

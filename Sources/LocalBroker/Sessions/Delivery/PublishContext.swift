@@ -32,7 +32,7 @@ struct PublishContext {
     /// The shards whose outboxes have receivers of the message, but not yet the message itself; one bit for each.
     var touchedShards: UInt64 = 0
     /// What the acknowledgement must wait for.
-    var awaits = AnswerWait()
+    var awaits = AckRequirements()
     /// Why the publisher should be slowed down.
     var stall: StallReason?
 }

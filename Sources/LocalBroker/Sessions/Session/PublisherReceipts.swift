@@ -125,6 +125,6 @@ struct PublisherReceipts {
 extension FailedPrimary.Message {
     /// After a failover, such an entry takes the place of the receipt.
     fileprivate func isReceipt(for packetID: UInt16) -> Bool {
-        self.packetID == packetID && self.isReplicated && !self.isAnswered
+        self.packetID == packetID && self.isReplicated && !self.isRetransmitted
     }
 }

@@ -24,8 +24,8 @@ extension Broker {
     package func groupStatus() async -> [[UInt8]: GroupStatus] {
         var groups: [[UInt8]: GroupStatus] = [:]
         for mailbox in self.shared.mailboxes {
-            let part: [[UInt8]: GroupStatus]? = await self.shared.questions.ask { answer in
-                mailbox.post(.command { GroupCensus($0, done: answer).countSessions(from: 0) })
+            let part: [[UInt8]: GroupStatus]? = await self.shared.requests.request { respond in
+                mailbox.post(.command { GroupCensus($0, done: respond).countSessions(from: 0) })
             }
             for (filter, status) in part ?? [:] { groups[filter, default: GroupStatus()].add(status) }
         }

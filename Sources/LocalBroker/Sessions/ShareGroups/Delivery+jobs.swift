@@ -42,19 +42,19 @@ extension Delivery {
     func chooseReadyMember(
         ofGroup group: UInt32,
         _ filter: [UInt8],
-        _ question: ShareChooser.Question,
+        _ request: ShareChooser.Request,
         besides holder: SubscriberID? = nil
     ) -> Route? {
         var candidates: [Route] = self.connected(self.reader.members(ofGroup: group))
         let isOffline = !candidates.contains { $0.subscriber == holder }
-        candidates.removeAll { $0.subscriber == holder || question.isOwnOnly && $0.subscriber.isPeer }
+        candidates.removeAll { $0.subscriber == holder || request.isOwnOnly && $0.subscriber.isPeer }
         let hasAffinity: Bool = self.shareChooser.hasAffinity
         if !hasAffinity { candidates.removeAll { !self.isReady($0, filter, forOfflineMember: isOffline) } }
         let route: Route? = self.choose(
             among: candidates,
             areConnected: true,
             ofGroup: group,
-            question,
+            request,
             inTurn: !hasAffinity
         )
         return route.flatMap { self.isReady($0, filter, forOfflineMember: isOffline) ? $0 : nil }
@@ -71,7 +71,7 @@ extension Delivery {
             among: candidates,
             areConnected: false,
             ofGroup: group,
-            ShareChooser.Question(),
+            ShareChooser.Request(),
             inTurn: true
         )
     }
@@ -80,7 +80,7 @@ extension Delivery {
         among candidates: [Route],
         areConnected: Bool,
         ofGroup group: UInt32,
-        _ question: ShareChooser.Question,
+        _ request: ShareChooser.Request,
         inTurn: Bool
     ) -> Route? {
         let hashes: () -> ShareChooser.NodeHashes = { self.shared.nodeHashes.withLock { $0 } }
@@ -94,11 +94,11 @@ extension Delivery {
                     peers: peers
                 )
                 return inTurn
-                    ? self.jobChooser.choose(members, ofGroup: group, question, hashes: hashes, keepsUp: { _ in true })
+                    ? self.jobChooser.choose(members, ofGroup: group, request, hashes: hashes, keepsUp: { _ in true })
                     : self.shareChooser.choose(
                         members,
                         ofGroup: group,
-                        question,
+                        request,
                         hashes: hashes,
                         keepsUp: { _ in true }
                     )

@@ -71,7 +71,7 @@ extension Broker {
         guard self.shared.failingJobs.isAnyDelayed(at: self.linkLoop.now) else { return [:] }
         var counts: [String: Int] = [:]
         for index in self.shards.indices {
-            let part = await self.ask(index) { shard in
+            let part = await self.query(index) { shard in
                 shard.connections.values.filter { !$0.withheldJobs.isEmpty }.map {
                     ($0.clientID, $0.withheldJobs.count)
                 }

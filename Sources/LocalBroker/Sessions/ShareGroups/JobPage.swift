@@ -101,14 +101,14 @@ struct JobPage {
         }
         if job.id.isWill, !self.shard.wills.admit(job.id, isOwn: true) { return .nobody }
         let holder: SubscriberID = self.session.subscriberID
-        let question: ShareChooser.Question = delivery.shareQuestion(job)
+        let request: ShareChooser.Request = delivery.shareRequest(job)
         let member: Route? =
             toOfflineMembers && delivery.demand(ofGroup: filter, besides: holder) == .offline
             ? delivery.chooseOfflineMember(ofGroup: group, besides: holder)
-            : delivery.chooseReadyMember(ofGroup: group, filter, question, besides: holder)
+            : delivery.chooseReadyMember(ofGroup: group, filter, request, besides: holder)
         guard let member else { return nil }
         PublicationTime.with(job.hasOnlyTime ? nil : self.session.since, asOriginOf: job) {
-            delivery.move($0, to: member, ofGroup: group, key: question.key)
+            delivery.move($0, to: member, ofGroup: group, key: request.key)
         }
         return member.subscriber.isPeer ? .peer : .local
     }

@@ -26,7 +26,7 @@ struct PageCursor: Equatable, Sendable {
 
 /// The clients of all nodes, page by page.
 struct ClientPages: Sendable {
-    typealias Page = ItemPage<NodeItem<ClientsQuestion.Item>>
+    typealias Page = ItemPage<NodeItem<ClientsRequest.Item>>
 
     static let limits = 1...200
     static let limitDefault = 50
@@ -36,38 +36,38 @@ struct ClientPages: Sendable {
     var address: String?
     var anyField: String?
     var failover: FailoverExposure.Cost?
-    var state: ClientsQuestion.State?
+    var state: ClientsRequest.State?
     var limit = Self.limitDefault
     var after: PageCursor?
 
     /// - Parameters:
     ///   - names: the nodes, in order.
-    ///   - ask: sends the request to one node, and throws if it does not respond.
+    ///   - send: sends the request to one node, and throws if it does not respond.
     func page(
         of names: [String],
-        ask: (ClientsQuestion, String) async throws(ConsoleProblem) -> ClientsQuestion.Answer
+        send: (ClientsRequest, String) async throws(ConsoleProblem) -> ClientsRequest.Response
     ) async throws(ConsoleProblem) -> Page {
         let pages: NodePages = NodePages(limit: self.limit, after: self.after)
         return try await pages.page(of: names) { name, limit, after throws(ConsoleProblem) in
-            let question: ClientsQuestion = self.question(limit: limit, after: after)
-            let answer: ClientsQuestion.Answer = try await ask(question, name)
-            guard question.isHonored(by: answer) else { throw ConsoleProblem(NodeNote(name: name, answer: .old)) }
-            return ItemPage(items: answer.items, next: answer.next)
+            let request: ClientsRequest = self.request(limit: limit, after: after)
+            let response: ClientsRequest.Response = try await send(request, name)
+            guard request.isHonored(by: response) else { throw ConsoleProblem(NodeNote(name: name, reason: .old)) }
+            return ItemPage(items: response.items, next: response.next)
         }
     }
 
-    func question(limit: Int, after: String? = nil, sort: ClientsQuestion.Sort? = nil) -> ClientsQuestion {
-        var question: ClientsQuestion = ClientsQuestion(
+    func request(limit: Int, after: String? = nil, sort: ClientsRequest.Sort? = nil) -> ClientsRequest {
+        var request: ClientsRequest = ClientsRequest(
             search: self.search,
             state: self.state,
             limit: limit,
             after: after,
             sort: sort
         )
-        question.user = self.user
-        question.address = self.address
-        question.anyField = self.anyField
-        question.failover = self.failover
-        return question
+        request.user = self.user
+        request.address = self.address
+        request.anyField = self.anyField
+        request.failover = self.failover
+        return request
     }
 }

@@ -20,14 +20,14 @@ struct ClusterHistory: Encodable, Sendable {
     private(set) var totals: [String: Int] = [:]
     let nodes: [NodeNote]
 
-    /// - Parameter nodeCount: how many nodes should contribute; nil for the sum of `answers` and `missing`.
-    init(_ range: HistoryRange, end: Int, answers: [HistoryQuestion.Answer], missing: [NodeNote], nodeCount: Int? = nil)
+    /// - Parameter nodeCount: how many nodes should contribute; nil for the sum of `responses` and `missing`.
+    init(_ range: HistoryRange, end: Int, responses: [HistoryRequest.Response], missing: [NodeNote], nodeCount: Int? = nil)
     {
         self.intervalSeconds = range.intervalSeconds
         self.end = end
         self.nodes = missing
-        for answer in answers {
-            for (name, value) in answer.totals {
+        for response in responses {
+            for (name, value) in response.totals {
                 let total: Int = self.totals[name] ?? 0
                 self.totals[name] = name == Self.replicated ? max(total, value) : total &+ value
             }
@@ -35,11 +35,11 @@ struct ClusterHistory: Encodable, Sendable {
         let names: [String] = StatusHistory.rateNames + StatusHistory.gaugeNames
         for index in 0..<range.pointCount {
             var points: [[Double]] = []
-            for answer in answers where index < answer.points.count {
-                let point: [Double] = answer.points[index]
+            for response in responses where index < response.points.count {
+                let point: [Double] = response.points[index]
                 if point.count == names.count + 1, point[names.count] > 0 { points.append(point) }
             }
-            if !points.isEmpty, points.count < nodeCount ?? answers.count + missing.count { self.partial.append(index) }
+            if !points.isEmpty, points.count < nodeCount ?? responses.count + missing.count { self.partial.append(index) }
             for (column, name) in names.enumerated() {
                 self.series[name, default: []].append(Self.value(name, column, of: points))
             }

@@ -7,9 +7,9 @@ struct ClusterProtection: Encodable, Sendable {
     let unprotected: Int
     let nodes: [NodeNote]
 
-    init(asking questions: ClusterQuestions) async throws(ConsoleProblem) {
-        let (answers, missing) = try await questions.askAll(ProtectionQuestion())
-        let sum = answers.reduce(into: ProtectionSummary()) { $0.add($1.body) }
+    init(asking requests: ClusterRequests) async throws(ConsoleProblem) {
+        let (responses, missing) = try await requests.sendToAll(ProtectionRequest())
+        let sum = responses.reduce(into: ProtectionSummary()) { $0.add($1.body) }
         (self.subscribers, self.unprotected, self.nodes) = (sum.subscribers, sum.unprotected, missing)
     }
 }

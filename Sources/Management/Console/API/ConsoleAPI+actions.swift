@@ -31,13 +31,13 @@ extension ConsoleAPI {
         case .message: return ConsoleResponse(json: try await self.deleteMessage(parameters))
         case .deadLetters: return try await self.deadLetters(request.method == .DELETE ? .purge : .retry, parameters)
         case .alerts:
-            let question = DismissQuestion(
+            let dismissal = DismissRequest(
                 kind: parameters["kind"],
                 node: parameters["node"],
                 subject: parameters.exactly("subject")
             )
-            if let problem: String = question.problem { throw ConsoleProblem(.badParameter, "\(problem).") }
-            return ConsoleResponse(json: try await self.questions.ask(question))
+            if let problem: String = dismissal.problem { throw ConsoleProblem(.badParameter, "\(problem).") }
+            return ConsoleResponse(json: try await self.requests.send(dismissal))
         case .user, .role, .ban:
             let change: DirectoryRequest = DirectoryRequest(
                 parameters: parameters,
@@ -53,7 +53,7 @@ extension ConsoleAPI {
                 )
             }
             let name: String = try parameters.required("name", "the name of the member to remove")
-            return ConsoleResponse(json: try await self.questions.ask(ForgetQuestion(name: name)))
+            return ConsoleResponse(json: try await self.requests.send(ForgetRequest(name: name)))
         default:
             guard visitor.name != nil else {
                 throw ConsoleProblem(
@@ -61,58 +61,58 @@ extension ConsoleAPI {
                     "Log in to stop a node, or run '\(ProgramName.current) drain' on its host."
                 )
             }
-            return ConsoleResponse(json: try await self.questions.ask(DrainQuestion(), of: parameters["node"]))
+            return ConsoleResponse(json: try await self.requests.send(DrainRequest(), of: parameters["node"]))
         }
     }
 
     func deadLetters(
-        _ action: DeadLettersQuestion.Action,
+        _ action: DeadLettersRequest.Action,
         _ parameters: RouteParameters
     ) async throws(ConsoleProblem) -> ConsoleResponse {
-        let question: DeadLettersQuestion = DeadLettersQuestion(
+        let request: DeadLettersRequest = DeadLettersRequest(
             bridge: try parameters.required("bridge", "the name of a bridge"),
             action: action,
-            limit: try parameters.number("limit", in: DeadLettersQuestion.limits) ?? DeadLettersQuestion.limitDefault
+            limit: try parameters.number("limit", in: DeadLettersRequest.limits) ?? DeadLettersRequest.limitDefault
         )
-        return ConsoleResponse(json: try await self.questions.ask(question))
+        return ConsoleResponse(json: try await self.requests.send(request))
     }
 
     func queue(_ parameters: RouteParameters, purges: Bool) async throws(ConsoleProblem) -> ConsoleResponse {
-        var question = QueueQuestion(
+        var request = QueueRequest(
             queue: try parameters.required("id", "a client ID, $bridge/NAME or $share/GROUP"),
             purges: purges,
             topic: try parameters.value("topic", "a topic filter such as plant/#") {
                 TopicFilter.isValid($0, shared: false) ? $0 : nil
             },
-            olderThanSeconds: try parameters.number("older-than", in: QueueQuestion.ages)
+            olderThanSeconds: try parameters.number("older-than", in: QueueRequest.ages)
         )
-        question.limit = try parameters.number("limit", in: QueueQuestion.limits) ?? QueueQuestion.limitDefault
-        question.after = parameters["after"]
-        return ConsoleResponse(json: try await self.questions.ask(question))
+        request.limit = try parameters.number("limit", in: QueueRequest.limits) ?? QueueRequest.limitDefault
+        request.after = parameters["after"]
+        return ConsoleResponse(json: try await self.requests.send(request))
     }
 
     private func disconnect(_ parameters: RouteParameters) async throws(ConsoleProblem) -> Disconnected {
-        let question = DisconnectQuestion(
+        let request = DisconnectRequest(
             id: try parameters.required("id", "the client identifier"),
-            keepOut: try parameters.number("keep-out", in: DisconnectQuestion.keepOutSeconds),
+            keepOut: try parameters.number("keep-out", in: DisconnectRequest.keepOutSeconds),
             endsSession: try parameters.choice("session", SessionAction.self) == .end
         )
         // Ask every node in turn, even if one refuses, so that the client cannot reconnect to a node without the ban.
         var result = Disconnected(found: [], nodes: [])
         var refusal: ConsoleProblem?
         var confirmed: Set<String> = []
-        for name in await self.questions.names() {
+        for name in await self.requests.names() {
             do {
-                let answer: DisconnectQuestion.Answer = try await self.questions.ask(question, of: name)
-                if answer.found { result.found.append(name) }
-                if answer.storageFailed != true { confirmed.insert(name) }
+                let response: DisconnectRequest.Response = try await self.requests.send(request, of: name)
+                if response.found { result.found.append(name) }
+                if response.storageFailed != true { confirmed.insert(name) }
             } catch {
                 refusal = refusal ?? error
-                result.nodes.append(error.missing ?? NodeNote(name: name, answer: .failed))
+                result.nodes.append(error.missing ?? NodeNote(name: name, reason: .failed))
             }
         }
-        if question.keepOut != nil {
-            let node: ClusterNode = self.questions.node
+        if request.keepOut != nil {
+            let node: ClusterNode = self.requests.node
             result.pending = await node.otherMemberNames().union([node.name]).subtracting(confirmed).sorted()
         }
         if result.found.isEmpty, var refusal {
@@ -124,7 +124,7 @@ extension ConsoleAPI {
 
     private func deleteMessage(_ parameters: RouteParameters) async throws(ConsoleProblem) -> [String: Int] {
         let topic = try parameters.required("topic", "the topic of a retained message")
-        let broker = self.questions.node.broker
+        let broker = self.requests.node.broker
         // A filter would delete more than one.
         guard await broker.retainedMessage(topic) != nil else { throw Self.noMessage(topic) }
         return ["deleted": await broker.deleteRetained(matching: topic)]
@@ -133,14 +133,14 @@ extension ConsoleAPI {
     // MARK: Draining
 
     /// Whether a node can be stopped now without harm to its clients.
-    func drainVerdict(_ wanted: String?) async throws(ConsoleProblem) -> DrainVerdict {
-        let name = wanted ?? self.questions.node.name
-        let (answers, missing) = try await self.questions.askAll(StatusQuestion())
-        guard let node = answers.first(where: { $0.node == name }) else {
+    func drainAssessment(_ wanted: String?) async throws(ConsoleProblem) -> DrainAssessment {
+        let name = wanted ?? self.requests.node.name
+        let (responses, missing) = try await self.requests.sendToAll(StatusRequest())
+        guard let node = responses.first(where: { $0.node == name }) else {
             if let note = missing.first(where: { $0.name == name }) { throw ConsoleProblem(note) }
             throw ConsoleProblem(.notFound, "There is no node '\(name)' in the cluster.")
         }
-        let others = answers.filter { $0.node != name }.map(\.body)
-        return DrainVerdict(of: node.body, others: others, missing: missing.map(\.name))
+        let others = responses.filter { $0.node != name }.map(\.body)
+        return DrainAssessment(of: node.body, others: others, missing: missing.map(\.name))
     }
 }

@@ -6,21 +6,21 @@ import Support
 /// Users, roles and bans.
 extension ConsoleAPI {
     func listDirectory(
-        _ kind: DirectoryListQuestion.Kind,
+        _ kind: DirectoryListRequest.Kind,
         _ parameters: RouteParameters
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         let limit: Int = try parameters.number("limit", in: 1...1000) ?? 100
-        let question: DirectoryListQuestion = DirectoryListQuestion(
+        let request: DirectoryListRequest = DirectoryListRequest(
             kind: kind,
             after: parameters["after"],
             limit: limit
         )
-        let answer: DirectoryListQuestion.Answer = try await self.questions.ask(question)
-        if let refusal: DirectoryRefusal = answer.refusal { throw ConsoleProblem(refusal) }
+        let response: DirectoryListRequest.Response = try await self.requests.send(request)
+        if let refusal: DirectoryRefusal = response.refusal { throw ConsoleProblem(refusal) }
         switch kind {
-        case .users: return ConsoleResponse(json: ItemPage(items: answer.users, next: answer.next))
-        case .roles: return ConsoleResponse(json: ItemPage(items: answer.roles, next: answer.next))
-        case .bans: return ConsoleResponse(json: ItemPage(items: answer.bans, next: answer.next))
+        case .users: return ConsoleResponse(json: ItemPage(items: response.users, next: response.next))
+        case .roles: return ConsoleResponse(json: ItemPage(items: response.roles, next: response.next))
+        case .bans: return ConsoleResponse(json: ItemPage(items: response.bans, next: response.next))
         }
     }
 
@@ -41,11 +41,11 @@ extension ConsoleAPI {
             case .role: try request.roleChange()
             default: try request.banChange()
             }
-        let question: DirectoryChangeQuestion = DirectoryChangeQuestion(change: change, author: author)
-        let answer: DirectoryChangeQuestion.Answer = try await self.questions.ask(question)
-        if let refusal: DirectoryRefusal = answer.refusal { throw ConsoleProblem(refusal) }
-        var response: ConsoleResponse = ConsoleResponse(json: ["pending": answer.pending])
-        if !answer.pending.isEmpty { response.status = .accepted }
+        let changeRequest: DirectoryChangeRequest = DirectoryChangeRequest(change: change, author: author)
+        let result: DirectoryChangeRequest.Response = try await self.requests.send(changeRequest)
+        if let refusal: DirectoryRefusal = result.refusal { throw ConsoleProblem(refusal) }
+        var response: ConsoleResponse = ConsoleResponse(json: ["pending": result.pending])
+        if !result.pending.isEmpty { response.status = .accepted }
         return response
     }
 }

@@ -16,29 +16,29 @@ extension ConsoleAPI {
         let names: [String] = try await self.names(parameters["node"])
         let now: Double = Date().timeIntervalSince1970
         let end: Int = Int(now) - Int(now) % range.intervalSeconds
-        let question: HistoryQuestion = HistoryQuestion(range, ageSeconds: now - Double(end))
-        var (answers, missing) = try await self.questions.reportingOldPeers.askEach(question, names)
+        let request: HistoryRequest = HistoryRequest(range, ageSeconds: now - Double(end))
+        var (responses, missing) = try await self.requests.reportingOldPeers.sendToEach(request, names)
         if parameters["node"] == nil {
             // A dead member's share is missing, even once there is no link to it.
-            for member in await self.questions.node.ring?.members() ?? []
+            for member in await self.requests.node.ring?.members() ?? []
             where member.state == .dead && member.tags["role"] == "dunlin" && !names.contains(member.name) {
-                missing.append(NodeNote(name: member.name, answer: .unlinked))
+                missing.append(NodeNote(name: member.name, reason: .unlinked))
             }
         }
-        var recorded: [String: [[Double]]] = self.questions.node.peerHistories.points(
+        var recorded: [String: [[Double]]] = self.requests.node.peerHistories.points(
             range,
             ageSeconds: now - Double(end)
         )
-        for index in answers.indices {
-            answers[index].body.complete(with: recorded.removeValue(forKey: answers[index].node) ?? [])
+        for index in responses.indices {
+            responses[index].body.complete(with: recorded.removeValue(forKey: responses[index].node) ?? [])
         }
         if parameters["node"] != nil { recorded = [:] }
-        let absent: [HistoryQuestion.Answer] = recorded.values.map { HistoryQuestion.Answer(points: $0, totals: [:]) }
-        let nodeCount: Int = answers.count + Set(missing.map(\.name)).union(recorded.keys).count
+        let absent: [HistoryRequest.Response] = recorded.values.map { HistoryRequest.Response(points: $0, totals: [:]) }
+        let nodeCount: Int = responses.count + Set(missing.map(\.name)).union(recorded.keys).count
         return ClusterHistory(
             range,
             end: end,
-            answers: answers.map { $0.body } + absent,
+            responses: responses.map { $0.body } + absent,
             missing: missing,
             nodeCount: nodeCount
         )
@@ -46,20 +46,20 @@ extension ConsoleAPI {
 
     func subscriptionList(
         _ parameters: RouteParameters
-    ) async throws(ConsoleProblem) -> ItemPage<NodeItem<SubscriptionsQuestion.Item>> {
+    ) async throws(ConsoleProblem) -> ItemPage<NodeItem<SubscriptionsRequest.Item>> {
         let search: String? = try parameters.pattern("search")
         let pages: NodePages = NodePages(
-            limit: try parameters.number("limit", in: SubscriptionsQuestion.limits) ?? 100,
+            limit: try parameters.number("limit", in: SubscriptionsRequest.limits) ?? 100,
             after: try parameters.value("after", "the 'next' value from the previous page") { PageCursor($0) }
         )
         let names: [String] = try await self.names(parameters["node"])
         return try await pages.page(of: names) { name, limit, after throws(ConsoleProblem) in
-            let question: SubscriptionsQuestion = SubscriptionsQuestion(search: search, limit: limit, after: after)
-            let answer: SubscriptionsQuestion.Answer = try await self.questions.reportingOldPeers.ask(
-                question,
+            let request: SubscriptionsRequest = SubscriptionsRequest(search: search, limit: limit, after: after)
+            let response: SubscriptionsRequest.Response = try await self.requests.reportingOldPeers.send(
+                request,
                 of: name
             )
-            return ItemPage(items: answer.items, next: answer.next)
+            return ItemPage(items: response.items, next: response.next)
         }
     }
 }
@@ -67,7 +67,7 @@ extension ConsoleAPI {
 extension RouteParameters {
     /// Reads a search text. Its length is limited because the cost of matching grows with it.
     func pattern(_ name: String) throws(ConsoleProblem) -> String? {
-        let bytesMax: Int = ClientsQuestion.searchBytesMax
+        let bytesMax: Int = ClientsRequest.searchBytesMax
         return try self.value(name, "at most \(bytesMax) bytes long") { $0.utf8.count <= bytesMax ? $0 : nil }
     }
 }

@@ -61,7 +61,7 @@ extension ConsoleAPI {
 
     func topics(_ parameters: RouteParameters) async throws(ConsoleProblem) -> ItemPage<Level> {
         let parent = parameters["under"].map { $0.hasSuffix("/") ? String($0.dropLast()) : $0 }
-        let (levels, next) = self.questions.node.broker.retainedLevels(
+        let (levels, next) = self.requests.node.broker.retainedLevels(
             below: parent,
             from: try self.cursor(parameters),
             limit: try parameters.number("limit", in: Self.limits) ?? Self.limitDefault
@@ -84,7 +84,7 @@ extension ConsoleAPI {
             throw ConsoleProblem(.badParameter, "'filter' must be a topic filter such as plant/#.")
         }
         let wanted = try parameters.value("control-characters", "true or false") { Bool($0) }
-        let (items, next) = await self.questions.node.broker.retainedPage(
+        let (items, next) = await self.requests.node.broker.retainedPage(
             matching: filter,
             from: try self.cursor(parameters),
             limit: try parameters.number("limit", in: Self.limits) ?? Self.limitDefault,
@@ -96,7 +96,7 @@ extension ConsoleAPI {
     /// Returns the raw payload.
     func message(_ parameters: RouteParameters) async throws(ConsoleProblem) -> ConsoleResponse {
         let topic = try parameters.required("topic", "the topic of a retained message")
-        guard let message = await self.questions.node.broker.retainedMessage(topic) else {
+        guard let message = await self.requests.node.broker.retainedMessage(topic) else {
             throw Self.noMessage(topic)
         }
         // Ignore the publisher's content type, because it could make a browser run the payload.

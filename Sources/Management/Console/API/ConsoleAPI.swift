@@ -7,51 +7,51 @@ import NIOHTTP1
 struct ConsoleAPI: Sendable {
     struct FoundClient: Encodable {
         /// Nil if no node has it.
-        var client: NodeItem<ClientsQuestion.Item>?
-        var details: ClientQuestion.Details?
+        var client: NodeItem<ClientsRequest.Item>?
+        var details: ClientRequest.Details?
         var nodes: [NodeNote]
     }
 
     struct Receivers: Encodable {
-        var items: [NodeItem<ReceiversQuestion.Item>]
-        var denied: [NodeItem<ReceiversQuestion.Item>]
+        var items: [NodeItem<ReceiversRequest.Item>]
+        var denied: [NodeItem<ReceiversRequest.Item>]
         var nodes: [NodeNote]
     }
 
-    let questions: ClusterQuestions
+    let requests: ClusterRequests
 
     init(_ node: ClusterNode) {
-        self.questions = ClusterQuestions(node)
+        self.requests = ClusterRequests(node)
     }
 
     /// Serves the read-only routes.
-    func answer(
+    func respond(
         _ route: Route,
         _ parameters: RouteParameters,
         _ request: ConsoleRequest
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         switch route {
         case .nodes:
-            let (items, missing) = try await self.questions.askAll(StatusQuestion())
+            let (items, missing) = try await self.requests.sendToAll(StatusRequest())
             return ConsoleResponse(json: ItemPage(items: items.map(\.body), nodes: missing))
         case .status:
-            return ConsoleResponse(json: try await self.questions.ask(StatusQuestion(), of: parameters["node"]))
+            return ConsoleResponse(json: try await self.requests.send(StatusRequest(), of: parameters["node"]))
         case .settings:
-            return ConsoleResponse(json: try await self.questions.ask(SettingsQuestion(), of: parameters["node"]))
-        case .members: return ConsoleResponse(json: try await self.questions.ask(MembersQuestion()))
-        case .check: return ConsoleResponse(json: try await self.questions.ask(CheckQuestion()))
-        case .bridges: return ConsoleResponse(json: try await self.questions.ask(BridgeListQuestion()))
+            return ConsoleResponse(json: try await self.requests.send(SettingsRequest(), of: parameters["node"]))
+        case .members: return ConsoleResponse(json: try await self.requests.send(MembersRequest()))
+        case .check: return ConsoleResponse(json: try await self.requests.send(CheckRequest()))
+        case .bridges: return ConsoleResponse(json: try await self.requests.send(BridgeListRequest()))
         case .deadLetters: return try await self.deadLetters(.list, parameters)
-        case .alerts: return ConsoleResponse(json: try await self.questions.ask(AlertsQuestion()))
-        case .drain: return ConsoleResponse(json: try await self.drainVerdict(parameters["node"]))
+        case .alerts: return ConsoleResponse(json: try await self.requests.send(AlertsRequest()))
+        case .drain: return ConsoleResponse(json: try await self.drainAssessment(parameters["node"]))
         case .clients: return ConsoleResponse(json: try await self.clients(parameters))
         case .client: return ConsoleResponse(json: try await self.client(parameters))
         case .queue: return try await self.queue(parameters, purges: false)
         case .access: return ConsoleResponse(json: try await self.access(parameters))
         case .subscriptions: return ConsoleResponse(json: try await self.receivers(parameters))
         case .subscriptionList: return ConsoleResponse(json: try await self.subscriptionList(parameters))
-        case .protection: return ConsoleResponse(json: try await ClusterProtection(asking: self.questions))
-        case .groups: return ConsoleResponse(json: try await GroupList(asking: self.questions))
+        case .protection: return ConsoleResponse(json: try await ClusterProtection(asking: self.requests))
+        case .groups: return ConsoleResponse(json: try await GroupList(asking: self.requests))
         case .history: return ConsoleResponse(json: try await self.history(parameters))
         case .topics: return ConsoleResponse(json: try await self.topics(parameters))
         case .retained: return ConsoleResponse(json: try await self.retained(parameters))
@@ -70,7 +70,7 @@ struct ConsoleAPI: Sendable {
 
     private func clients(
         _ parameters: RouteParameters
-    ) async throws(ConsoleProblem) -> ItemPage<NodeItem<ClientsQuestion.Item>> {
+    ) async throws(ConsoleProblem) -> ItemPage<NodeItem<ClientsRequest.Item>> {
         var pages = ClientPages()
         pages.search = parameters["search"]
         pages.user = try parameters.pattern("user")
@@ -81,23 +81,23 @@ struct ConsoleAPI: Sendable {
         pages.limit = try parameters.number("limit", in: ClientPages.limits) ?? ClientPages.limitDefault
         pages.after = try parameters.value("after", "the 'next' value from the previous page") { PageCursor($0) }
         let names = try await self.names(parameters["node"])
-        guard let sort = try parameters.choice("sort", ClientsQuestion.Sort.self) else {
-            return try await pages.page(of: names) { question, name throws(ConsoleProblem) in
-                try await self.questions.ask(question, of: name)
+        guard let sort = try parameters.choice("sort", ClientsRequest.Sort.self) else {
+            return try await pages.page(of: names) { request, name throws(ConsoleProblem) in
+                try await self.requests.send(request, of: name)
             }
         }
-        let question: ClientsQuestion = pages.question(limit: pages.limit, sort: sort)
-        var (answers, missing) = try await self.questions.askEach(question, names)
-        missing += answers.filter { !question.isHonored(by: $0.body) }.map { NodeNote(name: $0.node, answer: .old) }
-        answers.removeAll { !question.isHonored(by: $0.body) }
-        let items = answers.flatMap { answer in answer.body.items.map { NodeItem(node: answer.node, body: $0) } }
+        let request: ClientsRequest = pages.request(limit: pages.limit, sort: sort)
+        var (responses, missing) = try await self.requests.sendToEach(request, names)
+        missing += responses.filter { !request.isHonored(by: $0.body) }.map { NodeNote(name: $0.node, reason: .old) }
+        responses.removeAll { !request.isHonored(by: $0.body) }
+        let items = responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) } }
         let sorted = items.sorted { ($1.body.amount(sort), $0.body.id) < ($0.body.amount(sort), $1.body.id) }
         return ItemPage(items: Array(sorted.prefix(pages.limit)), nodes: missing)
     }
 
     /// The names of all nodes, or only `wanted` if it is given.
     func names(_ wanted: String?) async throws(ConsoleProblem) -> [String] {
-        let names = await self.questions.names()
+        let names = await self.requests.names()
         guard let wanted else { return names }
         guard names.contains(wanted) else {
             throw ConsoleProblem(.notFound, "There is no node '\(wanted)' in the cluster.")
@@ -108,8 +108,8 @@ struct ConsoleAPI: Sendable {
     /// Finds the node to which the client is connected, or else a node that has its session.
     private func client(_ parameters: RouteParameters) async throws(ConsoleProblem) -> FoundClient {
         let id = try parameters.required("id", "the client identifier")
-        let (answers, missing) = try await self.questions.askAll(ClientQuestion(id: id))
-        let known = answers.filter { $0.body.client != nil }
+        let (responses, missing) = try await self.requests.sendToAll(ClientRequest(id: id))
+        let known = responses.filter { $0.body.client != nil }
         let found = known.first { $0.body.client?.state == .connected } ?? known.first
         guard found != nil || !missing.isEmpty else {
             throw ConsoleProblem(.notFound, "Client '\(id)' was not found on any node.")
@@ -130,9 +130,9 @@ struct ConsoleAPI: Sendable {
                 "Specify either 'publish' with a topic or 'subscribe' with a topic filter."
             )
         }
-        let question = AccessQuestion(id: id, publish: topic, subscribe: filter)
-        let (answers, _) = try await self.questions.askAll(question)
-        guard let access = answers.compactMap(\.body.access).first else {
+        let request = AccessRequest(id: id, publish: topic, subscribe: filter)
+        let (responses, _) = try await self.requests.sendToAll(request)
+        guard let access = responses.compactMap(\.body.access).first else {
             throw ConsoleProblem(
                 .notFound,
                 "Client '\(id)' is not connected. Permissions can be checked only for connected clients."
@@ -142,16 +142,16 @@ struct ConsoleAPI: Sendable {
     }
 
     private func receivers(_ parameters: RouteParameters) async throws(ConsoleProblem) -> Receivers {
-        let question =
+        let request =
             if let filter = parameters["filter"] {
-                ReceiversQuestion(filter: filter)
+                ReceiversRequest(filter: filter)
             } else {
-                ReceiversQuestion(topic: try parameters.required("topic", "a topic name, or use 'filter' instead"))
+                ReceiversRequest(topic: try parameters.required("topic", "a topic name, or use 'filter' instead"))
             }
-        let (answers, missing) = try await self.questions.askAll(question)
+        let (responses, missing) = try await self.requests.sendToAll(request)
         return Receivers(
-            items: answers.flatMap { answer in answer.body.items.map { NodeItem(node: answer.node, body: $0) } },
-            denied: answers.flatMap { answer in (answer.body.denied ?? []).map { NodeItem(node: answer.node, body: $0) }
+            items: responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) } },
+            denied: responses.flatMap { response in (response.body.denied ?? []).map { NodeItem(node: response.node, body: $0) }
             },
             nodes: missing
         )
@@ -164,31 +164,31 @@ struct ConsoleAPI: Sendable {
         _ parameters: RouteParameters,
         _ request: ConsoleRequest
     ) async throws(ConsoleProblem) -> ConsoleResponse {
-        let limit = try parameters.number("limit", in: 1...EventsQuestion.limitMax) ?? 100
+        let limit = try parameters.number("limit", in: 1...EventsRequest.limitMax) ?? 100
         switch route {
         case .events:
             let client = parameters["client"]
             return try await self.live(parameters, request) {
-                EventsQuestion(client: client, limit: limit, after: $0)
+                EventsRequest(client: client, limit: limit, after: $0)
             }
         case .log:
             let search = parameters["search"]
-            return try await self.live(parameters, request) { LogQuestion(search: search, limit: limit, after: $0) }
+            return try await self.live(parameters, request) { LogRequest(search: search, limit: limit, after: $0) }
         default:
             let id = try parameters.required("id", "the client identifier")
             // All nodes are traced, because the client may reconnect to any of them.
-            return try await self.live(parameters, request) { TraceQuestion(id: id, after: $0) }
+            return try await self.live(parameters, request) { TraceRequest(id: id, after: $0) }
         }
     }
 
-    private func live<Question: ControlQuestion>(
+    private func live<Request: ControlRequest>(
         _ parameters: RouteParameters,
         _ request: ConsoleRequest,
-        _ question: @escaping @Sendable (UInt64?) -> Question
-    ) async throws(ConsoleProblem) -> ConsoleResponse where Question.Answer: LiveAnswer {
-        let reader = LiveReader(names: try await self.names(parameters["node"]), question: question) {
-            question,
-            name throws(ConsoleProblem) in try await self.questions.ask(question, of: name)
+        _ request: @escaping @Sendable (UInt64?) -> Request
+    ) async throws(ConsoleProblem) -> ConsoleResponse where Request.Response: LiveEventPage {
+        let reader = LiveReader(names: try await self.names(parameters["node"]), request: request) {
+            request,
+            name throws(ConsoleProblem) in try await self.requests.send(request, of: name)
         }
         let last = request.headers.first(name: "Last-Event-ID").flatMap { LiveCursor($0) }
         let after = try parameters.value("after", "the 'next' value from the previous page") { LiveCursor($0) }
@@ -202,7 +202,7 @@ struct ConsoleAPI: Sendable {
         response.headers = [("X-Accel-Buffering", "no")]
         response.stream = reader.stream(after: cursor) {
             if let name = parameters["node"] { return [name] }
-            return await self.questions.names()
+            return await self.requests.names()
         }
         return response
     }

@@ -5,31 +5,31 @@ struct NodePages: Sendable {
 
     /// - Parameters:
     ///   - names: The nodes, in order.
-    ///   - ask: Fetches a page from one node.
+    ///   - send: Fetches a page from one node.
     func page<Item>(
         of names: [String],
-        ask: (_ name: String, _ limit: Int, _ after: String?) async throws(ConsoleProblem) -> ItemPage<Item>
+        send: (_ name: String, _ limit: Int, _ after: String?) async throws(ConsoleProblem) -> ItemPage<Item>
     ) async throws(ConsoleProblem) -> ItemPage<NodeItem<Item>> {
         var page: ItemPage<NodeItem<Item>> = ItemPage(nodes: [])
         for name in names where name >= self.after?.node ?? "" {
             let after = name == self.after?.node ? self.after?.after : nil
             // Once the page is full, ask for one more item to find out whether there is a next page.
             let space = self.limit - page.items.count
-            let answer: ItemPage<Item>
+            let response: ItemPage<Item>
             do {
-                answer = try await ask(name, max(space, 1), after)
+                response = try await send(name, max(space, 1), after)
             } catch {
                 guard let missing = error.missing else { throw error }
                 page.nodes?.append(missing)
                 continue
             }
             if space == 0 {
-                guard !answer.items.isEmpty else { continue }
+                guard !response.items.isEmpty else { continue }
                 page.next = PageCursor(node: name).text
                 return page
             }
-            page.items += answer.items.map { NodeItem(node: name, body: $0) }
-            if let next = answer.next {
+            page.items += response.items.map { NodeItem(node: name, body: $0) }
+            if let next = response.next {
                 page.next = PageCursor(node: name, after: next).text
                 return page
             }

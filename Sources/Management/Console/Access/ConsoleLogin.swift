@@ -12,7 +12,7 @@ struct ConsoleLogin: Decodable {
     var password: String?
     var key: String?
 
-    struct Answer: Encodable {
+    struct Response: Encodable {
         /// To be sent as a bearer token.
         var token: String?
         var user: String?

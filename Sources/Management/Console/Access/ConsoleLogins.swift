@@ -46,10 +46,10 @@ final class ConsoleLogins: Sendable {
                 self?.maintain()
             }
         }
-        node.setConsoleAnswers { [weak self] (answers: inout ControlAnswers) in
-            answers.add(LoginsQuestion.self) { [weak self] (question: LoginsQuestion) in
+        node.setConsoleHandlers { [weak self] (router: inout ControlRouter) in
+            router.add(LoginsRequest.self) { [weak self] (request: LoginsRequest) in
                 guard let self else { throw ControlFailure("the web console has stopped") }
-                return self.access.withLock { $0.sessions.answer(question, now: .now()) }
+                return self.access.withLock { $0.sessions.respond(request, now: .now()) }
             }
         }
     }
@@ -148,7 +148,7 @@ final class ConsoleLogins: Sendable {
                 // Requests that arrive during the delay share this exchange. Nothing cancels this task.
                 try? await Task.sleep(for: Self.exchangeDelay)
                 self.state.withLock { $0.waiting = nil }
-                return await self.exchange(with: ClusterQuestions(node))
+                return await self.exchange(with: ClusterRequests(node))
             }
             state.waiting = task
             state.latest = task
@@ -157,18 +157,18 @@ final class ConsoleLogins: Sendable {
     }
 
     /// Returns the peers that are up to date, or that take no part because they are too old or have no console.
-    private func exchange(with questions: ClusterQuestions) async -> Set<String> {
+    private func exchange(with requests: ClusterRequests) async -> Set<String> {
         let digest: SecretHash = self.access.withLock { $0.sessions.digest(now: .now()) }
-        let (answers, missing) = await questions.askOthers(LoginsQuestion(digest: digest))
+        let (responses, missing) = await requests.sendToOthers(LoginsRequest(digest: digest))
         let sessions: ConsoleSessions = self.access.withLock { access in
-            access.sessions.merge(answers.flatMap { $0.body.logins ?? [] }, now: .now())
+            access.sessions.merge(responses.flatMap { $0.body.logins ?? [] }, now: .now())
             return access.sessions
         }
-        let uninvolved: [String] = missing.filter { $0.answer == .old || $0.answer == .failed }.map(\.name)
+        let uninvolved: [String] = missing.filter { $0.reason == .old || $0.reason == .failed }.map(\.name)
         return await withTaskGroup(of: String?.self) { group in
-            for (name, answer) in answers {
-                let news: [LoginsQuestion.Login] = answer.logins.map { sessions.logins(beyond: $0, now: .now()) } ?? []
-                group.addTask { await Self.send(news, to: name, questions) ? name : nil }
+            for (name, response) in responses {
+                let news: [LoginsRequest.Login] = response.logins.map { sessions.logins(beyond: $0, now: .now()) } ?? []
+                group.addTask { await Self.send(news, to: name, requests) ? name : nil }
             }
             var confirmed: Set<String> = Set(uninvolved)
             for await case let name? in group { confirmed.insert(name) }
@@ -177,16 +177,16 @@ final class ConsoleLogins: Sendable {
     }
 
     private static func send(
-        _ logins: [LoginsQuestion.Login],
+        _ logins: [LoginsRequest.Login],
         to name: String,
-        _ questions: ClusterQuestions
+        _ requests: ClusterRequests
     ) async -> Bool {
-        for start in stride(from: 0, to: logins.count, by: LoginsQuestion.loginsMax) {
-            let question: LoginsQuestion = LoginsQuestion(
-                logins: Array(logins[start...].prefix(LoginsQuestion.loginsMax))
+        for start in stride(from: 0, to: logins.count, by: LoginsRequest.loginsMax) {
+            let request: LoginsRequest = LoginsRequest(
+                logins: Array(logins[start...].prefix(LoginsRequest.loginsMax))
             )
             // The next exchange tries again.
-            guard (try? await questions.ask(question, of: name)) != nil else { return false }
+            guard (try? await requests.send(request, of: name)) != nil else { return false }
         }
         return true
     }

@@ -110,19 +110,19 @@ struct ConsoleSessions: Sendable {
     }
 
     /// The logins that a peer with `known` lacks, or does not know to have ended.
-    func logins(beyond known: [LoginsQuestion.Login] = [], now: NIODeadline) -> [LoginsQuestion.Login] {
+    func logins(beyond known: [LoginsRequest.Login] = [], now: NIODeadline) -> [LoginsRequest.Login] {
         var sessions: [SecretHash: Session] = self.sessions.filter { now < $0.value.end }
         for login in known where login.owner == nil || sessions[login.token]?.owner != nil {
             sessions[login.token] = nil
         }
-        return sessions.map { (token: SecretHash, session: Session) -> LoginsQuestion.Login in
+        return sessions.map { (token: SecretHash, session: Session) -> LoginsRequest.Login in
             let milliseconds: Int64 = (session.end - now).nanoseconds / 1_000_000
-            return LoginsQuestion.Login(token: token, owner: session.owner, milliseconds: milliseconds)
+            return LoginsRequest.Login(token: token, owner: session.owner, milliseconds: milliseconds)
         }
     }
 
     /// Adds a peer's logins. A known login can only be ended, never extended or given another owner.
-    mutating func merge(_ logins: [LoginsQuestion.Login], now: NIODeadline) {
+    mutating func merge(_ logins: [LoginsRequest.Login], now: NIODeadline) {
         for login in logins {
             if self.sessions[login.token] == nil {
                 let milliseconds: Int64 = min(max(0, login.milliseconds), Int64(Self.secondsMax) * 1000)
@@ -135,11 +135,11 @@ struct ConsoleSessions: Sendable {
         self.trim(now: now)
     }
 
-    mutating func answer(_ question: LoginsQuestion, now: NIODeadline) -> LoginsQuestion.Answer {
-        self.merge(question.logins, now: now)
-        guard let digest: SecretHash = question.digest, digest != self.digest(now: now) else {
-            return LoginsQuestion.Answer()
+    mutating func respond(_ request: LoginsRequest, now: NIODeadline) -> LoginsRequest.Response {
+        self.merge(request.logins, now: now)
+        guard let digest: SecretHash = request.digest, digest != self.digest(now: now) else {
+            return LoginsRequest.Response()
         }
-        return LoginsQuestion.Answer(logins: self.logins(now: now))
+        return LoginsRequest.Response(logins: self.logins(now: now))
     }
 }

@@ -11,7 +11,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         /// How long a request may take to arrive.
         var request = TimeAmount.seconds(10)
         /// How long it may take until the client has read the response.
-        var answer = TimeAmount.seconds(30)
+        var response = TimeAmount.seconds(30)
         /// How long a connection may be idle. Prometheus asks every minute or more often.
         var idle = TimeAmount.seconds(300)
         /// How long a stopping server waits for pending responses.
@@ -25,7 +25,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     private let http: HTTPHandlers
     private let times: Times
     private let open: WebSocketTunnel.Open
-    private let answer: @Sendable (ConsoleRequest) async -> ConsoleResponse
+    private let handler: @Sendable (ConsoleRequest) async -> ConsoleResponse
     private var context: ChannelHandlerContext?
     private var head: HTTPRequestHead?
     private var body = ByteBuffer()
@@ -36,7 +36,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     private var grant: AccessGrant?
     /// The last response has been written, and further input is discarded.
     private var isClosing: Bool = false
-    private(set) var isAnswering = false {
+    private(set) var isResponding = false {
         didSet { self.connections.finishDrainIfIdle() }
     }
     /// The client's IP address.
@@ -47,13 +47,13 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         http: HTTPHandlers,
         times: Times,
         open: @escaping WebSocketTunnel.Open,
-        answer: @escaping @Sendable (ConsoleRequest) async -> ConsoleResponse
+        handler: @escaping @Sendable (ConsoleRequest) async -> ConsoleResponse
     ) {
         self.connections = connections
         self.http = http
         self.times = times
         self.open = open
-        self.answer = answer
+        self.handler = handler
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -107,7 +107,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
             self.tunnel?.append(bytes)
             return
         }
-        guard let syntax = error as? HTTPParserError, !self.isAnswering else { return self.close() }
+        guard let syntax = error as? HTTPParserError, !self.isResponding else { return self.close() }
         if case .headerOverflow = syntax {
             self.refuse(
                 ConsoleProblem(.headersTooLarge, "Send fewer or shorter headers, or clear this site's cookies.")
@@ -138,16 +138,16 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
             return self.refuse(ConsoleProblem(.badRequest, "The request URL or Host header is invalid."))
         }
         self.head = nil
-        self.isAnswering = true
-        self.close(after: self.times.answer)
+        self.isResponding = true
+        self.close(after: self.times.response)
         request.isSecure = (try? context.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)) != nil
         request.localPort = context.localAddress?.port
         if let upgrade = WebSocketUpgrade(request) { return self.authorize(upgrade, context.channel) }
         let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
-        let answer = self.answer
+        let handler = self.handler
         let loop = context.eventLoop
         self.task = Task { [request] in
-            let response = await answer(request)
+            let response = await handler(request)
             guard let stream = response.stream, head.method != .HEAD else {
                 return loop.execute { bound.value.write(response, to: head) }
             }
@@ -166,7 +166,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         let keepsAlive: Bool = request.isKeepAlive && !stopsDecoder && response.stream == nil
         let written = self.send(response, to: request, keepsAlive: keepsAlive, context)
         written.assumeIsolated().whenComplete { result in
-            self.isAnswering = false
+            self.isResponding = false
             guard keepsAlive, case .success = result else { return self.close() }
             self.close(after: self.times.idle)
             // This adds no bytes but releases the next pipelined request, so unread responses cannot pile up.
@@ -179,7 +179,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     private func refuse(_ problem: ConsoleProblem) {
         guard let context, !self.isClosing else { return }
         self.isClosing = true
-        self.isAnswering = false
+        self.isResponding = false
         self.close(after: self.times.request)
         let written = self.send(ConsoleResponse(problem), to: self.head, keepsAlive: false, context)
         written.assumeIsolated().whenComplete { _ in self.context?.close(mode: .output, promise: nil) }
@@ -249,7 +249,7 @@ extension ConsoleConnection {
         guard let context, !self.isClosing, self.grant?.isValid() != false else {
             return self.connections.loop.makeSucceededFuture(false)
         }
-        self.close(after: self.times.answer)
+        self.close(after: self.times.response)
         let body = HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(string: part)))
         let written = context.writeAndFlush(self.wrapOutboundOut(body))
         written.assumeIsolated().whenSuccess {

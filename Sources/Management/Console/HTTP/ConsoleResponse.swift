@@ -162,7 +162,7 @@ struct ConsoleProblem: Error {
 
     init(_ missing: NodeNote) {
         let detail =
-            switch missing.answer {
+            switch missing.reason {
             case .silent, .failed: "\(missing.name.nodeDisplayName) did not respond."
             case .unlinked:
                 "This node has no link to \(missing.name.nodeDisplayName). Send the request to a node that has one."

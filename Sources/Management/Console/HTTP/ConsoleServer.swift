@@ -32,7 +32,7 @@ final class ConsoleServer: Sendable {
         times: ConsoleConnection.Times = .init(),
         logger: Logger,
         open: @escaping WebSocketTunnel.Open,
-        answer: @escaping @Sendable (ConsoleRequest) async -> ConsoleResponse
+        handler: @escaping @Sendable (ConsoleRequest) async -> ConsoleResponse
     ) async throws -> ConsoleServer {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
@@ -55,7 +55,7 @@ final class ConsoleServer: Sendable {
                             http: http,
                             times: times,
                             open: open,
-                            answer: answer
+                            handler: handler
                         )
                         try pipeline.addHandler(connection)
                     }
@@ -103,7 +103,7 @@ final class OpenConnections {
         for connection in self.open { counts[connection.host, default: 0] += 1 }
         let most: Int? = counts.values.max()
         let candidates: [ConsoleConnection] = self.open.filter { counts[$0.host] == most }
-        guard let evicted = candidates.first(where: { !$0.isAnswering }) ?? candidates.first else { return }
+        guard let evicted = candidates.first(where: { !$0.isResponding }) ?? candidates.first else { return }
         self.leave(evicted)
         evicted.close()
     }
@@ -123,7 +123,7 @@ final class OpenConnections {
     }
 
     func finishDrainIfIdle() {
-        guard let drained = self.drained, !self.open.contains(where: { $0.isAnswering }) else { return }
+        guard let drained = self.drained, !self.open.contains(where: { $0.isResponding }) else { return }
         self.drained = nil
         drained.succeed(())
     }

@@ -1,7 +1,7 @@
 import DunlinControl
 
 /// A page of one node's events, log lines or traced packets.
-protocol LiveAnswer: Sendable {
+protocol LiveEventPage: Sendable {
     associatedtype Item: Encodable & Sendable
 
     /// The oldest first.
@@ -12,22 +12,22 @@ protocol LiveAnswer: Sendable {
     static func time(of item: Item) -> String
 }
 
-extension EventsQuestion.Answer: LiveAnswer {
-    static func time(of item: EventsQuestion.Item) -> String { item.time }
+extension EventsRequest.Response: LiveEventPage {
+    static func time(of item: EventsRequest.Item) -> String { item.time }
 }
 
-extension TraceQuestion.Answer: LiveAnswer {
-    static func time(of item: TraceQuestion.Item) -> String { item.time }
+extension TraceRequest.Response: LiveEventPage {
+    static func time(of item: TraceRequest.Item) -> String { item.time }
 }
 
-extension LogQuestion.Answer: LiveAnswer {
+extension LogRequest.Response: LiveEventPage {
     /// Each line begins with its time.
-    static func time(of item: LogQuestion.Item) -> String { String(item.line.prefix { $0 != " " }) }
+    static func time(of item: LogRequest.Item) -> String { String(item.line.prefix { $0 != " " }) }
 }
 
 /// Reads the events, logs or traces of several nodes, either once or as a stream.
-struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: LiveAnswer {
-    typealias Item = NodeItem<Question.Answer.Item>
+struct LiveReader<Request: ControlRequest>: Sendable where Request.Response: LiveEventPage {
+    typealias Item = NodeItem<Request.Response.Item>
 
     struct Part: Sendable {
         /// Sorted by time.
@@ -42,15 +42,15 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
 
     var names: [String]
     /// - Parameter after: the `next` value of the node's previous response.
-    let question: @Sendable (_ after: UInt64?) -> Question
-    let ask: @Sendable (Question, String) async throws(ConsoleProblem) -> Question.Answer
+    let request: @Sendable (_ after: UInt64?) -> Request
+    let send: @Sendable (Request, String) async throws(ConsoleProblem) -> Request.Response
 
     func part(after cursor: LiveCursor) async throws(ConsoleProblem) -> Part {
-        let asked = await withTaskGroup(of: (String, Result<Question.Answer, ConsoleProblem>).self) { group in
+        let results = await withTaskGroup(of: (String, Result<Request.Response, ConsoleProblem>).self) { group in
             for name in self.names {
                 group.addTask {
                     do throws(ConsoleProblem) {
-                        return (name, .success(try await self.ask(self.question(cursor[name]), name)))
+                        return (name, .success(try await self.send(self.request(cursor[name]), name)))
                     } catch {
                         return (name, .failure(error))
                     }
@@ -60,15 +60,15 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
         }
         var part = Part(cursor: cursor)
         var found: [(time: String, item: Item)] = []
-        for (name, answer) in asked.sorted(by: { $0.0 < $1.0 }) {
-            switch answer {
-            case .success(let answer):
-                part.cursor[name] = answer.next
-                found += answer.items.map { (Question.Answer.time(of: $0), Item(node: name, body: $0)) }
+        for (name, response) in results.sorted(by: { $0.0 < $1.0 }) {
+            switch response {
+            case .success(let response):
+                part.cursor[name] = response.next
+                found += response.items.map { (Request.Response.time(of: $0), Item(node: name, body: $0)) }
             case .failure(let problem):
                 // If only one node was asked, its failure fails the request.
                 guard self.names.count > 1 else { throw problem }
-                part.missing.append(problem.missing ?? NodeNote(name: name, answer: .failed))
+                part.missing.append(problem.missing ?? NodeNote(name: name, reason: .failed))
             }
         }
         // The items of one node keep their order.

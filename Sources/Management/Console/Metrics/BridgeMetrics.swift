@@ -2,14 +2,14 @@ import DunlinControl
 
 /// The Prometheus metrics of one node's bridges.
 struct BridgeMetrics: Sendable {
-    var items: [BridgesQuestion.Item]
+    var items: [BridgesRequest.Item]
 
     var all: [Metric] { [self.connected, self.queuedMessages, self.deadLetters, self.messages] }
 
     /// Omits orphans and idle standbys, so that 0 always means an outage. An alert then needs no aggregation, which
     /// would let one gateway hide the outage of another whose bridge has the same name.
     private var connected: Metric {
-        let series: [(String, Int)] = self.items.compactMap { (item: BridgesQuestion.Item) -> (String, Int)? in
+        let series: [(String, Int)] = self.items.compactMap { (item: BridgesRequest.Item) -> (String, Int)? in
             switch item.state {
             case .connected: (item.name, 1)
             case .connecting: (item.name, 0)
@@ -36,7 +36,7 @@ struct BridgeMetrics: Sendable {
     private var messages: Metric {
         let help: String = "Messages that a bridge has sent, received, rejected or dropped on this node."
         var metric: Metric = Metric(.counter, "dunlin_bridge_messages_total", help, 0)
-        metric.series = self.items.flatMap { (item: BridgesQuestion.Item) -> [Metric.Series] in
+        metric.series = self.items.flatMap { (item: BridgesRequest.Item) -> [Metric.Series] in
             let bridge: Metric.Label = Metric.Label(name: "bridge", value: item.name)
             let counts: [(result: String, count: UInt64)] = [
                 ("sent", item.sent), ("received", item.received), ("rejected", item.rejected),

@@ -2,7 +2,7 @@ import DunlinControl
 
 /// The Prometheus metrics of one node's share groups.
 struct GroupMetrics: Sendable {
-    var items: [GroupsQuestion.Item] = []
+    var items: [GroupsRequest.Item] = []
 
     var all: [Metric] {
         var members: Metric = self.gauge(
@@ -31,11 +31,11 @@ struct GroupMetrics: Sendable {
     private func gauge(
         _ name: String,
         _ help: String,
-        _ value: KeyPath<GroupsQuestion.Item, Int>,
+        _ value: KeyPath<GroupsRequest.Item, Int>,
         state: String? = nil
     ) -> Metric {
         var metric = Metric(.gauge, "dunlin_share_group_\(name)", help, 0)
-        metric.series = self.items.map { (item: GroupsQuestion.Item) -> Metric.Series in
+        metric.series = self.items.map { (item: GroupsRequest.Item) -> Metric.Series in
             var labels: [Metric.Label] = [
                 Metric.Label(name: "group", value: item.group), Metric.Label(name: "filter", value: item.filter),
             ]

@@ -7,7 +7,7 @@ struct NodeMetrics: Sendable {
     /// How many peers have series of their own, the first ones by name.
     static let peersMax = 64
 
-    var status: StatusQuestion.Answer
+    var status: StatusRequest.Response
     /// Nil for a node without links.
     var links: LinkTotals?
     /// Nil for a node without gossip.

@@ -7,7 +7,7 @@ final class LoopWatch: Sendable {
     static let patience = TimeAmount.seconds(30)
 
     /// When each loop was given the task that it has not done yet.
-    private let asked = Mutex<[Int: NIODeadline]>([:])
+    private let pendingSince = Mutex<[Int: NIODeadline]>([:])
 
     /// Measures the longest scheduling delay among the loops; nil if one has shut down.
     func delay(of loops: [any EventLoop]) async -> TimeAmount? {
@@ -23,13 +23,13 @@ final class LoopWatch: Sendable {
 
     /// Whether one of the loops hangs.
     func isAnyStuck(_ loops: [any EventLoop], now: NIODeadline = .now()) -> Bool {
-        let (unasked, isStuck) = self.asked.withLock { asked in
-            let isStuck = asked.values.contains { now - $0 >= Self.patience }
-            let unasked = loops.indices.filter { asked[$0] == nil }
-            for index in unasked { asked[index] = now }
+        let (unasked, isStuck) = self.pendingSince.withLock { pendingSince in
+            let isStuck = pendingSince.values.contains { now - $0 >= Self.patience }
+            let unasked = loops.indices.filter { pendingSince[$0] == nil }
+            for index in unasked { pendingSince[index] = now }
             return (unasked, isStuck)
         }
-        for index in unasked { loops[index].execute { self.asked.withLock { $0[index] = nil } } }
+        for index in unasked { loops[index].execute { self.pendingSince.withLock { $0[index] = nil } } }
         return isStuck
     }
 }

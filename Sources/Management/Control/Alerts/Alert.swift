@@ -164,7 +164,7 @@ extension Alert {
         )
     }
 
-    static func bridgeDown(_ bridge: BridgesQuestion.Item) -> Alert {
+    static func bridgeDown(_ bridge: BridgesRequest.Item) -> Alert {
         let reason: String = bridge.error.map { ": \($0)" } ?? ""
         return Alert(
             .bridgeDown,

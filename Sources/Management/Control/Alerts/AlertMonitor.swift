@@ -17,7 +17,7 @@ package final class AlertMonitor: Sendable {
     /// Every open console polls the alerts, and a check involves all nodes.
     private static let checkInterval: TimeAmount = .seconds(3)
 
-    private let lastCheck: Mutex<(start: NIODeadline, task: Task<CheckQuestion.Answer, any Error>)?> = Mutex(nil)
+    private let lastCheck: Mutex<(start: NIODeadline, task: Task<CheckRequest.Response, any Error>)?> = Mutex(nil)
     package let losses: LossMonitor
     package let certificates = CertificateFiles()
     private let adoptions = Mutex(AdoptionWatch())
@@ -29,7 +29,7 @@ package final class AlertMonitor: Sendable {
     private static var time: Int { Int(Date().timeIntervalSince1970) }
 
     /// This node's alerts. Does not wait for peers.
-    package func localAlerts(_ status: StatusQuestion.Answer, of node: StatusCollector) async -> [Alert] {
+    package func localAlerts(_ status: StatusRequest.Response, of node: StatusCollector) async -> [Alert] {
         var condition: NodeCondition = NodeCondition(status: status, time: Self.time)
         let members: [Member] = await node.ring?.members() ?? []
         condition.absent = await AbsentMembers(ring: node.ring, cluster: node.cluster)
@@ -58,13 +58,13 @@ package final class AlertMonitor: Sendable {
     }
 
     /// - Parameter check: compares the nodes, unless that was done a moment ago. Nil for a node without links.
-    package func answer(
-        _ question: AlertsQuestion,
+    package func respond(
+        _ request: AlertsRequest,
         on node: StatusCollector,
-        check: (@Sendable () async throws -> CheckQuestion.Answer)?
-    ) async throws -> AlertsQuestion.Answer {
-        let own: [Alert] = await self.localAlerts(try await node.answer(), of: node)
-        if question.local == true { return AlertsQuestion.Answer(items: own, nodes: []) }
+        check: (@Sendable () async throws -> CheckRequest.Response)?
+    ) async throws -> AlertsRequest.Response {
+        let own: [Alert] = await self.localAlerts(try await node.respond(), of: node)
+        if request.local == true { return AlertsRequest.Response(items: own, nodes: []) }
         return try await self.survey(from: node, own: own, check: check)
     }
 
@@ -72,15 +72,15 @@ package final class AlertMonitor: Sendable {
     package func survey(
         from node: StatusCollector,
         own: [Alert],
-        check: (@Sendable () async throws -> CheckQuestion.Answer)?
-    ) async throws -> AlertsQuestion.Answer {
+        check: (@Sendable () async throws -> CheckRequest.Response)?
+    ) async throws -> AlertsRequest.Response {
         async let survey: BridgeSurvey = BridgeSurvey.take(from: node)
-        async let others: AlertsQuestion.Answer = Self.askPeers(of: node)
-        let comparison: Task<CheckQuestion.Answer, any Error>? = check.map(self.recentCheck)
-        let peers: AlertsQuestion.Answer = try await others
+        async let others: AlertsRequest.Response = Self.queryPeers(of: node)
+        let comparison: Task<CheckRequest.Response, any Error>? = check.map(self.recentCheck)
+        let peers: AlertsRequest.Response = try await others
         let dead = await AbsentMembers(ring: node.ring, cluster: node.cluster).dead
-        let bridges: BridgeListQuestion.Answer = await survey.list
-        return AlertsQuestion.Answer(
+        let bridges: BridgeListRequest.Response = await survey.list
+        return AlertsRequest.Response(
             merging: own + peers.items,
             dead: dead,
             missing: peers.nodes,
@@ -96,25 +96,25 @@ package final class AlertMonitor: Sendable {
     }
 
     private func recentCheck(
-        _ check: @escaping @Sendable () async throws -> CheckQuestion.Answer
-    ) -> Task<CheckQuestion.Answer, any Error> {
+        _ check: @escaping @Sendable () async throws -> CheckRequest.Response
+    ) -> Task<CheckRequest.Response, any Error> {
         self.lastCheck.withLock { last in
             if let last, .now() < last.start + Self.checkInterval { return last.task }
-            let task: Task<CheckQuestion.Answer, any Error> = Task { try await check() }
+            let task: Task<CheckRequest.Response, any Error> = Task { try await check() }
             last = (.now(), task)
             return task
         }
     }
 
-    private static func askPeers(of node: StatusCollector) async throws -> AlertsQuestion.Answer {
-        var question: AlertsQuestion = AlertsQuestion()
-        question.local = true
-        let (answers, missing) = try await node.askPeers(question, within: Self.peerTimeout)
-        var result = AlertsQuestion.Answer(items: answers.flatMap(\.body.items), nodes: missing)
-        let old: Set<String> = Set(missing.filter { $0.answer == "old" }.map(\.name))
+    private static func queryPeers(of node: StatusCollector) async throws -> AlertsRequest.Response {
+        var request: AlertsRequest = AlertsRequest()
+        request.local = true
+        let (responses, missing) = try await node.queryPeers(request, within: Self.peerTimeout)
+        var result = AlertsRequest.Response(items: responses.flatMap(\.body.items), nodes: missing)
+        let old: Set<String> = Set(missing.filter { $0.reason == "old" }.map(\.name))
         guard !old.isEmpty else { return result }
         // Most alerts of a release that does not compute them follow from its status.
-        for (name, status) in try await node.askPeers(StatusQuestion()).answers where old.contains(name) {
+        for (name, status) in try await node.queryPeers(StatusRequest()).responses where old.contains(name) {
             var condition = NodeCondition(status: status, time: Self.time)
             if let damage: StorageSection.Damage = status.storage?.damage { condition.losses.add(damage, at: nil) }
             result.items += condition.alerts

@@ -36,7 +36,7 @@ package final class LossMonitor: Sendable {
     }
 
     /// Records the growth of counters. Concurrent readings can arrive out of order, so lower values are ignored.
-    func onCounters(links: UInt64, bridges: [BridgesQuestion.Item]) {
+    func onCounters(links: UInt64, bridges: [BridgesRequest.Item]) {
         let unlogged: UInt64 = self.state.withLock { state in
             let before: [String: UInt64] = exchange(&state.bridgeTotals, with: [:])
             for bridge in bridges where bridge.state != .orphaned {

@@ -8,7 +8,7 @@ struct NodeCondition: Sendable {
     /// The time that a link may take to connect, and then to synchronize.
     private static let linkGraceSeconds: Int = 5
 
-    var status: StatusQuestion.Answer
+    var status: StatusRequest.Response
     /// Seconds since the Unix epoch.
     var time: Int
     var absent: AbsentMembers = AbsentMembers()
@@ -313,7 +313,7 @@ struct NodeCondition: Sendable {
         }
     }
 
-    private func check(_ bridge: BridgesQuestion.Item, _ report: Report) {
+    private func check(_ bridge: BridgesRequest.Item, _ report: Report) {
         let title: String = "Bridge \(bridge.name) on \(self.name)"
         if let count: Int = bridge.deadLetters, count > 0 {
             report(

@@ -1,36 +1,36 @@
 import Cluster
 import NIOCore
 
-/// Every node's answer to `BridgesQuestion`, from which `node bridges` and `node check` are computed.
+/// Every node's answer to `BridgesRequest`, from which `node bridges` and `node check` are computed.
 package struct BridgeSurvey: Sendable {
-    package typealias Item = BridgesQuestion.Item
+    package typealias Item = BridgesRequest.Item
 
     private let node: String
     /// The items of each node that responded, by node name.
     private var reports: [String: [Item]]
-    private var missing: [BridgeListQuestion.MissingNode] = []
+    private var missing: [BridgeListRequest.MissingNode] = []
 
-    init(node: String, items: [Item], peers: [PeerAnswer]) {
+    init(node: String, items: [Item], peers: [PeerResponse]) {
         self.node = node
         self.reports = [node: items]
         for peer in peers {
-            if let items: [Item] = BridgesQuestion.items(in: peer) {
+            if let items: [Item] = BridgesRequest.items(in: peer) {
                 self.reports[peer.name] = items
             } else {
                 let reason: String =
                     switch peer.outcome {
                     case .silent: "silent"
                     case .unlinked: "unlinked"
-                    case .answer: "failed"
+                    case .response: "failed"
                     }
-                self.missing.append(BridgeListQuestion.MissingNode(name: peer.name, answer: reason))
+                self.missing.append(BridgeListRequest.MissingNode(name: peer.name, reason: reason))
             }
         }
     }
 
     /// Asks this node and all its peers.
     package static func take(from status: StatusCollector) async -> BridgeSurvey {
-        let peers: [PeerAnswer] = await status.cluster?.ask(ByteBuffer(bytes: BridgesQuestion.request)) ?? []
+        let peers: [PeerResponse] = await status.cluster?.query(ByteBuffer(bytes: BridgesRequest.request)) ?? []
         return BridgeSurvey(node: status.identity.name, items: await status.bridges(), peers: peers)
     }
 
@@ -45,8 +45,8 @@ package struct BridgeSurvey: Sendable {
     package func items(of name: String) -> [Item] { self.bridges.first { $0[0].name == name } ?? [] }
 
     /// One item per bridge.
-    package var list: BridgeListQuestion.Answer {
-        BridgeListQuestion.Answer(node: self.node, items: self.bridges.map(Self.summary), nodes: self.missing)
+    package var list: BridgeListRequest.Response {
+        BridgeListRequest.Response(node: self.node, items: self.bridges.map(Self.summary), nodes: self.missing)
     }
 
     private static func summary(of group: [Item]) -> Item {
@@ -65,12 +65,12 @@ package struct BridgeSurvey: Sendable {
     }
 
     /// The responding nodes whose settings for a bridge differ from those of its most active node.
-    package var differences: [CheckQuestion.Difference] {
+    package var differences: [CheckRequest.Difference] {
         let nodes: [String] = self.reports.keys.sorted()
-        return self.bridges.flatMap { (group: [Item]) -> [CheckQuestion.Difference] in
+        return self.bridges.flatMap { (group: [Item]) -> [CheckRequest.Difference] in
             let reference: Item = group[0]
             guard reference.state != .orphaned else { return [] }
-            return nodes.compactMap { (node: String) -> CheckQuestion.Difference? in
+            return nodes.compactMap { (node: String) -> CheckRequest.Difference? in
                 let message: String
                 if let item: Item = group.first(where: { $0.node == node && $0.state != .orphaned }) {
                     guard item.fingerprint != reference.fingerprint else { return nil }
@@ -78,13 +78,13 @@ package struct BridgeSurvey: Sendable {
                 } else {
                     message = "bridge \(reference.name) is configured on \(reference.node) but not on \(node)"
                 }
-                return CheckQuestion.Difference(kind: .bridge, node: node, other: reference.node, message: message)
+                return CheckRequest.Difference(kind: .bridge, node: node, other: reference.node, message: message)
             }
         }
     }
 }
 
-extension BridgesQuestion.Item {
+extension BridgesRequest.Item {
     /// Lower for a node that has more to do with the bridge.
     fileprivate var rank: Int {
         switch self.state {

@@ -3,11 +3,11 @@ import Support
 /// Formats bridges for a terminal. All text is escaped, because a remote broker can choose errors and addresses.
 enum BridgeText {
     /// A heading and one row per bridge.
-    static func rows(_ items: [BridgesQuestion.Item]) -> [[String]] {
+    static func rows(_ items: [BridgesRequest.Item]) -> [[String]] {
         let heading: [String] = [
             "name", "node", "state", "queued", "size", "sent", "received", "rejected", "dropped", "address",
         ]
-        let rows: [[String]] = items.map { (item: BridgesQuestion.Item) -> [String] in
+        let rows: [[String]] = items.map { (item: BridgesRequest.Item) -> [String] in
             [
                 item.name.escaped, item.node.escaped, item.state.rawValue, "\(item.queuedMessages)",
                 StatusText.bytes(item.queuedBytes), "\(item.sent)", "\(item.received)", "\(item.rejected)",
@@ -18,7 +18,7 @@ enum BridgeText {
     }
 
     /// One line for each bridge that needs attention.
-    static func notes(_ items: [BridgesQuestion.Item]) -> [String] {
+    static func notes(_ items: [BridgesRequest.Item]) -> [String] {
         let deadLetters: [String] = items.filter { $0.deadLetters ?? 0 > 0 }.map {
             let name: String = $0.name.escaped
             return
@@ -29,8 +29,8 @@ enum BridgeText {
 
     static func deadLetters(_ count: Int) -> String { count == 1 ? "1 dead letter" : "\(count) dead letters" }
 
-    private static func problems(_ items: [BridgesQuestion.Item]) -> [String] {
-        items.compactMap { (item: BridgesQuestion.Item) -> String? in
+    private static func problems(_ items: [BridgesRequest.Item]) -> [String] {
+        items.compactMap { (item: BridgesRequest.Item) -> String? in
             let name: String = item.name.escaped
             guard item.state == .orphaned else { return item.error.map { "\(name): \($0.escaped)" } }
             guard item.queuedMessages > 0 || item.deadLetters ?? 0 == 0 else { return nil }
@@ -42,7 +42,7 @@ enum BridgeText {
     }
 
     /// The section of `node status`.
-    static func section(_ items: [BridgesQuestion.Item]) -> String {
+    static func section(_ items: [BridgesRequest.Item]) -> String {
         let notes: String = Self.notes(items).map { "  \($0)\n" }.joined()
         return "bridges\n" + StatusText.indented(Self.rows(items)) + notes
     }

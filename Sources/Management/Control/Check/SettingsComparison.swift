@@ -26,21 +26,21 @@ package enum SettingsComparison {
     private static let ports: [String] = ["mqtt-port", "mqtts-port", "ws-port", "wss-port"]
 
     package static func differences(
-        from own: SettingsQuestion.Answer,
+        from own: SettingsRequest.Response,
         in cluster: ClusterService
     ) async throws -> [String] {
-        let question = ControlMessage.Question(command: SettingsQuestion.command, body: SettingsQuestion())
-        let peers: [PeerAnswer] = await cluster.ask(ByteBuffer(bytes: try ControlMessage.encode(question)))
-        return peers.sorted { $0.name < $1.name }.flatMap { (peer: PeerAnswer) -> [String] in
-            peer.body(SettingsQuestion.Answer.self).map { Self.compare(own, $0) } ?? []
+        let request = ControlMessage.Request(command: SettingsRequest.command, body: SettingsRequest())
+        let peers: [PeerResponse] = await cluster.query(ByteBuffer(bytes: try ControlMessage.encode(request)))
+        return peers.sorted { $0.name < $1.name }.flatMap { (peer: PeerResponse) -> [String] in
+            peer.body(SettingsRequest.Response.self).map { Self.compare(own, $0) } ?? []
         }
     }
 
-    static func compare(_ own: SettingsQuestion.Answer, _ other: SettingsQuestion.Answer) -> [String] {
+    static func compare(_ own: SettingsRequest.Response, _ other: SettingsRequest.Response) -> [String] {
         (Self.ports + Self.keys).compactMap { (key: String) -> String? in
             // Defaults can depend on the release and the hardware.
-            guard let first: SettingsQuestion.Item = own.settings.first(where: { $0.setting == key }),
-                let second: SettingsQuestion.Item = other.settings.first(where: { $0.setting == key }),
+            guard let first: SettingsRequest.Item = own.settings.first(where: { $0.setting == key }),
+                let second: SettingsRequest.Item = other.settings.first(where: { $0.setting == key }),
                 first.value != second.value, first.from != nil || second.from != nil,
                 !Self.ports.contains(key) || (first.value ?? "off" == "off") != (second.value ?? "off" == "off")
             else { return nil }
@@ -50,10 +50,10 @@ package enum SettingsComparison {
     }
 }
 
-extension PeerAnswer {
+extension PeerResponse {
     /// Nil if the peer did not respond, or its response is unreadable.
     func body<Body: Codable & Sendable>(_ type: Body.Type) -> Body? {
-        guard case .answer(let line) = self.outcome else { return nil }
-        return try? JSONDecoder().decode(ControlMessage.Answer<Body>.self, from: Data(line.readableBytesView)).body
+        guard case .response(let line) = self.outcome else { return nil }
+        return try? JSONDecoder().decode(ControlMessage.Response<Body>.self, from: Data(line.readableBytesView)).body
     }
 }

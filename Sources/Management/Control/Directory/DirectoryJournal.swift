@@ -2,15 +2,15 @@ import LocalBroker
 
 /// The keys that changed most recently, so that a peer that is nearly up to date need not pull whole buckets.
 struct DirectoryJournal: Sendable {
-    /// Leaves room for JSON within `ControlMessage.peerAnswerBytesMax`.
+    /// Leaves room for JSON within `ControlMessage.peerResponseBytesMax`.
     static let pageBytesMax: Int = 700_000
 
-    private(set) var position: DirectoryQuestion.Position
+    private(set) var position: DirectorySyncRequest.Position
     private var keys: [DirectoryKey] = []
     private let capacity: Int
 
     init(process: UInt64, capacity: Int = 16_384) {
-        self.position = DirectoryQuestion.Position(process: process, sequence: 0)
+        self.position = DirectorySyncRequest.Position(process: process, sequence: 0)
         self.capacity = capacity
     }
 
@@ -20,15 +20,15 @@ struct DirectoryJournal: Sendable {
         if self.keys.count > self.capacity { self.keys = Array(self.keys.suffix(self.capacity / 2)) }
     }
 
-    /// Responds to `DirectoryQuestion.changes`.
+    /// Responds to `DirectorySyncRequest.changes`.
     func changes(
-        after start: DirectoryQuestion.Position?,
+        after start: DirectorySyncRequest.Position?,
         digest: UInt64,
         in directory: Directory,
         bytesMax: Int = DirectoryJournal.pageBytesMax
-    ) -> DirectoryQuestion.Answer {
+    ) -> DirectorySyncRequest.Response {
         guard digest != directory.digest else { return .changes(records: [], position: self.position, hasMore: false) }
-        guard var reached: DirectoryQuestion.Position = start, self.position.includes(reached),
+        guard var reached: DirectorySyncRequest.Position = start, self.position.includes(reached),
             self.position.sequence - reached.sequence <= UInt64(self.keys.count)
         else { return .digests(digests: directory.digests, position: self.position) }
         var records: [String] = []

@@ -11,7 +11,7 @@ struct DirectoryMembers: Codable, Equatable, Sendable {
     /// The members that lack a change, sorted.
     ///
     /// - Parameter receipts: the latest receipt of each node that has responded.
-    func pending(_ receipts: [String: DirectoryQuestion.Receipt], isBan: Bool) -> [String] {
+    func pending(_ receipts: [String: DirectorySyncRequest.Receipt], isBan: Bool) -> [String] {
         let views: [DirectoryMembers] = [self] + receipts.values.map(\.members)
         var names: Set<String> = []
         for view in views { names.formUnion(view.reachable.union(view.unreachable).union(view.remembered)) }

@@ -5,9 +5,9 @@ actor DirectoryNotifier {
     private static let retryInterval: Duration = .milliseconds(100)
 
     private struct Round {
-        var position: DirectoryQuestion.Position
+        var position: DirectorySyncRequest.Position
         var waiting: Set<String>
-        var receipts: [String: DirectoryQuestion.Receipt] = [:]
+        var receipts: [String: DirectorySyncRequest.Receipt] = [:]
     }
 
     private let node: String
@@ -28,7 +28,7 @@ actor DirectoryNotifier {
     ///
     /// - Returns: the members that lack the change, sorted.
     func pending(
-        at position: DirectoryQuestion.Position,
+        at position: DirectorySyncRequest.Position,
         isBan: Bool,
         within limit: Duration
     ) async -> [String] {
@@ -40,7 +40,7 @@ actor DirectoryNotifier {
             Task { await self.notify(name) }
         }
         await self.progress.wait(atMost: limit) { self.isStopped || self.rounds[number]?.waiting.isEmpty != false }
-        let receipts: [String: DirectoryQuestion.Receipt] = self.rounds.removeValue(forKey: number)?.receipts ?? [:]
+        let receipts: [String: DirectorySyncRequest.Receipt] = self.rounds.removeValue(forKey: number)?.receipts ?? [:]
         members = await self.members() ?? members
         return members.pending(receipts, isBan: isBan).filter { $0 != self.node }
     }
@@ -65,11 +65,11 @@ actor DirectoryNotifier {
                 return
             }
             let isFinal: Bool
-            switch await self.transport.ask(.confirm(node: self.node, position: latest.position), of: name) {
-            case .answer(.receipt(let receipt)):
+            switch await self.transport.send(.confirm(node: self.node, position: latest.position), of: name) {
+            case .response(.receipt(let receipt)):
                 for number in rounds.keys { self.rounds[number]?.receipts[name] = receipt }
                 isFinal = receipt.state != .inProgress
-            case .answer, .unsupported: isFinal = true
+            case .response, .unsupported: isFinal = true
             case .failed: isFinal = await self.members()?.reachable.contains(name) != true
             }
             if isFinal {

@@ -10,7 +10,7 @@ import Foundation
 
 /// The result of a request to a peer.
 enum DirectoryResponse: Sendable {
-    case answer(DirectoryQuestion.Answer)
+    case response(DirectorySyncRequest.Response)
     /// The peer runs a release without a directory.
     case unsupported
     /// There is no link, the request timed out, or the peer returned an error.
@@ -20,7 +20,7 @@ enum DirectoryResponse: Sendable {
 /// The other nodes, as directory replication needs them.
 protocol DirectoryPeers: Sendable {
     func members() async -> DirectoryMembers
-    func ask(_ question: DirectoryQuestion, of peer: String) async -> DirectoryResponse
+    func send(_ request: DirectorySyncRequest, of peer: String) async -> DirectoryResponse
 }
 
 /// Reaches peers over the cluster's links, which must be authenticated.
@@ -42,26 +42,26 @@ struct LinkedDirectoryPeers: DirectoryPeers {
         return members
     }
 
-    func ask(_ question: DirectoryQuestion, of peer: String) async -> DirectoryResponse {
-        typealias Request = ControlMessage.Question<DirectoryQuestion>
-        typealias Response = ControlMessage.Answer<DirectoryQuestion.Answer>
+    func send(_ request: DirectorySyncRequest, of peer: String) async -> DirectoryResponse {
+        typealias Request = ControlMessage.Request<DirectorySyncRequest>
+        typealias Response = ControlMessage.Response<DirectorySyncRequest.Response>
         // Strings and integers can always be encoded.
         guard
-            let line: [UInt8] = try? ControlMessage.encode(Request(command: DirectoryQuestion.command, body: question))
+            let line: [UInt8] = try? ControlMessage.encode(Request(command: DirectorySyncRequest.command, body: request))
         else { return .failed }
-        switch await self.cluster.askPatiently(ByteBuffer(bytes: line), of: peer, within: Self.timeout(question)) {
+        switch await self.cluster.queryWithFullTimeout(ByteBuffer(bytes: line), of: peer, within: Self.timeout(request)) {
         case .silent, .unlinked: return .failed
-        case .answer(let buffer):
+        case .response(let buffer):
             // The decoding error is dropped, because it could quote a record.
             let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
-            if let answer: DirectoryQuestion.Answer = response?.body { return .answer(answer) }
-            return DirectoryQuestion.isUnsupported(error: response?.error) ? .unsupported : .failed
+            if let body: DirectorySyncRequest.Response = response?.body { return .response(body) }
+            return DirectorySyncRequest.isUnsupported(error: response?.error) ? .unsupported : .failed
         }
     }
 
     /// A response with records may need a long time on a slow network.
-    private static func timeout(_ question: DirectoryQuestion) -> TimeAmount {
-        switch question {
+    private static func timeout(_ request: DirectorySyncRequest) -> TimeAmount {
+        switch request {
         case .page: .seconds(30)
         case .changes, .confirm: .seconds(3)
         case .summary: .seconds(1)

@@ -10,10 +10,10 @@ struct DirectoryPull: Sendable {
     private static let responsesMax: Int = 65_536
 
     /// What to ask next; nil when the pull is complete.
-    private(set) var question: DirectoryQuestion?
+    private(set) var request: DirectorySyncRequest?
     private(set) var records: [DirectoryRecord] = []
     /// How much of the peer's directory this node has once the complete pull is merged.
-    private(set) var position: DirectoryQuestion.Position?
+    private(set) var position: DirectorySyncRequest.Position?
     /// Whether the differing buckets take several pages.
     private(set) var isBulk: Bool = false
     private var reader: DirectoryPageReader = DirectoryPageReader()
@@ -21,35 +21,35 @@ struct DirectoryPull: Sendable {
     private var responses: Int = 0
 
     /// - Parameter position: the result of the last complete pull from this peer.
-    init(after position: DirectoryQuestion.Position?, into directory: Directory) {
+    init(after position: DirectorySyncRequest.Position?, into directory: Directory) {
         self.position = position
-        self.question = .changes(after: position, digest: directory.digest)
+        self.request = .changes(after: position, digest: directory.digest)
     }
 
     /// - Throws: if the response is invalid. The pull must then be discarded.
-    mutating func onAnswer(_ answer: DirectoryQuestion.Answer, directory: Directory) throws {
+    mutating func onResponse(_ response: DirectorySyncRequest.Response, directory: Directory) throws {
         self.responses += 1
         guard self.responses <= Self.responsesMax else { throw ControlFailure("too many pages") }
-        switch (self.question, answer) {
+        switch (self.request, response) {
         case (.changes?, .changes(let values, let position, let hasMore)):
             self.keep(try values.map { try DirectoryRecord(settingValue: $0) }, missingFrom: directory)
             self.position = position
-            self.question = hasMore ? .changes(after: position, digest: directory.digest) : nil
+            self.request = hasMore ? .changes(after: position, digest: directory.digest) : nil
         case (.changes?, .digests(let digests, let position)) where digests.count == directory.digests.count:
-            self.question = nil
+            self.request = nil
             guard self.bucketRounds < Self.bucketRoundsMax else { return }
             self.bucketRounds += 1
             self.position = position
             self.reader = DirectoryPageReader()
             let buckets: [UInt8] = directory.differingBuckets(from: digests)
-            if !buckets.isEmpty { self.question = .page(buckets: buckets, after: nil) }
+            if !buckets.isEmpty { self.request = .page(buckets: buckets, after: nil) }
         case (.page(let buckets, _)?, .page(let page)):
             self.keep(try self.reader.read(page), missingFrom: directory)
             if let next: String = page.next {
                 self.isBulk = true
-                self.question = .page(buckets: buckets, after: next)
+                self.request = .page(buckets: buckets, after: next)
             } else {
-                self.question = .changes(after: self.position, digest: directory.digest)
+                self.request = .changes(after: self.position, digest: directory.digest)
             }
         default:
             throw ControlFailure("the response does not match the request")

@@ -10,7 +10,7 @@ actor DirectoryPuller {
 
     private struct Peer {
         /// How much of its directory this node has.
-        var position: DirectoryQuestion.Position?
+        var position: DirectorySyncRequest.Position?
         /// Whether the next pull ignores the position. Bucket pages have a longer timeout than recent changes.
         var comparesBuckets: Bool = false
         /// Whether a pull has been requested since the current one began.
@@ -80,7 +80,7 @@ actor DirectoryPuller {
     }
 
     /// - Returns: whether this node has the peer's directory up to `position`.
-    func pull(from name: String, upTo position: DirectoryQuestion.Position, within limit: Duration) async -> Bool {
+    func pull(from name: String, upTo position: DirectorySyncRequest.Position, within limit: Duration) async -> Bool {
         if self.peers[name]?.position?.includes(position) != true { self.request(name) }
         return await self.progress.wait(atMost: limit) { self.peers[name]?.position?.includes(position) == true }
     }
@@ -94,7 +94,7 @@ actor DirectoryPuller {
         while self.peers[name]?.isDue == true, !self.isStopped {
             self.peers[name]?.isDue = false
             do {
-                let position: DirectoryQuestion.Position? = try await self.pullOnce(from: name)
+                let position: DirectorySyncRequest.Position? = try await self.pullOnce(from: name)
                 self.peers[name]?.comparesBuckets = position == nil
                 if let position { self.peers[name]?.position = position }
                 self.peers[name]?.hasInvalidRecords = false
@@ -116,16 +116,16 @@ actor DirectoryPuller {
     }
 
     /// - Returns: the position reached; nil if the peer did not respond or this node is stopping.
-    private func pullOnce(from name: String) async throws -> DirectoryQuestion.Position? {
+    private func pullOnce(from name: String) async throws -> DirectorySyncRequest.Position? {
         let peer: Peer = self.peers[name] ?? Peer()
-        let start: DirectoryQuestion.Position? = peer.comparesBuckets ? nil : peer.position
+        let start: DirectorySyncRequest.Position? = peer.comparesBuckets ? nil : peer.position
         var pull: DirectoryPull = DirectoryPull(after: start, into: self.store.snapshot)
-        while let question: DirectoryQuestion = pull.question {
+        while let request: DirectorySyncRequest = pull.request {
             guard !self.isStopped else { return nil }
-            let response: DirectoryResponse = await self.transport.ask(question, of: name)
+            let response: DirectoryResponse = await self.transport.send(request, of: name)
             self.peers[name]?.isUnresponsive = if case .failed = response { true } else { false }
-            guard case .answer(let answer) = response else { return nil }
-            try pull.onAnswer(answer, directory: self.store.snapshot)
+            guard case .response(let body) = response else { return nil }
+            try pull.onResponse(body, directory: self.store.snapshot)
             guard pull.isBulk, !self.bulkSources.contains(name) else { continue }
             if !self.bulkSources.isEmpty {
                 await self.progress.wait(atMost: Self.bulkWaitMax) { self.bulkSources.isEmpty }

@@ -120,45 +120,45 @@ package final class DirectoryService: Sendable {
 
     // MARK: Operators
 
-    package func answer(_ question: DirectoryListQuestion) -> DirectoryListQuestion.Answer {
-        question.answer(from: self.store.snapshot, of: self.node, self.support, now: self.now())
+    package func respond(_ request: DirectoryListRequest) -> DirectoryListRequest.Response {
+        request.respond(from: self.store.snapshot, of: self.node, self.support, now: self.now())
     }
 
-    package func answer(_ question: DirectoryChangeQuestion) async -> DirectoryChangeQuestion.Answer {
-        let change: DirectoryChange = question.change
+    package func respond(_ request: DirectoryChangeRequest) async -> DirectoryChangeRequest.Response {
+        let change: DirectoryChange = request.change
         let changed: Set<DirectoryKey>
         do throws(DirectoryRefusal) {
             if let refusal: DirectoryRefusal = self.support.refusal(isBan: change.isBan) { throw refusal }
-            changed = Set(try await self.store.apply(change, now: self.now(), isDryRun: question.isDryRun))
+            changed = Set(try await self.store.apply(change, now: self.now(), isDryRun: request.isDryRun))
         } catch {
-            return DirectoryChangeQuestion.Answer(node: self.node, refusal: error)
+            return DirectoryChangeRequest.Response(node: self.node, refusal: error)
         }
-        var answer: DirectoryChangeQuestion.Answer = DirectoryChangeQuestion.Answer(
+        var response: DirectoryChangeRequest.Response = DirectoryChangeRequest.Response(
             node: self.node,
             changed: changed.count,
             skipped: change.keys.filter { !changed.contains($0) }
         )
-        guard !question.isDryRun else { return answer }
-        var metadata: Logger.Metadata = ["change": "\(change.description)", "author": "\(question.author.logged)"]
+        guard !request.isDryRun else { return response }
+        var metadata: Logger.Metadata = ["change": "\(change.description)", "author": "\(request.author.logged)"]
         self.logger.notice("directory changed", metadata: metadata)
         // Peers must be notified even if the caller's task is cancelled.
-        answer.pending = await Task { await self.pendingMembers(isBan: change.isBan) }.value
-        if !answer.pending.isEmpty {
-            metadata["pending"] = "\(answer.pending.map(\.logged).joined(separator: ","))"
+        response.pending = await Task { await self.pendingMembers(isBan: change.isBan) }.value
+        if !response.pending.isEmpty {
+            metadata["pending"] = "\(response.pending.map(\.logged).joined(separator: ","))"
             self.logger.notice("directory change is not confirmed by all members", metadata: metadata)
         }
-        return answer
+        return response
     }
 
     private func pendingMembers(isBan: Bool) async -> [String] {
         let limit: Duration = self.timing.confirmation
-        async let local: DirectoryQuestion.Receipt.State = self.store.settle(within: limit)
+        async let local: DirectorySyncRequest.Receipt.State = self.store.settle(within: limit)
         let pending: [String] = await self.notifier?.pending(at: self.store.position, isBan: isBan, within: limit) ?? []
         return await local == .stored ? pending : Set(pending + [self.node]).sorted()
     }
 
     /// The findings for `node check`.
-    package func differences() async -> [CheckQuestion.Difference] {
+    package func differences() async -> [CheckRequest.Difference] {
         var survey: DirectorySurvey = await self.survey()
         // A change may be in flight.
         for _ in 0..<2 where !survey.hasEqualDigests {
@@ -175,9 +175,9 @@ package final class DirectoryService: Sendable {
         guard let peers: any DirectoryPeers = self.peers else { return survey }
         let names: Set<String> = await peers.members().reachable
         await withTaskGroup(of: (String, DirectoryResponse).self) { group in
-            for name in names { group.addTask { (name, await peers.ask(.summary, of: name)) } }
+            for name in names { group.addTask { (name, await peers.send(.summary, of: name)) } }
             for await (name, response) in group {
-                if case .answer(.summary(let summary)) = response { survey.summaries[name] = summary }
+                if case .response(.summary(let summary)) = response { survey.summaries[name] = summary }
                 if case .unsupported = response { survey.unsupported.append(name) }
             }
         }
@@ -194,8 +194,8 @@ package final class DirectoryService: Sendable {
     }
 
     /// Responds to an authenticated peer.
-    package func answer(_ question: DirectoryQuestion) async throws -> DirectoryQuestion.Answer {
-        switch question {
+    package func respond(_ request: DirectorySyncRequest) async throws -> DirectorySyncRequest.Response {
+        switch request {
         case .changes(let position, let digest): await self.store.changes(after: position, digest: digest)
         case .page(let buckets, let cursor): .page(page: try self.store.snapshot.page(buckets: buckets, after: cursor))
         case .confirm(let name, let position): .receipt(receipt: await self.receipt(for: position, of: name))
@@ -203,18 +203,18 @@ package final class DirectoryService: Sendable {
         }
     }
 
-    private func receipt(for position: DirectoryQuestion.Position, of name: String) async -> DirectoryQuestion.Receipt {
+    private func receipt(for position: DirectorySyncRequest.Position, of name: String) async -> DirectorySyncRequest.Receipt {
         let members: DirectoryMembers = await self.peers?.members() ?? DirectoryMembers()
-        var state: DirectoryQuestion.Receipt.State = .inProgress
+        var state: DirectorySyncRequest.Receipt.State = .inProgress
         if await self.puller?.pull(from: name, upTo: position, within: self.timing.receiptStep) == true {
             state = await self.store.settle(within: self.timing.receiptStep)
         }
-        return DirectoryQuestion.Receipt(state: state, enforcesUsers: self.support.enforcesUsers, members: members)
+        return DirectorySyncRequest.Receipt(state: state, enforcesUsers: self.support.enforcesUsers, members: members)
     }
 
-    private func summary() async -> DirectoryQuestion.Summary {
+    private func summary() async -> DirectorySyncRequest.Summary {
         let directory: Directory = self.store.snapshot
-        return DirectoryQuestion.Summary(
+        return DirectorySyncRequest.Summary(
             digest: directory.digest,
             isEmpty: directory.isEmpty,
             isStorageFailing: await self.store.isFailing,

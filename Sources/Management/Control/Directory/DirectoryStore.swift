@@ -40,10 +40,10 @@ actor DirectoryStore {
     /// A copy that shares its buckets. Work on it does not hold the lock that logins need.
     nonisolated var snapshot: Directory { self.shared.read { $0 } }
 
-    var position: DirectoryQuestion.Position { self.journal.position }
+    var position: DirectorySyncRequest.Position { self.journal.position }
     var isFailing: Bool { self.storedSequence < self.writing.sequence }
 
-    func changes(after position: DirectoryQuestion.Position?, digest: UInt64) -> DirectoryQuestion.Answer {
+    func changes(after position: DirectorySyncRequest.Position?, digest: UInt64) -> DirectorySyncRequest.Response {
         self.journal.changes(after: position, digest: digest, in: self.snapshot)
     }
 
@@ -66,7 +66,7 @@ actor DirectoryStore {
     }
 
     /// Waits until all changes so far are enforced and their write has been attempted.
-    func settle(within limit: Duration) async -> DirectoryQuestion.Receipt.State {
+    func settle(within limit: Duration) async -> DirectorySyncRequest.Receipt.State {
         let sequence: UInt64 = self.journal.position.sequence
         self.startWriting()
         let isSettled: Bool = await self.progress.wait(atMost: limit) {

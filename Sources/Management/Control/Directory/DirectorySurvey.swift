@@ -5,20 +5,20 @@ struct DirectorySurvey: Sendable {
     /// The node that was asked.
     var node: String
     /// Includes that node. Peers that did not respond are reported by the other parts of the check.
-    var summaries: [String: DirectoryQuestion.Summary] = [:]
+    var summaries: [String: DirectorySyncRequest.Summary] = [:]
     /// Peers whose release has no directory.
     var unsupported: [String] = []
     var conflicts: [DirectoryKey] = []
 
     var hasEqualDigests: Bool { Set(self.summaries.values.map(\.digest)).count <= 1 }
 
-    var differences: [CheckQuestion.Difference] {
+    var differences: [CheckRequest.Difference] {
         let enforcesUsers: Bool = self.summaries.values.contains { $0.support.enforcesUsers }
         guard enforcesUsers || self.summaries.values.contains(where: { !$0.isEmpty }) else { return [] }
-        var found: [CheckQuestion.Difference] = []
+        var found: [CheckRequest.Difference] = []
         func report(_ name: String, _ text: String, other: String? = nil) {
             found.append(
-                CheckQuestion.Difference(kind: .directory, node: name, other: other, message: "\(name) \(text)")
+                CheckRequest.Difference(kind: .directory, node: name, other: other, message: "\(name) \(text)")
             )
         }
         for name in self.unsupported.sorted() { report(name, "runs a release without users, roles and bans") }

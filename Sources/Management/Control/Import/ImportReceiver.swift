@@ -17,13 +17,13 @@ package final class ImportReceiver: Sendable {
         self.status = status
     }
 
-    package func answer(_ question: ImportQuestion) async throws -> ImportQuestion.Answer {
-        var answer = ImportQuestion.Answer()
-        guard let batch: ImportBatch = try self.add(question).map({ try ImportBatch(decoding: $0) }) else {
-            return answer
+    package func respond(_ request: ImportRequest) async throws -> ImportRequest.Response {
+        var response = ImportRequest.Response()
+        guard let batch: ImportBatch = try self.add(request).map({ try ImportBatch(decoding: $0) }) else {
+            return response
         }
         let broker: Broker = self.status.broker
-        let mode = ImportMode(isDryRun: question.isDryRun, isAuthoritative: question.isAuthoritative == true)
+        let mode = ImportMode(isDryRun: request.isDryRun, isAuthoritative: request.isAuthoritative == true)
         let holders: [Int: String] = try await self.sessionsOnPeers(batch.sessions)
         var sessions: [ImportedSession] = []
         for (index, session) in batch.sessions.enumerated() {
@@ -32,51 +32,51 @@ package final class ImportReceiver: Sendable {
                 continue
             }
             let isBacklog: Bool = session.deliveries.first?.sourceID != nil
-            answer.count(
+            response.count(
                 session,
                 isBacklog ? .refused("the bridge is on \(peer.logged); import the file there") : .exists
             )
         }
         do throws(BrokerRefusal) {
             let (outcomes, created) = try await broker.importSessions(sessions, mode)
-            for (session, outcome) in zip(sessions, outcomes) { answer.count(session, outcome) }
+            for (session, outcome) in zip(sessions, outcomes) { response.count(session, outcome) }
             if !created.isEmpty { self.status.cluster?.announce(created) }
             let retained: [ImportOutcome] = try await broker.importRetained(batch.retained, mode)
-            for (item, outcome) in zip(batch.retained, retained) { answer.count(item, outcome) }
+            for (item, outcome) in zip(batch.retained, retained) { response.count(item, outcome) }
         } catch {
             throw ControlFailure(error.text)
         }
-        if !question.isDryRun, answer.retained + answer.sessions + answer.messages > 0 {
+        if !request.isDryRun, response.retained + response.sessions + response.messages > 0 {
             broker.logger.info(
                 "data imported by an operator",
                 metadata: [
-                    "retained": "\(answer.retained)", "sessions": "\(answer.sessions)",
-                    "messages": "\(answer.messages)",
+                    "retained": "\(response.retained)", "sessions": "\(response.sessions)",
+                    "messages": "\(response.messages)",
                 ]
             )
         }
-        return answer
+        return response
     }
 
     /// - Returns: the batch, if this was its last part.
-    private func add(_ question: ImportQuestion) throws -> ByteBuffer? {
-        guard let part: [UInt8] = Base64.decode(question.base64) else {
+    private func add(_ request: ImportRequest) throws -> ByteBuffer? {
+        guard let part: [UInt8] = Base64.decode(request.base64) else {
             throw ControlFailure("the import data is not base64")
         }
-        if question.offset == 0, question.isLast { return ByteBuffer(bytes: part) }
+        if request.offset == 0, request.isLast { return ByteBuffer(bytes: part) }
         // Packets are larger than the records that count towards a queue's limit, and a buffer holds less than 4 GiB.
         let bytesMax: Int = min(2 * self.status.broker.queuedBytesMax + (256 << 20), 3 << 30)
         return try self.upload.withLock { upload in
-            if question.offset == 0 {
+            if request.offset == 0 {
                 upload?.expiry.cancel()
-                upload = (question.batch, ByteBuffer(), self.expire(question.batch))
+                upload = (request.batch, ByteBuffer(), self.expire(request.batch))
             }
-            guard upload?.batch == question.batch, upload?.bytes.readableBytes == question.offset else {
+            guard upload?.batch == request.batch, upload?.bytes.readableBytes == request.offset else {
                 throw ControlFailure("another import has interrupted this one; run one at a time")
             }
-            let fits: Bool = question.offset + part.count <= bytesMax
+            let fits: Bool = request.offset + part.count <= bytesMax
             if fits { upload?.bytes.writeBytes(part) }
-            guard question.isLast || !fits, let completed = upload.take() else { return nil }
+            guard request.isLast || !fits, let completed = upload.take() else { return nil }
             completed.expiry.cancel()
             guard fits else { throw ControlFailure("a session exceeds max-queued-bytes") }
             return completed.bytes
@@ -94,14 +94,14 @@ package final class ImportReceiver: Sendable {
     /// - Returns: for each session that exists on a peer, the peer's name, keyed by the session's index.
     private func sessionsOnPeers(_ sessions: [ImportedSession]) async throws -> [Int: String] {
         guard !sessions.isEmpty else { return [:] }
-        let question = SessionsQuestion(clients: sessions.map(\.clientID))
-        let (answers, missing) = try await self.status.askPeers(question, within: .seconds(20))
+        let request = SessionsRequest(clients: sessions.map(\.clientID))
+        let (responses, missing) = try await self.status.queryPeers(request, within: .seconds(20))
         guard missing.isEmpty else {
             throw ControlFailure(
                 "cannot tell which sessions exist: \(missing.map(\.explanation).joined(separator: ", "))"
             )
         }
-        let owners: [(Int, String)] = answers.flatMap { answer in answer.body.found.map { ($0, answer.node) } }
+        let owners: [(Int, String)] = responses.flatMap { response in response.body.found.map { ($0, response.node) } }
         return Dictionary(owners) { first, _ in first }
     }
 }

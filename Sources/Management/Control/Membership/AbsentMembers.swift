@@ -39,9 +39,9 @@ package struct AbsentMembers: Sendable {
     }
 
     /// The missing sessions that no dead member explains.
-    package var differences: [CheckQuestion.Difference] {
+    package var differences: [CheckRequest.Difference] {
         self.all.filter { $0.sessions == .missing && !self.dead.contains($0.name) }.map {
-            CheckQuestion.Difference(
+            CheckRequest.Difference(
                 kind: .sessions,
                 node: $0.name,
                 message: "the persistent sessions of \($0.name) are on no running node"

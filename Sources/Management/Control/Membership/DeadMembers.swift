@@ -1,10 +1,10 @@
 import DunlinClusterCore
 
 /// How release 0.5.0 asks its peers for absent members.
-package struct DeadMembers: ControlQuestion {
+package struct DeadMembers: ControlRequest {
     package static let command: String = "dead-members"
 
-    package struct Answer: Codable, Equatable, Sendable {
+    package struct Response: Codable, Equatable, Sendable {
         var dead: [String]
         var left: [String]
         var replaced: [String]

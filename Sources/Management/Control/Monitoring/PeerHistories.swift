@@ -16,8 +16,8 @@ package final class PeerHistories: Sendable {
     /// Fetches the latest sample of each peer.
     package func update(on status: StatusCollector) async {
         // The request has no fields that could fail to encode.
-        let samples: [(node: String, body: SampleQuestion.Answer)] =
-            (try? await status.askPeers(SampleQuestion()))?.answers ?? []
+        let samples: [(node: String, body: SampleRequest.Response)] =
+            (try? await status.queryPeers(SampleRequest()))?.responses ?? []
         let now: Double = self.now
         self.histories.withLock { histories in
             histories = histories.filter { now - ($0.value.previous?.time ?? 0) < Self.keptSeconds }
@@ -32,7 +32,7 @@ package final class PeerHistories: Sendable {
         }
     }
 
-    /// The recorded points of each peer that has any, as in `HistoryQuestion.Answer`.
+    /// The recorded points of each peer that has any, as in `HistoryRequest.Response`.
     package func points(_ range: HistoryRange, ageSeconds: Double) -> [String: [[Double]]] {
         let end: Double = self.now - ageSeconds
         return self.histories.withLock { $0 }.mapValues { $0.points(range, until: end) }.filter {
@@ -42,10 +42,10 @@ package final class PeerHistories: Sendable {
 }
 
 /// Asks for the latest sample of a node's `StatusHistory`.
-package struct SampleQuestion: ControlQuestion {
+package struct SampleRequest: ControlRequest {
     package static let command: String = "history-sample"
 
-    package struct Answer: Codable, Sendable {
+    package struct Response: Codable, Sendable {
         var ageSeconds: Double = 0
         /// Empty if there is no sample.
         var counters: [UInt64] = []
@@ -57,8 +57,8 @@ package struct SampleQuestion: ControlQuestion {
         }
     }
 
-    package func answer(by broker: Broker) -> Answer {
-        broker.latestSample.map { Answer(ageSeconds: $0.ageSeconds, counters: $0.counters, gauges: $0.gauges) }
-            ?? Answer()
+    package func respond(by broker: Broker) -> Response {
+        broker.latestSample.map { Response(ageSeconds: $0.ageSeconds, counters: $0.counters, gauges: $0.gauges) }
+            ?? Response()
     }
 }

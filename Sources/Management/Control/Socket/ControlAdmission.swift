@@ -14,19 +14,19 @@ package final class ControlAdmission: Sendable {
 
     /// The time limits for receiving the request, and for the whole exchange.
     package struct Times: Sendable {
-        package var question = TimeAmount.seconds(5)
+        package var request = TimeAmount.seconds(5)
         package var all = TimeAmount.seconds(120)
     }
 
     private let loop: any EventLoop
-    private let answers: ControlAnswers
+    private let router: ControlRouter
     private let times: Times
     private let askers: NIOLoopBoundBox<Int>
     private let userID = geteuid()
 
-    package init(answers: ControlAnswers, times: Times, loop: any EventLoop) {
+    package init(router: ControlRouter, times: Times, loop: any EventLoop) {
         self.loop = loop
-        self.answers = answers
+        self.router = router
         self.times = times
         self.askers = NIOLoopBoundBox.makeBoxSendingValue(0, eventLoop: loop)
     }
@@ -44,7 +44,7 @@ package final class ControlAdmission: Sendable {
             self.askers.value += 1
             try channel.pipeline.syncOperations.addHandler(
                 ControlConnection(times: self.times) { line in
-                    await self.answers.answer(line)
+                    await self.router.respond(line)
                 } onEnd: {
                     self.askers.value -= 1
                 }

@@ -22,14 +22,14 @@ package struct ControlClient {
         self.path = path
     }
 
-    package func ask<Question: ControlQuestion>(
-        _ question: Question,
+    package func send<Request: ControlRequest>(
+        _ request: Request,
         within timeout: TimeAmount = .seconds(10)
-    ) throws(ControlFailure) -> Question.Answer {
-        let line = try self.exchange(question, timeout)
-        let answer: ControlMessage.Answer<Question.Answer>
+    ) throws(ControlFailure) -> Request.Response {
+        let line = try self.exchange(request, timeout)
+        let response: ControlMessage.Response<Request.Response>
         do {
-            answer = try JSONDecoder().decode(ControlMessage.Answer<Question.Answer>.self, from: Data(line))
+            response = try JSONDecoder().decode(ControlMessage.Response<Request.Response>.self, from: Data(line))
         } catch {
             throw ControlFailure(
                 """
@@ -38,23 +38,23 @@ package struct ControlClient {
                 """
             )
         }
-        if let body = answer.body { return body }
-        let lines = (answer.error ?? "the node sent an empty response").split(separator: "\n")
+        if let body = response.body { return body }
+        let lines = (response.error ?? "the node sent an empty response").split(separator: "\n")
         throw ControlFailure(lines.map { String($0).escaped }.joined(separator: "\n"))
     }
 
-    private func exchange(_ question: some ControlQuestion, _ timeout: TimeAmount) throws(ControlFailure) -> [UInt8] {
+    private func exchange(_ request: some ControlRequest, _ timeout: TimeAmount) throws(ControlFailure) -> [UInt8] {
         let line: [UInt8]?
         do {
-            let message = ControlMessage.Question(command: type(of: question).command, body: question)
+            let message = ControlMessage.Request(command: type(of: request).command, body: request)
             let request: [UInt8] = try ControlMessage.encode(message)
             // The node would close the connection, which looks like a lack of permission.
-            guard request.count <= ControlMessage.questionBytesMax else {
-                throw ControlFailure("it is larger than \(ControlMessage.questionBytesMax) bytes")
+            guard request.count <= ControlMessage.requestBytesMax else {
+                throw ControlFailure("it is larger than \(ControlMessage.requestBytesMax) bytes")
             }
             let socket = try LocalSocket(connectingTo: self.path, within: timeout)
             try socket.write(request)
-            line = try socket.readLine(bytesMax: ControlMessage.answerBytesMax)
+            line = try socket.readLine(bytesMax: ControlMessage.responseBytesMax)
         } catch let error as SocketError {
             throw self.failure(error, timeout)
         } catch {

@@ -9,35 +9,35 @@ package final class ControlConnection: ChannelInboundHandler {
     private enum State {
         case reading([UInt8])
         /// Further input is ignored.
-        case answering
+        case responding
         case closed
     }
 
     private let times: ControlAdmission.Times
-    private let answer: @Sendable ([UInt8]) async -> [UInt8]
+    private let handler: @Sendable ([UInt8]) async -> [UInt8]
     private let onEnd: () -> Void
     private var state = State.reading([])
     private var timers: [Scheduled<Void>] = []
-    private var isAnswering = false
+    private var isResponding = false
 
     /// - Parameter onEnd: called once the connection is closed and its request has finished.
     package init(
         times: ControlAdmission.Times = .init(),
-        answer: @escaping @Sendable ([UInt8]) async -> [UInt8],
+        handler: @escaping @Sendable ([UInt8]) async -> [UInt8],
         onEnd: @escaping () -> Void
     ) {
         self.times = times
-        self.answer = answer
+        self.handler = handler
         self.onEnd = onEnd
     }
 
     package func channelActive(context: ChannelHandlerContext) {
         let channel = context.channel
         let loop = context.eventLoop.assumeIsolated()
-        let question = loop.scheduleTask(in: self.times.question) {
+        let request = loop.scheduleTask(in: self.times.request) {
             if case .reading = self.state { channel.close(promise: nil) }
         }
-        self.timers = [question, loop.scheduleTask(in: self.times.all) { channel.close(promise: nil) }]
+        self.timers = [request, loop.scheduleTask(in: self.times.all) { channel.close(promise: nil) }]
     }
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -45,7 +45,7 @@ package final class ControlConnection: ChannelInboundHandler {
         let bytes = self.unwrapInboundIn(data).readableBytesView
         let end = bytes.firstIndex(of: ControlMessage.lineEnd)
         line += bytes[..<(end ?? bytes.endIndex)]
-        guard line.count <= ControlMessage.questionBytesMax else {
+        guard line.count <= ControlMessage.requestBytesMax else {
             context.close(promise: nil)
             return
         }
@@ -53,18 +53,18 @@ package final class ControlConnection: ChannelInboundHandler {
             self.state = .reading(line)
             return
         }
-        self.state = .answering
-        self.answer(line, context)
+        self.state = .responding
+        self.respond(line, context)
     }
 
-    private func answer(_ line: [UInt8], _ context: ChannelHandlerContext) {
-        self.isAnswering = true
+    private func respond(_ line: [UInt8], _ context: ChannelHandlerContext) {
+        self.isResponding = true
         let promise = context.eventLoop.makePromise(of: [UInt8].self)
-        let answer = self.answer
-        promise.completeWithTask { await answer(line) }
+        let handler = self.handler
+        promise.completeWithTask { await handler(line) }
         let channel = context.channel
         promise.futureResult.assumeIsolated().whenComplete { result in
-            self.isAnswering = false
+            self.isResponding = false
             if case .closed = self.state { return self.onEnd() }
             // This never fails, because errors are encoded in the response.
             let bytes = (try? result.get()) ?? []
@@ -75,7 +75,7 @@ package final class ControlConnection: ChannelInboundHandler {
     package func channelInactive(context: ChannelHandlerContext) {
         for timer in self.timers { timer.cancel() }
         self.state = .closed
-        if !self.isAnswering { self.onEnd() }
+        if !self.isResponding { self.onEnd() }
     }
 
     package func errorCaught(context: ChannelHandlerContext, error: any Error) {

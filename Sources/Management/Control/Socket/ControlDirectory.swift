@@ -56,19 +56,19 @@ package struct ControlDirectory: Equatable {
                 if self.owner == nil { throw ControlFailure("cannot create \(self.path): \(Self.reason(error))") }
             }
         }
-        try self.judge(userID: userID)
+        try self.validate(userID: userID)
     }
 
     /// Checks whether `prepare` would succeed, without creating anything.
     package func check(userID: UInt32) throws(ControlFailure) {
-        guard self.owner == nil else { return try self.judge(userID: userID) }
+        guard self.owner == nil else { return try self.validate(userID: userID) }
         let parent = self.path[..<(self.path.lastIndex(of: "/") ?? self.path.startIndex)]
         guard access("\(parent)/", W_OK | X_OK) == 0 else {
             throw ControlFailure("cannot create \(self.path): \(SocketError.last)")
         }
     }
 
-    private func judge(userID: UInt32) throws(ControlFailure) {
+    private func validate(userID: UInt32) throws(ControlFailure) {
         guard let owner = self.owner, owner.isDirectory else { throw ControlFailure("\(self.path) is not a directory") }
         guard owner.userID == userID else { throw ControlFailure("\(self.path) belongs to another user") }
         guard owner.isClosed else {

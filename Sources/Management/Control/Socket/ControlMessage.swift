@@ -12,16 +12,16 @@ import Foundation
 /// {"version":1,"body":{"node":"n1", …}}   or   {"version":1,"error":"why not"}
 /// ```
 ///
-/// To add a command, define a `ControlQuestion` and add its handler to the node's `ControlAnswers`. Unknown fields are
+/// To add a command, define a `ControlRequest` and add its handler to the node's `ControlRouter`. Unknown fields are
 /// ignored, so fields may be added. A change of meaning needs a new version.
 package enum ControlMessage {
     package static let version = 1
     /// The size limit of a request, which is enough for the largest role.
-    package static let questionBytesMax = 1024 * 1024
+    package static let requestBytesMax = 1024 * 1024
     /// The size limit of a response, which is enough for 4,096 members with all their tags.
-    package static let answerBytesMax = 16 * 1024 * 1024
+    package static let responseBytesMax = 16 * 1024 * 1024
     /// The size limit of a response to a peer. It is lower, because the response shares the link with messages.
-    package static let peerAnswerBytesMax = 1024 * 1024
+    package static let peerResponseBytesMax = 1024 * 1024
 
     package static let lineEnd = UInt8(ascii: "\n")
 
@@ -31,7 +31,7 @@ package enum ControlMessage {
         package var command: String
     }
 
-    package struct Question<Body: Codable>: Codable {
+    package struct Request<Body: Codable>: Codable {
         package var version = ControlMessage.version
         package var command: String
         package var body: Body
@@ -43,7 +43,7 @@ package enum ControlMessage {
     }
 
     /// Has either a body or an error.
-    package struct Answer<Body: Codable>: Codable {
+    package struct Response<Body: Codable>: Codable {
         package var version = ControlMessage.version
         package var body: Body?
         package var error: String?
@@ -60,14 +60,14 @@ package enum ControlMessage {
 }
 
 /// A request to a running node.
-package protocol ControlQuestion: Codable, Sendable {
-    associatedtype Answer: Codable, Sendable
+package protocol ControlRequest: Codable, Sendable {
+    associatedtype Response: Codable, Sendable
 
     /// The command's name on the socket.
     static var command: String { get }
 }
 
-extension ControlQuestion {
+extension ControlRequest {
     /// Whether a node's error says that it does not know this command. The protocol has no error codes, so this matches
     /// the words that all releases share.
     package static func isUnsupported(error: String?) -> Bool {

@@ -44,13 +44,13 @@ package final class ControlServer: Sendable {
     package static func start(
         at place: Place,
         name: String,
-        answers: ControlAnswers,
+        router: ControlRouter,
         times: ControlAdmission.Times = .init()
     ) async throws -> ControlServer {
         let path = try Self.findPlace(place, name: name)
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         do {
-            let admission = ControlAdmission(answers: answers, times: times, loop: group.next())
+            let admission = ControlAdmission(router: router, times: times, loop: group.next())
             let channel = try await Self.listen(at: path, group: group, admission: admission)
             return ControlServer(path: path, group: group, channel: channel, admission: admission)
         } catch {

@@ -21,9 +21,9 @@ package enum Readiness {
     }
 
     /// The reasons why the node is not ready; empty if it is ready.
-    package static func obstacles(_ status: StatusQuestion.Answer) -> [String] { self.findings(status).map(\.words) }
+    package static func obstacles(_ status: StatusRequest.Response) -> [String] { self.findings(status).map(\.words) }
 
-    package static func findings(_ status: StatusQuestion.Answer) -> [Finding] {
+    package static func findings(_ status: StatusRequest.Response) -> [Finding] {
         var findings: [Finding] = []
         if status.node.acceptsClients != true || status.node.isLeaving == true { findings.append(.takesNoClients) }
         if status.storage?.failing == true { findings.append(.storage) }

@@ -107,7 +107,7 @@ extension ReplicasSection {
                 HostedReplica(owner: $0.owner, complete: $0.isComplete, batch: $0.batch, sessions: $0.sessions, bytes: $0.bytes)
             },
             promotedReplicas: status.promotedReplicas.map { PromotedReplica(owner: $0.owner, sessions: $0.sessions) },
-            unsafeMessages: status.unsafeAnswers,
+            unsafeMessages: status.unsafeAcknowledgements,
             aloneSeconds: status.aloneSeconds,
             unsafeBacklog: status.unsafeBacklog,
             underReplicated: status.underReplicated,
@@ -121,7 +121,7 @@ extension ReplicasSection {
             ("replicas/backups", status.replicaNodes.count(where: \.isInSync)),
             ("replicas/copies", status.replicas.count(where: \.isComplete)),
             ("replicas/stand-ins", status.promotedReplicas.count),
-            ("replicas/unsafe", Int(clamping: status.unsafeAnswers)),
+            ("replicas/unsafe", Int(clamping: status.unsafeAcknowledgements)),
             ("replicas/alone-seconds", Int(clamping: status.aloneSeconds)),
             ("replicas/under-replicated", Int(clamping: status.underReplicated)),
             ("replicas/ledger-overflows", Int(clamping: status.ledgerOverflows)),

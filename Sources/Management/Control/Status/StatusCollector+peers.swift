@@ -11,60 +11,60 @@ import Foundation
 /// Control requests to the other nodes.
 extension StatusCollector {
     /// - Returns: the responses in the order of the nodes' names, and the nodes that gave none.
-    func askPeers<Question: ControlQuestion>(
-        _ question: Question,
+    func queryPeers<Request: ControlRequest>(
+        _ request: Request,
         within timeout: TimeAmount? = nil
-    ) async throws -> (answers: [(node: String, body: Question.Answer)], missing: [BridgeListQuestion.MissingNode]) {
-        var answers: [(node: String, body: Question.Answer)] = []
-        var missing: [BridgeListQuestion.MissingNode] = []
-        for peer in await self.cluster?.ask(try Self.request(question), within: timeout) ?? [] {
-            let response: ControlMessage.Answer<Question.Answer>? = Self.response(peer.outcome)
-            if let body: Question.Answer = response?.body {
-                answers.append((peer.name, body))
+    ) async throws -> (responses: [(node: String, body: Request.Response)], missing: [BridgeListRequest.MissingNode]) {
+        var responses: [(node: String, body: Request.Response)] = []
+        var missing: [BridgeListRequest.MissingNode] = []
+        for peer in await self.cluster?.query(try Self.request(request), within: timeout) ?? [] {
+            let response: ControlMessage.Response<Request.Response>? = Self.response(peer.outcome)
+            if let body: Request.Response = response?.body {
+                responses.append((peer.name, body))
                 continue
             }
             let reason: String =
                 switch peer.outcome {
                 case .silent: "silent"
                 case .unlinked: "unlinked"
-                case .answer: Question.isUnsupported(error: response?.error) ? "old" : "failed"
+                case .response: Request.isUnsupported(error: response?.error) ? "old" : "failed"
                 }
-            missing.append(BridgeListQuestion.MissingNode(name: peer.name, answer: reason))
+            missing.append(BridgeListRequest.MissingNode(name: peer.name, reason: reason))
         }
-        return (answers, missing)
+        return (responses, missing)
     }
 
     /// - Throws: the peer's error, or that it did not respond.
-    package func ask<Question: ControlQuestion>(
-        _ question: Question,
+    package func send<Request: ControlRequest>(
+        _ request: Request,
         ofPeer node: String,
         within timeout: TimeAmount = .seconds(8)
-    ) async throws -> Question.Answer {
-        let outcome: PeerAnswer.Outcome? = await self.cluster?.askPatiently(
-            try Self.request(question),
+    ) async throws -> Request.Response {
+        let outcome: PeerResponse.Outcome? = await self.cluster?.queryWithFullTimeout(
+            try Self.request(request),
             of: node,
             within: timeout
         )
-        let response: ControlMessage.Answer<Question.Answer>? = outcome.flatMap { Self.response($0) }
-        guard let body: Question.Answer = response?.body else {
+        let response: ControlMessage.Response<Request.Response>? = outcome.flatMap { Self.response($0) }
+        guard let body: Request.Response = response?.body else {
             throw ControlFailure(response?.error ?? "\(node.logged) did not respond; try again")
         }
         return body
     }
 
-    private static func request<Question: ControlQuestion>(_ question: Question) throws -> ByteBuffer {
-        ByteBuffer(bytes: try ControlMessage.encode(ControlMessage.Question(command: Question.command, body: question)))
+    private static func request<Request: ControlRequest>(_ request: Request) throws -> ByteBuffer {
+        ByteBuffer(bytes: try ControlMessage.encode(ControlMessage.Request(command: Request.command, body: request)))
     }
 
     /// Nil if there is no response or it is unreadable.
-    private static func response<Body: Codable>(_ outcome: PeerAnswer.Outcome) -> ControlMessage.Answer<Body>? {
-        guard case .answer(let line) = outcome else { return nil }
-        return try? JSONDecoder().decode(ControlMessage.Answer<Body>.self, from: Data(line.readableBytesView))
+    private static func response<Body: Codable>(_ outcome: PeerResponse.Outcome) -> ControlMessage.Response<Body>? {
+        guard case .response(let line) = outcome else { return nil }
+        return try? JSONDecoder().decode(ControlMessage.Response<Body>.self, from: Data(line.readableBytesView))
     }
 }
 
-extension BridgeListQuestion.MissingNode {
+extension BridgeListRequest.MissingNode {
     var explanation: String {
-        self.answer == "old" ? "\(self.name.escaped) runs an older release" : "\(self.name.escaped) did not respond"
+        self.reason == "old" ? "\(self.name.escaped) runs an older release" : "\(self.name.escaped) did not respond"
     }
 }

@@ -4,24 +4,24 @@ package import LocalBroker
 
 /// Collects the node's state from its parts.
 package struct StatusCollector: Sendable {
-    package let identity: IdentityQuestion.Answer
+    package let identity: IdentityRequest.Response
     /// The boot epoch at startup. Gossip may have raised it since.
     package let bootEpoch: UInt64
     package let broker: Broker
     package let cluster: ClusterService?
     package let ring: GossipNode?
-    package let bridges: @Sendable () async -> [BridgesQuestion.Item]
+    package let bridges: @Sendable () async -> [BridgesRequest.Item]
     /// Adds what only the owner of these parts knows.
-    private let complete: @Sendable (inout StatusQuestion.Answer) -> Void
+    private let complete: @Sendable (inout StatusRequest.Response) -> Void
 
     package init(
-        identity: IdentityQuestion.Answer,
+        identity: IdentityRequest.Response,
         bootEpoch: UInt64,
         broker: Broker,
         cluster: ClusterService? = nil,
         ring: GossipNode? = nil,
-        bridges: @escaping @Sendable () async -> [BridgesQuestion.Item] = { [] },
-        complete: @escaping @Sendable (inout StatusQuestion.Answer) -> Void = { _ in }
+        bridges: @escaping @Sendable () async -> [BridgesRequest.Item] = { [] },
+        complete: @escaping @Sendable (inout StatusRequest.Response) -> Void = { _ in }
     ) {
         self.identity = identity
         self.bootEpoch = bootEpoch
@@ -38,17 +38,17 @@ package struct StatusCollector: Sendable {
         return await ring?.isRejected() ?? false
     }
 
-    package func answer() async throws -> StatusQuestion.Answer {
-        var answer = try await self.collect()
-        self.complete(&answer)
-        return answer
+    package func respond() async throws -> StatusRequest.Response {
+        var response = try await self.collect()
+        self.complete(&response)
+        return response
     }
 
-    private func collect() async throws -> StatusQuestion.Answer {
+    private func collect() async throws -> StatusRequest.Response {
         let status = try await self.broker.status()
         let members = await self.ring?.members() ?? []
         let expiry = self.broker.certificateExpirySeconds
-        var answer = StatusQuestion.Answer(
+        var response = StatusRequest.Response(
             node: NodeSection(
                 name: self.identity.name,
                 release: self.identity.release,
@@ -60,20 +60,20 @@ package struct StatusCollector: Sendable {
             ),
             broker: BrokerSection(status)
         )
-        answer.node.isRejected = await Self.isRejected(ring: self.ring, cluster: self.cluster)
-        answer.storage = self.broker.storageStatus.map { StorageSection($0) }
-        if answer.storage != nil, let written = self.broker.writtenBytes {
-            answer.storage?.writtenBytes = written.total
-            answer.storage?.writtenBytesPerDay = written.perDay
+        response.node.isRejected = await Self.isRejected(ring: self.ring, cluster: self.cluster)
+        response.storage = self.broker.storageStatus.map { StorageSection($0) }
+        if response.storage != nil, let written = self.broker.writtenBytes {
+            response.storage?.writtenBytes = written.total
+            response.storage?.writtenBytesPerDay = written.perDay
         }
-        let bridges: [BridgesQuestion.Item] = await self.bridges()
-        answer.bridges = bridges.isEmpty ? nil : bridges.map(\.published)
-        guard let ring = self.ring else { return answer }
-        answer.gossip = GossipSection(members: members, statistics: await ring.statistics())
-        guard let cluster = self.cluster else { return answer }
+        let bridges: [BridgesRequest.Item] = await self.bridges()
+        response.bridges = bridges.isEmpty ? nil : bridges.map(\.published)
+        guard let ring = self.ring else { return response }
+        response.gossip = GossipSection(members: members, statistics: await ring.statistics())
+        guard let cluster = self.cluster else { return response }
         let links = await cluster.status()
-        answer.links = LinksSection(links, members: members)
-        answer.replicas = links.replicas.map { ReplicasSection($0) }
-        return answer
+        response.links = LinksSection(links, members: members)
+        response.replicas = links.replicas.map { ReplicasSection($0) }
+        return response
     }
 }

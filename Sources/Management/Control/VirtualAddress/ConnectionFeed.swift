@@ -44,7 +44,7 @@ package struct ConnectionFeed: Sendable {
     package mutating func takeUpdates() -> [(partner: String, update: AddressUpdate)] {
         self.backlogs.filter { !$0.value.isEmpty }.sorted { $0.key < $1.key }.map { partner, backlog in
             var update = AddressUpdate(node: self.node, isHeld: self.isHeld, isFirst: backlog.isFirst)
-            let numbers = backlog.numbers.prefix(VirtualClientsQuestion.pageSize).sorted()
+            let numbers = backlog.numbers.prefix(VirtualClientsRequest.pageSize).sorted()
             for number in numbers { update.opened[number] = self.open[number] }
             update.closed = numbers.filter { self.open[$0] == nil }
             self.backlogs[partner] = Backlog(isFirst: false, numbers: backlog.numbers.subtracting(numbers))

@@ -30,8 +30,8 @@ package struct SwitchoverReport: Encodable, Sendable {
     package private(set) var clients: [Client]
     private let before: [VirtualClient]
 
-    /// - Parameter moved: the response to `SwitchoverQuestion.Step.move`.
-    package init(_ moved: SwitchoverQuestion.Answer) {
+    /// - Parameter moved: the response to `SwitchoverRequest.Step.move`.
+    package init(_ moved: SwitchoverRequest.Response) {
         (self.node, self.holder, self.address, self.before) = (moved.node, moved.partner, moved.address, moved.clients)
         self.clients = moved.clients.map { Client(id: $0.id, user: $0.user, address: $0.endpoint.host) }
     }

@@ -81,7 +81,7 @@ package struct VirtualAddressSection: StatusSection {
     }
 }
 
-extension StatusQuestion.Answer {
+extension StatusRequest.Response {
     /// The other members to which this node has an open link.
     package var linkedMembers: [String] {
         (self.links?.peers ?? []).filter { $0.state == .connected && !$0.name.isPromotedReplicaName }.map(\.name)

@@ -28,7 +28,7 @@ enum SQLiteBackup {
             // One transaction, so that all steps see the same state. Without it a step that finds later writes would
             // start again. Writers do not wait for it.
             try source.inTransaction(.deferred) {
-                try self.judge(source, path)
+                try self.validate(source, path)
                 if try ChangeLogTable.isPartlyApplied(source) {
                     // This snapshot needs all records of its generation, which are intact until the generation ends.
                     changeLog = try readChangeLog()
@@ -48,7 +48,7 @@ enum SQLiteBackup {
     }
 
     /// Checks that this release can read the database.
-    private static func judge(_ source: Database, _ path: String) throws {
+    private static func validate(_ source: Database, _ path: String) throws {
         guard try SQLiteSchema.isOurs(source) else {
             throw BackupError("\(path) is not a Dunlin database")
         }

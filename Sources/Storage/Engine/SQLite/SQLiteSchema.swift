@@ -35,7 +35,7 @@ enum SQLiteSchema {
         let found = try database.integer("PRAGMA user_version") ?? 0
         let isEmpty = try database.integer("SELECT count(*) FROM sqlite_master") == 0
         let identifier = Int32(truncatingIfNeeded: try database.integer("PRAGMA application_id") ?? 0)
-        try Self.judge(SQLiteHeader(applicationID: identifier, version: found, isEmpty: isEmpty), path: path)
+        try Self.validate(SQLiteHeader(applicationID: identifier, version: found, isEmpty: isEmpty), path: path)
         guard found < Self.version else { return }
         try database.inTransaction {
             for step in Self.migrations[found...] { try step(database) }
@@ -46,7 +46,7 @@ enum SQLiteSchema {
     }
 
     /// - Throws: if the database cannot be migrated by this release.
-    static func judge(_ header: SQLiteHeader, path: String) throws(StorageError) {
+    static func validate(_ header: SQLiteHeader, path: String) throws(StorageError) {
         guard header.applicationID == Self.applicationID || header.isEmpty else {
             throw .notUsable(path: path, reason: "it contains another program's database")
         }

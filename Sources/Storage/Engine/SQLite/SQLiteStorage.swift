@@ -128,7 +128,7 @@ public final class SQLiteStorage: Storage {
         let path = directory + "/" + Self.fileName
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
         // If it is not a database, a start will treat it as corrupt and rename it.
-        if let header = SQLiteHeader(ofFile: path) { try SQLiteSchema.judge(header, path: path) }
+        if let header = SQLiteHeader(ofFile: path) { try SQLiteSchema.validate(header, path: path) }
         return state
     }
 

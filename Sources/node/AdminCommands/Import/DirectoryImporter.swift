@@ -14,11 +14,11 @@ import Foundation
 struct DirectoryImporter {
     /// The node. By default it is an empty directory that stores nothing, for a dry run without a node.
     struct Destination {
-        var send: (DirectoryImport, _ isDryRun: Bool) throws -> DirectoryChangeQuestion.Answer? = { _, _ in nil }
+        var send: (DirectoryImport, _ isDryRun: Bool) throws -> DirectoryChangeRequest.Response? = { _, _ in nil }
         var roles: () throws -> [ListedRole] = { [] }
     }
 
-    private static let batchBytesMax: Int = ControlMessage.questionBytesMax / 2
+    private static let batchBytesMax: Int = ControlMessage.requestBytesMax / 2
 
     private let destination: Destination
     private var report: ImportReport
@@ -140,13 +140,13 @@ struct DirectoryImporter {
 
     /// - Returns: the keys that the node skipped.
     private mutating func send(_ batch: DirectoryImport, isDryRun: Bool) throws -> Set<DirectoryKey> {
-        guard let answer: DirectoryChangeQuestion.Answer = try self.destination.send(batch, isDryRun) else { return [] }
-        self.report.node = answer.node
-        if let refusal: DirectoryRefusal = answer.refusal { throw refusal }
-        self.unrestricted += answer.unrestricted ?? 0
+        guard let response: DirectoryChangeRequest.Response = try self.destination.send(batch, isDryRun) else { return [] }
+        self.report.node = response.node
+        if let refusal: DirectoryRefusal = response.refusal { throw refusal }
+        self.unrestricted += response.unrestricted ?? 0
         // A member that confirms a batch has the earlier ones too.
-        if !isDryRun { self.report.pending = answer.pending }
-        return Set(answer.skipped)
+        if !isDryRun { self.report.pending = response.pending }
+        return Set(response.skipped)
     }
 
     private static func batches<Entry: Encodable>(_ entries: [Entry]) throws -> [[Entry]] {

@@ -88,7 +88,7 @@ struct ImportCommand: ParsableCommand {
     }
 
     private func content(of database: MosquittoDatabase, now: UInt64) throws -> MosquittoContent {
-        let node: SessionsQuestion.Answer = try self.upload.node.ask(SessionsQuestion())
+        let node: SessionsRequest.Response = try self.upload.node.send(SessionsRequest())
         guard node.bridges != nil || self.bridge.isEmpty else {
             try NodeCommandOptions.fail("this node cannot import a bridge's backlog; upgrade and restart it")
         }

@@ -35,7 +35,7 @@ struct ImportOptions: ParsableArguments {
 /// Sends retained messages and sessions to a node in batches, and reports the progress and the result.
 struct ImportUpload {
     private struct Report: Encodable {
-        var counts: ImportQuestion.Answer
+        var counts: ImportRequest.Response
         var notes: [String]
         var isDryRun: Bool
 
@@ -60,7 +60,7 @@ struct ImportUpload {
     private var pending: Int = 0
     private var batch = ByteBuffer()
     private var scratch = ByteBuffer()
-    private(set) var counts = ImportQuestion.Answer()
+    private(set) var counts = ImportRequest.Response()
     private var client: ControlClient?
     private var nextProgress: NIODeadline = .now() + .seconds(1)
 
@@ -76,7 +76,7 @@ struct ImportUpload {
     mutating func add(count: Int, _ encode: (inout ByteBuffer) throws -> Void) throws {
         self.scratch.clear()
         try encode(&self.scratch)
-        if self.batch.readableBytes + self.scratch.readableBytes > ImportQuestion.partBytes { try self.flush() }
+        if self.batch.readableBytes + self.scratch.readableBytes > ImportRequest.partBytes { try self.flush() }
         self.batch.writeImmutableBuffer(self.scratch)
         self.pending += count
     }
@@ -89,17 +89,17 @@ struct ImportUpload {
             if self.client == nil { self.client = try NodeFinder(wanted: self.options.node.node).find() }
             repeat {
                 let part: [UInt8] =
-                    self.batch.readBytes(length: min(self.batch.readableBytes, ImportQuestion.partBytes)) ?? []
+                    self.batch.readBytes(length: min(self.batch.readableBytes, ImportRequest.partBytes)) ?? []
                 let isLast: Bool = self.batch.readableBytes == 0
-                var question = ImportQuestion(
+                var request = ImportRequest(
                     batch: number,
                     offset: offset,
                     bytes: part,
                     isLast: isLast,
                     isDryRun: self.options.dryRun
                 )
-                question.isAuthoritative = self.isAuthoritative
-                if let answer = try self.client?.ask(question, within: .seconds(120)) { self.counts.add(answer) }
+                request.isAuthoritative = self.isAuthoritative
+                if let response = try self.client?.send(request, within: .seconds(120)) { self.counts.add(response) }
                 offset += part.count
             } while self.batch.readableBytes > 0
         } catch {
@@ -121,7 +121,7 @@ struct ImportUpload {
     /// - Throws: the exit status 1 if the node has refused anything.
     mutating func finish(notes: [String], hasSessions: Bool) throws {
         try self.flush()
-        let counts: ImportQuestion.Answer = self.counts
+        let counts: ImportRequest.Response = self.counts
         var rows: [[String]] = [
             ["", self.options.dryRun ? "to import" : "imported", "already present"],
             ["retained messages", "\(counts.retained)", "\(counts.existingRetained)"],

@@ -69,17 +69,17 @@ struct UserImportCommand: ParsableCommand {
         let author: String = NodeCommandOptions.author
         return DirectoryImporter.Destination(
             send: { batch, isDryRun in
-                let question = DirectoryChangeQuestion(change: .importBatch(batch), author: author, isDryRun: isDryRun)
-                return try client.ask(question, within: DirectoryChangeQuestion.timeout)
+                let request = DirectoryChangeRequest(change: .importBatch(batch), author: author, isDryRun: isDryRun)
+                return try client.send(request, within: DirectoryChangeRequest.timeout)
             },
             roles: {
                 var roles: [ListedRole] = []
-                var question: DirectoryListQuestion = DirectoryListQuestion(kind: .roles)
+                var request: DirectoryListRequest = DirectoryListRequest(kind: .roles)
                 repeat {
-                    let page = try client.ask(question, within: DirectoryChangeQuestion.timeout)
+                    let page = try client.send(request, within: DirectoryChangeRequest.timeout)
                     roles += page.roles
-                    question.after = page.next
-                } while question.after != nil
+                    request.after = page.next
+                } while request.after != nil
                 return roles
             }
         )

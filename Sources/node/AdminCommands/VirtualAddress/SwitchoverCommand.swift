@@ -33,7 +33,7 @@ struct SwitchoverCommand: ParsableCommand {
     var yes: Bool = false
 
     func run() throws {
-        let plan = try self.options.ask(SwitchoverQuestion(.plan))
+        let plan = try self.options.send(SwitchoverRequest(.plan))
         let action = "\(plan.address) from \(plan.node.escaped) to \(plan.partner.escaped)"
         if !self.yes, isatty(STDIN_FILENO) == 1 {
             Output.write("Move \(action), and disconnect \(plan.clients.count) clients? [y/N] ", to: STDERR_FILENO)
@@ -42,14 +42,14 @@ struct SwitchoverCommand: ParsableCommand {
             }
         }
         self.progress("Moving \(action).")
-        let moved = try self.options.ask(SwitchoverQuestion(.move), within: .seconds(20))
+        let moved = try self.options.send(SwitchoverRequest(.move), within: .seconds(20))
         let start = NIODeadline.now() - .milliseconds(Int64(moved.elapsedMilliseconds))
         self.progress("\(moved.partner.escaped) holds the address. Waiting for \(moved.clients.count) clients.")
         var report = SwitchoverReport(moved)
         var shown = (count: 0, at: start)
         while !report.isComplete, .now() < start + .seconds(Int64(self.wait)) {
             usleep(250_000)
-            let connected = try self.options.ask(SwitchoverQuestion(.observe)).clients
+            let connected = try self.options.send(SwitchoverRequest(.observe)).clients
             report.observe(connected, elapsedMilliseconds: Int((NIODeadline.now() - start).nanoseconds / 1_000_000))
             guard !report.isComplete, report.returnedCount != shown.count, .now() > shown.at + .seconds(1) else {
                 continue

@@ -45,7 +45,7 @@ struct WakeCommand: ParsableCommand {
         var woken: Set<VirtualClient.Endpoint> = []
         for pause in [0] + Self.pauses {
             usleep(pause * 1000)
-            for endpoint in try self.options.ask(StaleConnectionsQuestion()).items {
+            for endpoint in try self.options.send(StaleConnectionsRequest()).items {
                 guard let host = IPv4Address(endpoint.host) else { continue }
                 if socket.send(Self.emptyAcknowledgement(endpoint), checksumAt: 16, to: host) { woken.insert(endpoint) }
             }

@@ -72,7 +72,7 @@ package final class HTTPAuthService: AuthenticationService, TopicService {
         guard let body: String = self.format.loginBody(request) else {
             return .denied("its password is not UTF-8 and cannot be sent to the authentication service")
         }
-        switch await self.logins.ask(body, cacheKey: self.logins.cache?.key(request)) {
+        switch await self.logins.decide(body, cacheKey: self.logins.cache?.key(request)) {
         case .allowed(let members): return await self.admit(request, members)
         case .denied(let status): return .denied("rejected by the authentication service (status \(status))")
         case .unavailable(let reason): return .unavailable(reason)
@@ -98,7 +98,7 @@ package final class HTTPAuthService: AuthenticationService, TopicService {
             if isSuperuser { client.grant = nil } else { client.grant?.defersToService = self.topics != nil }
         }
         if self.topics == nil || isSuperuser { return .accepted(client, topics: nil) }
-        switch await self.superusers?.ask(HTTPAuthFormat.superuserBody(userName: request.userName)) {
+        switch await self.superusers?.decide(HTTPAuthFormat.superuserBody(userName: request.userName)) {
         case .allowed?: return .accepted(client, topics: nil)
         case .denied?, nil: return .accepted(client, topics: self)
         // A superuser that was admitted as an ordinary user would have its messages denied.
@@ -108,7 +108,7 @@ package final class HTTPAuthService: AuthenticationService, TopicService {
 
     package func authorize(_ request: TopicRequest) async -> TopicDecision {
         for body in self.format.topicBodies(request) {
-            switch await self.topics?.ask(body) {
+            switch await self.topics?.decide(body) {
             case .allowed?: continue
             case .denied?, nil: return .denied
             case .unavailable?: return .unavailable

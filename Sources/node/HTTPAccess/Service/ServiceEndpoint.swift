@@ -12,9 +12,9 @@ final class ServiceEndpoint: Sendable {
     private final class Pending: Sendable, Equatable {
         let body: String
         let cacheKey: [UInt8]?
-        let reply: AsyncStream<ServiceAnswer>.Continuation
+        let reply: AsyncStream<ServiceDecision>.Continuation
 
-        init(body: String, cacheKey: [UInt8]?, reply: AsyncStream<ServiceAnswer>.Continuation) {
+        init(body: String, cacheKey: [UInt8]?, reply: AsyncStream<ServiceDecision>.Continuation) {
             self.body = body
             self.cacheKey = cacheKey
             self.reply = reply
@@ -58,13 +58,13 @@ final class ServiceEndpoint: Sendable {
     /// Why the latest request failed; nil if it did not, or was long ago.
     var outage: String? { self.outages.withLock { $0.reason(now: .now) } }
 
-    func ask(_ body: String, cacheKey: [UInt8]? = nil) async -> ServiceAnswer {
+    func decide(_ body: String, cacheKey: [UInt8]? = nil) async -> ServiceDecision {
         if self.isCached(cacheKey) { return .allowed([:]) }
-        let (answers, reply) = AsyncStream<ServiceAnswer>.makeStream()
+        let (decisions, reply) = AsyncStream<ServiceDecision>.makeStream()
         let pending = Pending(body: body, cacheKey: cacheKey, reply: reply)
         if !Task.isCancelled { self.window.withLock { $0.enqueue(pending, now: .now) } }
         self.sendWaiting()
-        for await answer in answers { return answer }
+        for await decision in decisions { return decision }
         self.window.withLock { $0.cancel(pending) }
         return .unavailable("the request was cancelled")
     }
@@ -84,18 +84,18 @@ final class ServiceEndpoint: Sendable {
     }
 
     private func complete(_ pending: Pending, _ flight: RequestWindow<Pending>.Flight) async {
-        let answer: ServiceAnswer = await self.send(pending.body)
-        if case .allowed = answer, let key: [UInt8] = pending.cacheKey { self.cache?.insert(key) }
-        self.report(answer)
+        let decision: ServiceDecision = await self.send(pending.body)
+        if case .allowed = decision, let key: [UInt8] = pending.cacheKey { self.cache?.insert(key) }
+        self.report(decision)
         let failed: [Pending] = self.window.withLock {
-            $0.onFinished(flight, isDecided: answer.isDecision, now: .now)
+            $0.onFinished(flight, isDecided: decision.isDecision, now: .now)
         }
-        pending.reply.yield(answer)
+        pending.reply.yield(decision)
         for other in failed { other.reply.yield(.unavailable("an earlier request timed out")) }
         self.sendWaiting()
     }
 
-    private func send(_ body: String) async -> ServiceAnswer {
+    private func send(_ body: String) async -> ServiceDecision {
         var headers: [HTTPHeader] = self.headerFile?.headers ?? []
         if !headers.contains(where: { $0.name.lowercased() == "content-type" }) {
             headers.append(HTTPHeader(name: "Content-Type", value: self.format.contentType))
@@ -113,14 +113,14 @@ final class ServiceEndpoint: Sendable {
             if self.purpose == .superusers, [400, 401, 403].contains(response.status) {
                 return .denied(status: response.status)
             }
-            return ServiceAnswer(response, format: self.format)
+            return ServiceDecision(response, format: self.format)
         } catch {
             return .unavailable(error.description)
         }
     }
 
-    private func report(_ answer: ServiceAnswer) {
-        if case .unavailable(let reason) = answer {
+    private func report(_ decision: ServiceDecision) {
+        if case .unavailable(let reason) = decision {
             guard self.outages.withLock({ $0.onFailure(reason, now: .now) }) else { return }
             self.logger.warning("authentication service is unavailable: \(reason)", metadata: ["url": "\(self.url)"])
         } else if self.outages.withLock({ $0.onSuccess() }) {

@@ -13,10 +13,10 @@ struct BridgeDefinition: Equatable, Sendable {
     var isIncomplete: Bool = false
 
     /// The keys that the file sets, without secrets. The `uplink-*` settings have their own rows.
-    var rows: [SettingsQuestion.Item] {
+    var rows: [SettingsRequest.Item] {
         guard self.source != nil else { return [] }
         let shown: BridgeConfiguration = BridgeYAML.redacted(self.configuration)
-        return BridgeKey.all.compactMap { (key: BridgeKey) -> SettingsQuestion.Item? in
+        return BridgeKey.all.compactMap { (key: BridgeKey) -> SettingsRequest.Item? in
             guard let source: SettingEntry.Source = self.keySources[key.name] else { return nil }
             let text: String =
                 switch key.kind {
@@ -24,7 +24,7 @@ struct BridgeDefinition: Equatable, Sendable {
                 case .list(let path): shown[keyPath: path].joined(separator: ", ")
                 case .rules(let path): shown[keyPath: path].map(BridgeYAML.rule).joined(separator: ", ")
                 }
-            return SettingsQuestion.Item(
+            return SettingsRequest.Item(
                 setting: "bridges.\(shown.name).\(key.name)",
                 value: text.isEmpty ? nil : text,
                 from: source.description

@@ -8,7 +8,7 @@ struct BridgeList: Sendable {
     private(set) var problems: [String] = []
 
     var configurations: [BridgeConfiguration] { self.definitions.map(\.configuration) }
-    var rows: [SettingsQuestion.Item] { self.definitions.flatMap(\.rows) }
+    var rows: [SettingsRequest.Item] { self.definitions.flatMap(\.rows) }
 
     init() {}
 

@@ -70,7 +70,7 @@ struct BackupCommand: ParsableCommand {
     }
 
     func run() throws {
-        let source = try self.source ?? self.ask()
+        let source = try self.source ?? self.querySource()
         let invitation: Invitation? =
             self.withSettings ? try Invitation.collect(from: SiteLayout(directory: self.settingsDirectory?.path)) : nil
         do {
@@ -92,16 +92,16 @@ struct BackupCommand: ParsableCommand {
         }
     }
 
-    private func ask() throws -> String {
-        let answer: DataQuestion.Answer
+    private func querySource() throws -> String {
+        let response: DataRequest.Response
         do {
-            answer = try self.options.ask(DataQuestion())
+            response = try self.options.send(DataRequest())
         } catch let status as ExitCode {
             Output.write("To back up a stopped node, use --data DIR.\n", to: STDERR_FILENO)
             throw status
         }
         do throws(ControlFailure) {
-            return try answer.found()
+            return try response.found()
         } catch {
             try NodeCommandOptions.fail("\(error)".escaped)
         }

@@ -64,7 +64,7 @@ struct ConfigCommand: AsyncParsableCommand {
         // Change the user before the node's first file is read, as root may read more than the node's user.
         let account = self.check ? try self.takeUser() : nil
         do {
-            try await self.judge(invocation, for: account)
+            try await self.checkSettings(invocation, for: account)
         } catch {
             if let account, self.user == nil {
                 let words = "Checked as user \(account.name); use --user root to check as root.\n"
@@ -74,7 +74,7 @@ struct ConfigCommand: AsyncParsableCommand {
         }
     }
 
-    private func judge(_ invocation: Invocation, for account: Account?) async throws {
+    private func checkSettings(_ invocation: Invocation, for account: Account?) async throws {
         let settings: Settings = try invocation.settings()
         Output.write(settings.table, to: STDOUT_FILENO)
         for warning in settings.overrideWarnings { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }

@@ -35,7 +35,7 @@ struct MosquittoConfiguration {
         let plugin: MosquittoAccessPlugin? = MosquittoAccessPlugin.extract(from: &lines, notes: &self.notes)
         for var line in MosquittoFilePlugins.rewrite(lines) {
             let option = MosquittoOption(MosquittoOption.renamed[line.option] ?? line.option)
-            let (ownScope, note) = Self.judge(line, option)
+            let (ownScope, note) = Self.classify(line, option)
             if let note, !line.usesAccessPlugin { self.notes.append((line, note)) }
             // Even a `connection` without a name ends the previous bridge, which must not get its topics.
             if line.option == "connection" { currentBridge[line.path] = nil }
@@ -82,7 +82,7 @@ struct MosquittoConfiguration {
     }
 
     /// - Returns: the line's scope, or nil if the line is ignored, and a note for the operator.
-    private static func judge(_ line: MosquittoLine, _ option: MosquittoOption?) -> (MosquittoOption.Scope?, String?) {
+    private static func classify(_ line: MosquittoLine, _ option: MosquittoOption?) -> (MosquittoOption.Scope?, String?) {
         guard let option else { return (nil, "not an option of mosquitto 2.1; check the spelling") }
         guard !line.value.isEmpty else { return (nil, "ignored: the value is missing") }
         return switch option {

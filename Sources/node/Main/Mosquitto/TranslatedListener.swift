@@ -163,8 +163,8 @@ struct TranslatedListener {
     }
 
     private mutating func translateTLS() {
-        let asksForCertificates = self.section.isOn("require_certificate")
-        if self.naming != nil, !asksForCertificates {
+        let requiresCertificates = self.section.isOn("require_certificate")
+        if self.naming != nil, !requiresCertificates {
             self.obstacles.append("user names from certificates need require_certificate")
         }
         let clientOptions = [
@@ -174,7 +174,7 @@ struct TranslatedListener {
             for option in clientOptions + ["certfile", "keyfile", "tls_version"] {
                 self.settings.note(self.section[option], "ignored unless both certfile and keyfile are set")
             }
-            if asksForCertificates || self.section["certfile"] != nil || self.section["keyfile"] != nil {
+            if requiresCertificates || self.section["certfile"] != nil || self.section["keyfile"] != nil {
                 self.obstacles.append("TLS requires both certfile and keyfile")
             }
             return
@@ -193,7 +193,7 @@ struct TranslatedListener {
             self.section["capath"],
             "concatenate the directory's certificates into one file and set tls-ca to that file"
         )
-        guard asksForCertificates else {
+        guard requiresCertificates else {
             for option in clientOptions.dropFirst(2) {
                 self.settings.note(self.section[option], "not needed: client certificates are not requested")
             }

@@ -20,11 +20,11 @@ actor NodeReloader {
     private let logger: Logger
     /// Nil without a settings file, as flags and variables cannot change.
     private let path: String?
-    private var items: [SettingsQuestion.Item]
+    private var items: [SettingsRequest.Item]
     private var secrets: [String: String]
     private var bridges: [String]
     private var logFile: LogFile?
-    private var latest: Task<ReloadQuestion.Answer, Never>?
+    private var latest: Task<ReloadRequest.Response, Never>?
 
     init(_ node: ClusterNode, _ settings: Settings, log: LogStream, logger: Logger) {
         self.node = node
@@ -38,8 +38,8 @@ actor NodeReloader {
     }
 
     /// Runs after any reload that is in progress, and logs the result.
-    func reload(cause: String) async -> ReloadQuestion.Answer {
-        let task: Task<ReloadQuestion.Answer, Never> = Task { [previous = self.latest] in
+    func reload(cause: String) async -> ReloadRequest.Response {
+        let task: Task<ReloadRequest.Response, Never> = Task { [previous = self.latest] in
             _ = await previous?.value
             return await self.run(cause: cause)
         }
@@ -47,34 +47,34 @@ actor NodeReloader {
         return await task.value
     }
 
-    private func run(cause: String) async -> ReloadQuestion.Answer {
-        var answer = ReloadQuestion.Answer()
+    private func run(cause: String) async -> ReloadRequest.Response {
+        var response = ReloadRequest.Response()
         do {
             try self.log.continueIn(self.logFile)
         } catch {
-            self.report("\(error)", &answer)
+            self.report("\(error)", &response)
         }
         self.logger.notice("received \(cause); reloading settings, certificates, passwords, ACLs and keys")
-        answer.errors += await self.node.broker.reloadFiles()
-        guard let path: String = self.path else { return answer }
+        response.errors += await self.node.broker.reloadFiles()
+        guard let path: String = self.path else { return response }
         var problems: [String] = []
         do {
             let name: String = self.node.name
             let settings: Settings? = try await NIOThreadPool.singleton.runIfActive { try Self.read(path, on: name) }
             problems = settings?.problems ?? ["\(path) is not a regular file and is read only once"]
-            if let settings, problems.isEmpty { try await self.apply(settings, from: path, &answer) }
+            if let settings, problems.isEmpty { try await self.apply(settings, from: path, &response) }
         } catch {
             problems = ["\(error)"]
         }
         for problem in abridged(problems) {
-            self.report("cannot reload settings; they are unchanged: \(problem)", &answer)
+            self.report("cannot reload settings; they are unchanged: \(problem)", &response)
         }
-        return answer
+        return response
     }
 
-    private func report(_ error: String, _ answer: inout ReloadQuestion.Answer) {
+    private func report(_ error: String, _ response: inout ReloadRequest.Response) {
         self.logger.error("\(error)")
-        answer.errors.append(error)
+        response.errors.append(error)
     }
 
     /// Blocks. Returns nil for a pipe or terminal, which could block for minutes.
@@ -88,23 +88,23 @@ actor NodeReloader {
         return settings
     }
 
-    private func apply(_ settings: Settings, from path: String, _ answer: inout ReloadQuestion.Answer) async throws {
+    private func apply(_ settings: Settings, from path: String, _ response: inout ReloadRequest.Response) async throws {
         // Update the bridges first, because this can still reject the settings.
         try await self.node.updateBridges(settings.bridges.configurations)
         await self.node.broker.applyLimits(of: settings.options.brokerConfiguration)
         let change = SettingsChange(settings, current: self.items, currentSecrets: self.secrets)
         (self.items, self.secrets) = (change.items, change.secrets)
-        (answer.applied, answer.restart) = (change.appliedKeys, change.ignoredKeys)
+        (response.applied, response.restart) = (change.appliedKeys, change.ignoredKeys)
         let previous: [String] = exchange(&self.bridges, with: settings.bridges.configurations.map(\.name))
         let removed: [String] = previous.filter { !self.bridges.contains($0) }
-        if !removed.isEmpty { answer.removed = removed }
+        if !removed.isEmpty { response.removed = removed }
         self.node.show(change.items)
         let output: OutputOptions = settings.options.output
         self.logFile = output.logFile.map { LogFile(path: $0.path) }
         do {
             if change.appliedKeys.contains("log-file") { try self.log.continueIn(self.logFile) }
         } catch {
-            self.report("\(error)", &answer)
+            self.report("\(error)", &response)
         }
         self.log.set(output.logFormat, output.logLevel.level)
         if !change.ignoredKeys.isEmpty {

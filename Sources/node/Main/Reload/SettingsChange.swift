@@ -13,15 +13,15 @@ struct SettingsChange: Sendable {
     ]
 
     /// The settings in force afterwards.
-    let items: [SettingsQuestion.Item]
+    let items: [SettingsRequest.Item]
     /// The same for the values that `items` hides.
     let secrets: [String: String]
     let appliedKeys: [String]
     /// Changed settings that require a restart.
     let ignoredKeys: [String]
 
-    init(_ settings: Settings, current: [SettingsQuestion.Item], currentSecrets: [String: String] = [:]) {
-        let edited: [SettingsQuestion.Item] = settings.items
+    init(_ settings: Settings, current: [SettingsRequest.Item], currentSecrets: [String: String] = [:]) {
+        let edited: [SettingsRequest.Item] = settings.items
         let editedSecrets: [String: String] = SecretSettings.values(in: settings.options)
         let old: [String: String] = Self.values(current, secrets: currentSecrets)
         let new: [String: String] = Self.values(edited, secrets: editedSecrets)
@@ -38,7 +38,7 @@ struct SettingsChange: Sendable {
             || key.hasPrefix(UplinkOptions.keyPrefix)
     }
 
-    private static func values(_ items: [SettingsQuestion.Item], secrets: [String: String]) -> [String: String] {
+    private static func values(_ items: [SettingsRequest.Item], secrets: [String: String]) -> [String: String] {
         Dictionary(items.compactMap { item in (secrets[item.setting] ?? item.value).map { (item.setting, $0) } }) {
             "\($0)\n\($1)"
         }

@@ -31,7 +31,7 @@ enum CommandLineSettings {
         // This throws only if the declaration of the flags is wrong.
         guard let catalogue = try? SettingCatalogue(NodeOptions.parse([])) else { return [] }
         var layer = Self.read(arguments, catalogue)
-        layer.judge(catalogue)
+        layer.validate(catalogue)
         return layer.problems
     }
 }

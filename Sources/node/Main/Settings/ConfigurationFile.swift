@@ -53,7 +53,7 @@ struct ConfigurationFile {
     static func read(_ yaml: String, path: String, _ catalogue: SettingCatalogue) -> SettingLayer {
         var file = ConfigurationFile(path: path, catalogue: catalogue)
         file.read(yaml)
-        file.layer.judge(catalogue)
+        file.layer.validate(catalogue)
         return file.layer
     }
 
@@ -163,7 +163,7 @@ struct ConfigurationFile {
             item.read(node.mapping ?? [], prefix: "", depth: 2)
             self.textBytes = item.textBytes
             self.listItems = item.listItems
-            item.layer.judge(catalogue)
+            item.layer.validate(catalogue)
             self.layer.problems += item.layer.problems
             self.layer.listeners?.append(
                 .init(source: .file(self.path, line: node.mark.line), entries: item.layer.entries)

@@ -29,7 +29,7 @@ enum EnvironmentSettings {
             let values = setting.kind == .list ? Self.split(text) : [text]
             layer.add(setting, values, .variable(name))
         }
-        layer.judge(catalogue)
+        layer.validate(catalogue)
         return layer
     }
 

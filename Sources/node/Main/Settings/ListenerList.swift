@@ -14,7 +14,7 @@ struct ListenerList {
     private(set) var listeners: [ListedListener] = []
     private(set) var problems: [String] = []
     /// For `node config`.
-    private(set) var rows: [SettingsQuestion.Item] = []
+    private(set) var rows: [SettingsRequest.Item] = []
 
     /// - Parameter node: the node's settings that have a value, by key.
     /// - Throws: only if the declaration of the keys is wrong, which a test would show.

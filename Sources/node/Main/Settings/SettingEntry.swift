@@ -111,7 +111,7 @@ struct SettingLayer: Equatable {
 
     /// Validates all entries together with the argument parser, and one by one if that fails. Removes the invalid
     /// entries and records their errors.
-    mutating func judge(_ catalogue: SettingCatalogue) {
+    mutating func validate(_ catalogue: SettingCatalogue) {
         guard !self.entries.isEmpty else { return }
         let settings = self.entries.map { catalogue[$0.key] ?? SettingCatalogue.Setting(key: $0.key, kind: .value) }
         let arguments = zip(self.entries, settings).flatMap { $0.arguments($1.kind) }

@@ -17,7 +17,7 @@ struct Settings {
     /// The source of each value that is not a default, by key.
     private(set) var sources: [String: SettingEntry.Source] = [:]
     private(set) var bridges: BridgeList = BridgeList()
-    private var listenerItems: [SettingsQuestion.Item] = []
+    private var listenerItems: [SettingsRequest.Item] = []
 
     /// Collects the settings.
     ///
@@ -69,10 +69,10 @@ struct Settings {
     var lacksListeners: Bool { self.options.enabledListeners.isEmpty && self.sources["mqtt-port"] == nil }
 
     /// All settings with their values and sources.
-    var items: [SettingsQuestion.Item] {
+    var items: [SettingsRequest.Item] {
         let standing = self.options.standing
         return SettingCatalogue(self.options).settings.map { setting in
-            SettingsQuestion.Item(
+            SettingsRequest.Item(
                 setting: setting.key,
                 value: setting.text ?? standing[setting.key],
                 from: self.sources[setting.key]?.description

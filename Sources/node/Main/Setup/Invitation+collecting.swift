@@ -25,7 +25,7 @@ extension Invitation {
         try settings.requireNoProblems()
         let network = try HostNetwork()
         let hosts: [String] = settings.options.cluster.join.map(\.host)
-        let members: MembersQuestion.Answer? = SiteServices(layout: layout, settings: settings).ask(MembersQuestion())
+        let members: MembersRequest.Response? = SiteServices(layout: layout, settings: settings).send(MembersRequest())
         let data = DataSummary(of: layout.dataDirectory)
         var invitation = Invitation(
             node: settings.options.cluster.name ?? members?.node ?? data.node ?? ClusterNode.defaultName(bind: nil),

@@ -64,13 +64,13 @@ struct JoinCommand: ParsableCommand {
         guard !self.setup.dryRun else { return }
         guard starts else { return services.printStartCommands(hasKeepalived: host.keepalived != nil) }
         try services.startNode()
-        let check: CheckQuestion.Answer = try self.waitForReplicas(services)
+        let check: CheckRequest.Response = try self.waitForReplicas(services)
         // Last, so that clients never reach a node without their sessions.
         if host.keepalived != nil { try services.startKeepalived() }
         for message in check.differences.map(\.message) + (check.settings ?? []) {
             report("Warning: \(message.escaped)")
         }
-        let hasReplicas: Bool = services.ask(StatusQuestion())?.replicas?.replicaNodes.isEmpty == false
+        let hasReplicas: Bool = services.send(StatusRequest())?.replicas?.replicaNodes.isEmpty == false
         report(
             "\(host.name) has joined the cluster. \(hasReplicas ? "The replicas are in sync." : "It has no replica.")"
         )
@@ -123,11 +123,11 @@ struct JoinCommand: ParsableCommand {
         )
     }
 
-    private func waitForReplicas(_ services: SiteServices) throws(SetupError) -> CheckQuestion.Answer {
+    private func waitForReplicas(_ services: SiteServices) throws(SetupError) -> CheckRequest.Response {
         report("Waiting for the replicas.")
-        var check: CheckQuestion.Answer?
-        func obstacles(_ kinds: [CheckQuestion.Difference.Kind]) -> [String] {
-            check = services.ask(CheckQuestion())
+        var check: CheckRequest.Response?
+        func obstacles(_ kinds: [CheckRequest.Difference.Kind]) -> [String] {
+            check = services.send(CheckRequest())
             guard let check else { return ["this node does not respond; see \"journalctl -u dunlin\""] }
             let found: [String] = check.differences.filter { kinds.contains($0.kind) }.map(\.message.escaped)
             return found.isEmpty && check.members.good < 2 ? ["no other member responds"] : found
@@ -139,7 +139,7 @@ struct JoinCommand: ParsableCommand {
             found = obstacles([.rejected, .unlinked, .link])
             // Gossip also works over TCP alone, but then detects failures late.
             if found.isEmpty,
-                services.ask(MembersQuestion())?.members.contains(where: { $0.roundTripMilliseconds != nil }) != true
+                services.send(MembersRequest())?.members.contains(where: { $0.roundTripMilliseconds != nil }) != true
             {
                 found = ["no member responds over UDP"]
             }
@@ -148,7 +148,7 @@ struct JoinCommand: ParsableCommand {
             found = obstacles([.backup, .directory])
             if let reason = found.first, .now() > reportAt {
                 reportAt = .now() + Self.reportInterval
-                let bytes = services.ask(StatusQuestion())?.replicas?.hostedReplicas.reduce(0) { $0 + Int(clamping: $1.bytes) }
+                let bytes = services.send(StatusRequest())?.replicas?.hostedReplicas.reduce(0) { $0 + Int(clamping: $1.bytes) }
                 report("Still waiting, with \(StatusText.bytes(bytes ?? 0)) copied: \(reason).")
             }
             return found.isEmpty

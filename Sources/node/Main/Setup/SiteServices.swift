@@ -16,13 +16,13 @@ struct SiteServices {
     let settings: Settings
 
     /// Nil if the node is not running or does not respond.
-    func ask<Question: ControlQuestion>(_ question: Question) -> Question.Answer? {
+    func send<Request: ControlRequest>(_ request: Request) -> Request.Response? {
         signal(SIGPIPE, SIG_IGN)
         let socket: String? = self.settings.sources["control-socket"].flatMap { _ in
             self.settings.value(of: "control-socket")
         }
         let finder = NodeFinder(wanted: self.settings.options.cluster.name, socket: socket)
-        return try? finder.find().ask(question, within: .seconds(20))
+        return try? finder.find().send(request, within: .seconds(20))
     }
 
     func printStartCommands(hasKeepalived: Bool) {

@@ -11,7 +11,7 @@ struct VRRPProbe {
     enum Outcome {
         case passes
         case nothingArrives
-        case nothingIsAnswered
+        case noResponse
     }
 
     private static let number: UInt8 = 112
@@ -43,7 +43,7 @@ struct VRRPProbe {
                 if count >= Self.burst - 2 { return .passes }
             }
         }
-        return .nothingIsAnswered
+        return .noResponse
     }
 
     private func receive(until deadline: NIODeadline) -> [UInt8]? {

@@ -223,7 +223,7 @@ struct RelayTests {
         #expect(try await cut.b.seen().numbers.map(\.number) == Array(0..<20))
         // a itself reaches b only through the other node, so it refuses to be a relay to b.
         let call = RelayCall(origin: other, originEpoch: 1, target: "b", targetEpoch: 1)
-        #expect(try await Self.answer(of: cut.a, to: call) == [.relayAnswer(.noLink)])
+        #expect(try await Self.response(of: cut.a, to: call) == [.relayResponse(.noLink)])
         try await cut.stop()
     }
 
@@ -241,7 +241,7 @@ struct RelayTests {
         #expect(try await cut.b.wait { seen, _ in seen.messages == 200 })
         // Without the key, no initiator is accepted, whatever its name.
         let call = RelayCall(origin: "a", originEpoch: 1, target: "b", targetEpoch: 1)
-        #expect(try await Self.answer(of: cut.others[0], to: call) == [])
+        #expect(try await Self.response(of: cut.others[0], to: call) == [])
         try await cut.stop()
     }
 
@@ -250,27 +250,27 @@ struct RelayTests {
         let cut = try await self.cut { $0.tunnelsMax = 1 }
         #expect(try await self.isLinked(cut, via: "c"))
         let relay = cut.others[0]
-        func answer(
+        func response(
             _ origin: String,
             _ originEpoch: UInt64,
             _ target: String,
             _ epoch: UInt64
         ) async throws -> [LinkFrame] {
             let call = RelayCall(origin: origin, originEpoch: originEpoch, target: target, targetEpoch: epoch)
-            return try await Self.answer(of: relay, to: call)
+            return try await Self.response(of: relay, to: call)
         }
-        #expect(try await answer("x", 1, "b", 1) == [.relayAnswer(.unknownMember)])
-        #expect(try await answer("a", 2, "b", 1) == [.relayAnswer(.unknownMember)])
-        #expect(try await answer("a", 1, "x", 1) == [.relayAnswer(.noLink)])
-        #expect(try await answer("a", 1, "b", 2) == [.relayAnswer(.noLink)])
-        #expect(try await answer("a", 1, "c", 1) == [.relayAnswer(.noLink)])
-        #expect(try await answer("b", 1, "a", 1) == [.relayAnswer(.tooMany)])
+        #expect(try await response("x", 1, "b", 1) == [.relayResponse(.unknownMember)])
+        #expect(try await response("a", 2, "b", 1) == [.relayResponse(.unknownMember)])
+        #expect(try await response("a", 1, "x", 1) == [.relayResponse(.noLink)])
+        #expect(try await response("a", 1, "b", 2) == [.relayResponse(.noLink)])
+        #expect(try await response("a", 1, "c", 1) == [.relayResponse(.noLink)])
+        #expect(try await response("b", 1, "a", 1) == [.relayResponse(.tooMany)])
         try await cut.stop()
     }
 
     /// Sends a relay request, and returns the frames that the node sends before it closes the connection.
-    private static func answer(of node: RunningNode, to call: RelayCall) async throws -> [LinkFrame] {
-        let collector = AnswerCollector()
+    private static func response(of node: RunningNode, to call: RelayCall) async throws -> [LinkFrame] {
+        let collector = ResponseCollector()
         let client = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(collector) }
@@ -285,7 +285,7 @@ struct RelayTests {
 }
 
 /// Keeps the frames that a node sends.
-private final class AnswerCollector: ChannelInboundHandler, Sendable {
+private final class ResponseCollector: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
     private let state = Mutex((decoder: LinkFrameDecoder(frameBytesMax: 64), frames: [LinkFrame]()))
@@ -308,18 +308,18 @@ struct RelayChoiceTests {
     func order() {
         var choice = RelayChoice()
         let names = ["b", "c", "d", "e"]
-        func ask(_ names: [String]) -> [String] {
+        func request(_ names: [String]) -> [String] {
             choice.onUnreached()
-            var asked: [String] = []
-            while let name = choice.next(of: names) { asked.append(name) }
-            return asked
+            var requested: [String] = []
+            while let name = choice.next(of: names) { requested.append(name) }
+            return requested
         }
-        #expect(ask(names) == ["b", "c", "d"])
-        #expect(ask(names) == ["e", "b", "c"])
-        #expect(ask(["c"]) == ["c"])
-        #expect(ask([]) == [])
+        #expect(request(names) == ["b", "c", "d"])
+        #expect(request(names) == ["e", "b", "c"])
+        #expect(request(["c"]) == ["c"])
+        #expect(request([]) == [])
         choice.onUp()
-        #expect(ask(names) == ["b", "c", "d"])
+        #expect(request(names) == ["b", "c", "d"])
     }
 
     @Test("a lost relay is replaced without trying the direct connection first")

@@ -29,13 +29,13 @@ struct LinkSecurityTests {
             LinkFrame.hello(
                 LinkHello(origin: name, originEpoch: 1, target: "b", targetEpoch: 1, stream: 1)
             ).encode(into: &hello)
-            #expect(LinkOpening.judge(hello) == .hello)
+            #expect(LinkOpening.classify(hello) == .hello)
         }
-        #expect(LinkOpening.judge(ByteBuffer()) == nil)
-        #expect(LinkOpening.judge(ByteBuffer(bytes: [22])) == .handshake)
-        #expect(LinkOpening.judge(ByteBuffer(bytes: [22, 3, 1, 2, 0])) == .handshake)
-        #expect(LinkOpening.judge(ByteBuffer(string: "GET / HTTP/1.1\r\n")) == .other)
-        #expect(LinkOpening.judge(ByteBuffer(bytes: [37])) == .other)
+        #expect(LinkOpening.classify(ByteBuffer()) == nil)
+        #expect(LinkOpening.classify(ByteBuffer(bytes: [22])) == .handshake)
+        #expect(LinkOpening.classify(ByteBuffer(bytes: [22, 3, 1, 2, 0])) == .handshake)
+        #expect(LinkOpening.classify(ByteBuffer(string: "GET / HTTP/1.1\r\n")) == .other)
+        #expect(LinkOpening.classify(ByteBuffer(bytes: [37])) == .other)
     }
 
     private func source(_ address: String) throws -> StrangerLimit.Source {

@@ -53,7 +53,7 @@ extension LinkShellTests {
     }
 
     @Test("a responsive member that is declared dead keeps its link only if it refutes that in time")
-    func defersVerdict() async throws {
+    func defersDeath() async throws {
         let (a, b, proxy) = try await self.pair {
             $0.heartbeatInterval = .seconds(30)
             $0.refutationMax = .milliseconds(50)
@@ -78,7 +78,7 @@ extension LinkShellTests {
     }
 
     @Test("a member that is declared dead is gone at once when its link breaks, or if it has none")
-    func enforcesVerdict() async throws {
+    func enforcesDeath() async throws {
         let (a, b, proxy) = try await self.pair {
             $0.heartbeatInterval = .seconds(30)
             $0.refutationMax = .hours(1)

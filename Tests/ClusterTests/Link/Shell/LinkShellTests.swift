@@ -434,7 +434,7 @@ struct LinkShellTests {
     }
 
     @Test("the acceptor sends acknowledgements even if the initiator sends only unsequenced messages")
-    func answersWithoutHeartbeat() async throws {
+    func acknowledgesWithoutHeartbeat() async throws {
         let node = try await RunningNode.start("a")
         try await node.meet("b", at: try SocketAddress(ipAddress: "127.0.0.1", port: 1))
         let collector = FrameCollector()
@@ -454,7 +454,7 @@ struct LinkShellTests {
         var bytes = ByteBuffer()
         LinkFrame.hello(hello).encode(into: &bytes)
         try await client.writeAndFlush(bytes)
-        #expect(try await node.wait { _, _ in collector.types.contains(LinkFrameType.helloAnswer.rawValue) })
+        #expect(try await node.wait { _, _ in collector.types.contains(LinkFrameType.helloResponse.rawValue) })
         bytes.clear()
         LinkFrame.position(nextSequence: 1).encode(into: &bytes)
         LinkFrame.publishOnce(TestRecord.batch([(1, 0)])).encode(into: &bytes)

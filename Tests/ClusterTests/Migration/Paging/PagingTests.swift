@@ -53,7 +53,7 @@ private struct PagingNode {
             case 0:
                 self.connect()
                 self.receive(.paging(claim: 1, .head(epoch: 5, isLast: true, ByteBuffer())))
-            case 1: self.receive(.answer(claim: 1, .none, epoch: 0), from: "b")
+            case 1: self.receive(.response(claim: 1, .none, epoch: 0), from: "b")
             case 2: self.run { $0.onPagesOpened(1, source: "a", isAccepted: true, now: $1) }
             case 3...6: self.storePage(isCaughtUp: true)
             case 7: self.receiveSubscriptions()
@@ -179,7 +179,7 @@ struct PagingTests {
         stalled.wait(step == 1 ? 60 : 10)
         stalled.expect(.send(.cancelled(claim: 1), to: "a"))
         stalled.expect(.finish(1, oldOwners: [], .unavailable))
-        withdrawn.receive(.answer(claim: 1, .none, epoch: 1))
+        withdrawn.receive(.response(claim: 1, .none, epoch: 1))
         withdrawn.expect(.paging(.drop(1, source: "a", .takenBack)))
         withdrawn.expect(.finish(1, oldOwners: [], .interrupted))
     }
@@ -210,8 +210,8 @@ struct PagingTests {
         destination.play(0...3)
         source.receiveClaim(epoch: 10, from: "b")
         destination.receiveClaim(epoch: 10, from: "b")
-        source.expect(.send(.answer(claim: 1, .refused, epoch: 8), to: "b"))
-        destination.expect(.send(.answer(claim: 1, .refused, epoch: 9), to: "b"))
+        source.expect(.send(.response(claim: 1, .refused, epoch: 8), to: "b"))
+        destination.expect(.send(.response(claim: 1, .refused, epoch: 9), to: "b"))
         #expect(source.core.migratingCount == 1 && destination.core.migratingCount == 1)
     }
 

@@ -8,13 +8,13 @@ struct ClientPagesTests {
     /// The clients of each node. A node that is not listed here does not respond.
     private let nodes: [String: [String]] = ["a": ["c1", "c2", "c3"], "b": [], "c": ["c4"], "d": ["c5", "c6"]]
 
-    private func answer(_ question: ClientsQuestion, _ node: String) throws(ConsoleProblem) -> ClientsQuestion.Answer {
-        guard let all = self.nodes[node] else { throw ConsoleProblem(NodeNote(name: node, answer: .unlinked)) }
-        let rest = all.filter { $0 > question.after ?? "" }
-        let items = rest.prefix(question.limit ?? 0).map {
-            ClientsQuestion.Item(id: $0, state: .connected, queuedMessages: 0)
+    private func respond(_ request: ClientsRequest, _ node: String) throws(ConsoleProblem) -> ClientsRequest.Response {
+        guard let all = self.nodes[node] else { throw ConsoleProblem(NodeNote(name: node, reason: .unlinked)) }
+        let rest = all.filter { $0 > request.after ?? "" }
+        let items = rest.prefix(request.limit ?? 0).map {
+            ClientsRequest.Item(id: $0, state: .connected, queuedMessages: 0)
         }
-        return ClientsQuestion.Answer(items: items, next: rest.count > items.count ? items.last?.id : nil)
+        return ClientsRequest.Response(items: items, next: rest.count > items.count ? items.last?.id : nil)
     }
 
     private func list(_ limit: Int, _ names: [String]) async throws -> [[String]] {
@@ -22,8 +22,8 @@ struct ClientPagesTests {
         pages.limit = limit
         var found: [[String]] = []
         while true {
-            let page = try await pages.page(of: names) { question, name throws(ConsoleProblem) in
-                try self.answer(question, name)
+            let page = try await pages.page(of: names) { request, name throws(ConsoleProblem) in
+                try self.respond(request, name)
             }
             found.append(page.items.map { "\($0.node)/\($0.body.id)" })
             guard let next = page.next else { return found }
@@ -42,22 +42,22 @@ struct ClientPagesTests {
 
     @Test("an unreachable node is reported, and the other nodes' clients are still listed")
     func missing() async throws {
-        let page = try await ClientPages().page(of: ["a", "b2", "c"]) { question, name throws(ConsoleProblem) in
-            try self.answer(question, name)
+        let page = try await ClientPages().page(of: ["a", "b2", "c"]) { request, name throws(ConsoleProblem) in
+            try self.respond(request, name)
         }
         #expect(page.items.count == 4 && page.next == nil)
-        #expect(page.nodes == [NodeNote(name: "b2", answer: .unlinked)])
+        #expect(page.nodes == [NodeNote(name: "b2", reason: .unlinked)])
     }
 
     @Test("a node that ignores the search by user is reported as old")
     func oldNode() async throws {
-        let page = try await ClientPages(user: "ann").page(of: ["a", "c"]) { question, name throws(ConsoleProblem) in
-            var answer = try self.answer(question, name)
-            if name == "c" { answer.searched = true }
-            return answer
+        let page = try await ClientPages(user: "ann").page(of: ["a", "c"]) { request, name throws(ConsoleProblem) in
+            var response = try self.respond(request, name)
+            if name == "c" { response.searched = true }
+            return response
         }
         #expect(page.items.map(\.body.id) == ["c4"])
-        #expect(page.nodes == [NodeNote(name: "a", answer: .old)])
+        #expect(page.nodes == [NodeNote(name: "a", reason: .old)])
     }
 
     @Test("a cursor is URL-safe for any node name, and other strings are rejected")

@@ -11,8 +11,8 @@ struct ClusterHistoryTests {
     }
 
     private func combine(_ nodes: [[Double]]..., missing: [NodeNote] = []) -> ClusterHistory {
-        let answers = nodes.map { HistoryQuestion.Answer(points: $0, totals: ["queued": 2, "retained": 5]) }
-        return ClusterHistory(.hour, end: 0, answers: answers, missing: missing)
+        let responses = nodes.map { HistoryRequest.Response(points: $0, totals: ["queued": 2, "retained": 5]) }
+        return ClusterHistory(.hour, end: 0, responses: responses, missing: missing)
     }
 
     @Test("everything but retained messages is added up, and gaps remain")
@@ -35,7 +35,7 @@ struct ClusterHistoryTests {
 
     @Test("a missing node or a malformed point makes the total partial")
     func partial() {
-        #expect(self.combine([self.point(1)], missing: [NodeNote(name: "b", answer: .old)]).partial == [0])
+        #expect(self.combine([self.point(1)], missing: [NodeNote(name: "b", reason: .old)]).partial == [0])
         #expect(self.combine([self.point(1)], [[1, 2]]).partial == [0])
     }
 }

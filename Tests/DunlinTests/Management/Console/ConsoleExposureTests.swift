@@ -20,7 +20,7 @@ struct ConsoleExposureTests {
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: path, headers: headers)
         let source = try SocketAddress(ipAddress: address, port: 40_000)
         let request = try #require(ConsoleRequest(head, from: source))
-        return await console.answer(request).status.code
+        return await console.respond(request).status.code
     }
 
     @Test("an embedded console is by default no more open than the listeners")

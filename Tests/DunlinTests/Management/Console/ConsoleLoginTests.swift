@@ -18,7 +18,7 @@ struct ConsoleLoginTests {
         let sent = try JSONEncoder().encode(issuer.logins(now: self.now + .hours(11)))
         #expect(!String(decoding: sent, as: UTF8.self).contains("secret-token"))
         let clock = self.now + .hours(500)
-        peer.merge(try JSONDecoder().decode([LoginsQuestion.Login].self, from: sent), now: clock)
+        peer.merge(try JSONDecoder().decode([LoginsRequest.Login].self, from: sent), now: clock)
         peer.merge(issuer.logins(now: self.now), now: clock)
         #expect(peer["secret-token", now: clock + .minutes(59)] == self.ann)
         #expect(peer["secret-token", now: clock + .minutes(60)] == nil)
@@ -34,14 +34,14 @@ struct ConsoleLoginTests {
             if kind > 1 { sessions.close("t") }
             return sessions
         }
-        let question = LoginsQuestion(digest: nodes[0].digest(now: self.now))
-        let theirs = nodes[1].answer(question, now: self.now).logins
+        let request = LoginsRequest(digest: nodes[0].digest(now: self.now))
+        let theirs = nodes[1].respond(request, now: self.now).logins
         #expect((theirs == nil) == (kinds[0] == kinds[1]))
         if let theirs {
             nodes[0].merge(theirs, now: self.now)
             let news = nodes[0].logins(beyond: theirs, now: self.now)
             #expect(news.isEmpty == (kinds[0] < kinds[1]))
-            _ = nodes[1].answer(LoginsQuestion(logins: news), now: self.now)
+            _ = nodes[1].respond(LoginsRequest(logins: news), now: self.now)
         }
         #expect(nodes[0].digest(now: self.now) == nodes[1].digest(now: self.now))
         for node in nodes { #expect((node["t", now: self.now] != nil) == (kinds.max() == 1)) }
@@ -55,7 +55,7 @@ struct ConsoleLoginTests {
         sessions.close("t")
         let later = self.now + .seconds(1)
         let flood = (0..<ConsoleSessions.rememberedMax).map {
-            LoginsQuestion.Login(token: SecretHash("\($0)"), milliseconds: .max)
+            LoginsRequest.Login(token: SecretHash("\($0)"), milliseconds: .max)
         }
         sessions.merge(flood, now: later)
         #expect(!sessions.remembers("t"))

@@ -22,7 +22,7 @@ struct ConsoleTests {
         let headers = HTTPHeaders([("Host", "localhost")])
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: uri, headers: headers)
         let source = try SocketAddress(ipAddress: "127.0.0.1", port: 40_000)
-        let response = await console.answer(try #require(ConsoleRequest(head, from: source)))
+        let response = await console.respond(try #require(ConsoleRequest(head, from: source)))
         return (Int(response.status.code), response.body)
     }
 
@@ -64,7 +64,7 @@ struct ConsoleTests {
                 let source = try SocketAddress(ipAddress: address, port: 40_000)
                 var request = try #require(ConsoleRequest(head, from: source))
                 request.isSecure = isSecure
-                let response = await console.answer(request)
+                let response = await console.respond(request)
                 if response.status == .permanentRedirect {
                     #expect(response.headers.first?.value == "https://10.0.0.1:7948\(path)")
                 }

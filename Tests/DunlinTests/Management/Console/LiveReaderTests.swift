@@ -5,21 +5,21 @@ import Testing
 
 @Suite("Live events from several nodes")
 struct LiveReaderTests {
-    private static func event(_ time: String, _ text: String) -> EventsQuestion.Item {
-        EventsQuestion.Item(time: time, kind: "connected", client: text, text: text)
+    private static func event(_ time: String, _ text: String) -> EventsRequest.Item {
+        EventsRequest.Item(time: time, kind: "connected", client: text, text: text)
     }
 
     private static func reader(
         _ names: [String],
-        _ events: [String: [EventsQuestion.Item]]
-    ) -> LiveReader<EventsQuestion> {
+        _ events: [String: [EventsRequest.Item]]
+    ) -> LiveReader<EventsRequest> {
         LiveReader(
             names: names,
-            question: { EventsQuestion(after: $0) },
-            ask: { question, name throws(ConsoleProblem) in
-                guard let all = events[name] else { throw ConsoleProblem(NodeNote(name: name, answer: .silent)) }
+            request: { EventsRequest(after: $0) },
+            send: { request, name throws(ConsoleProblem) in
+                guard let all = events[name] else { throw ConsoleProblem(NodeNote(name: name, reason: .silent)) }
                 let next = UInt64(all.count)
-                return EventsQuestion.Answer(items: Array(all.dropFirst(Int(question.after ?? 0))), next: next)
+                return EventsRequest.Response(items: Array(all.dropFirst(Int(request.after ?? 0))), next: next)
             }
         )
     }
@@ -33,7 +33,7 @@ struct LiveReaderTests {
         let first = try await Self.reader(["a", "b", "c"], events).part(after: LiveCursor())
         #expect(first.items.map(\.body.text) == ["a1", "b2", "a3", "a3 too", "b4"])
         #expect(first.items.map(\.node) == ["a", "b", "a", "a", "b"])
-        #expect(first.missing == [NodeNote(name: "c", answer: .silent)])
+        #expect(first.missing == [NodeNote(name: "c", reason: .silent)])
         let later = events.merging(["c": [Self.event("1", "c1")]]) { $1 }
         let cursor = try #require(LiveCursor(first.cursor.text))
         let second = try await Self.reader(["a", "b", "c"], later).part(after: cursor)

@@ -16,7 +16,7 @@ struct AlertTests {
             acceptsClients: true
         )
         var condition = NodeCondition(
-            status: StatusQuestion.Answer(node: node, broker: BrokerSection(BrokerStatus())),
+            status: StatusRequest.Response(node: node, broker: BrokerSection(BrokerStatus())),
             time: 1000
         )
         change(&condition)
@@ -76,19 +76,19 @@ struct AlertTests {
         reported += Self.link(from: "n2", to: "n1") { $0.wallLead = -70_000 }
         reported += Self.link { $0.wallLead = 70_000 }
         reported += Self.link(to: "n3") { $0.state = .connecting(reason: nil) }
-        let bridge = BridgesQuestion.Item(name: "up", node: "n2", state: .connecting)
+        let bridge = BridgesRequest.Item(name: "up", node: "n2", state: .connecting)
         reported.append(.bridgeDown(bridge))
-        let answer = AlertsQuestion.Answer(
+        let response = AlertsRequest.Response(
             merging: reported,
             dead: ["n3"],
             missing: [
-                .init(name: "n3", answer: "unlinked"), .init(name: "n4", answer: "silent"),
-                .init(name: "n5", answer: "old"),
+                .init(name: "n3", reason: "unlinked"), .init(name: "n4", reason: "silent"),
+                .init(name: "n5", reason: "old"),
             ],
             bridges: [bridge]
         )
-        #expect(answer.items.map(\.kind) == ["member_dead", "member_unresponsive", "bridge_down", "clock_skew"])
-        #expect(answer.items.map(\.node) == ["n3", "n4", "n2", "n1"])
+        #expect(response.items.map(\.kind) == ["member_dead", "member_unresponsive", "bridge_down", "clock_skew"])
+        #expect(response.items.map(\.node) == ["n3", "n4", "n2", "n1"])
     }
 
     @Test func longLivedCertificatesGetMoreNotice() {
@@ -109,7 +109,7 @@ struct AlertTests {
         #expect(alerts.count == 22)
         #expect(alerts[3].message.contains("3 messages") && alerts[3].since == "first")
         #expect(alerts[20].subject == "" && alerts[20].message.contains("80 messages"))
-        losses.remove(alerts.filter(DismissQuestion(kind: "messages_dropped", subject: nil).matches))
+        losses.remove(alerts.filter(DismissRequest(kind: "messages_dropped", subject: nil).matches))
         #expect(losses.alerts(of: "n1").map(\.identity) == ["bridge_dropped n1 hq"])
     }
 

@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Bridge monitoring")
 struct BridgeMonitoringTests {
-    private typealias Item = BridgesQuestion.Item
+    private typealias Item = BridgesRequest.Item
 
     private func item(_ node: String, _ state: Item.State, queued: Int = 0, settings: String = "same") -> Item {
         Item(
@@ -21,12 +21,12 @@ struct BridgeMonitoringTests {
         )
     }
 
-    private func survey(_ own: Item, _ others: Item..., peers: [PeerAnswer] = []) throws -> BridgeSurvey {
-        let answers = try others.map { item in
-            let line = try ControlMessage.encode(ControlMessage.Answer(body: BridgesQuestion.Answer(items: [item])))
-            return PeerAnswer(name: item.node, outcome: .answer(ByteBuffer(bytes: line)))
+    private func survey(_ own: Item, _ others: Item..., peers: [PeerResponse] = []) throws -> BridgeSurvey {
+        let responses = try others.map { item in
+            let line = try ControlMessage.encode(ControlMessage.Response(body: BridgesRequest.Response(items: [item])))
+            return PeerResponse(name: item.node, outcome: .response(ByteBuffer(bytes: line)))
         }
-        return BridgeSurvey(node: own.node, items: [own], peers: answers + peers)
+        return BridgeSurvey(node: own.node, items: [own], peers: responses + peers)
     }
 
     @Test("a bridge is listed once, with its active node, all queues and no internal fields")
@@ -52,20 +52,20 @@ struct BridgeMonitoringTests {
 
     @Test("the check reports different and missing settings, including on earlier releases")
     func differences() async throws {
-        let refusal = await ControlAnswers(release: "0.1.0").answer(BridgesQuestion.request)
+        let refusal = await ControlRouter(release: "0.1.0").respond(BridgesRequest.request)
         let survey = try self.survey(
             self.item("a", .standby, settings: "other"),
             self.item("b", .connecting),
             self.item("c", .orphaned),
-            peers: [PeerAnswer(name: "d", outcome: .answer(ByteBuffer(bytes: refusal)))]
+            peers: [PeerResponse(name: "d", outcome: .response(ByteBuffer(bytes: refusal)))]
         )
         let expected = [
             "bridge hq has different settings on a and b", "bridge hq is configured on b but not on c",
             "bridge hq is configured on b but not on d",
         ]
         #expect(survey.differences.map(\.message) == expected)
-        let tally = CheckQuestion.Tally(good: 4, all: 4)
-        var answer = CheckQuestion.Answer(
+        let tally = CheckRequest.Tally(good: 4, all: 4)
+        var response = CheckRequest.Response(
             node: "a",
             isEqual: true,
             members: tally,
@@ -76,20 +76,20 @@ struct BridgeMonitoringTests {
             differences: [],
             differencesCount: 0
         )
-        answer.add([])
-        #expect(answer.isEqual)
-        answer.add(survey.differences)
-        #expect(!answer.isEqual && answer.differencesCount == 3 && answer.text.contains("SIGHUP"))
+        response.add([])
+        #expect(response.isEqual)
+        response.add(survey.differences)
+        #expect(!response.isEqual && response.differencesCount == 3 && response.text.contains("SIGHUP"))
     }
 
     @Test("nodes that do not respond are named and not compared")
     func missingNodes() throws {
         let peers = [
-            PeerAnswer(name: "b", outcome: .silent), PeerAnswer(name: "c", outcome: .unlinked),
-            PeerAnswer(name: "d", outcome: .answer(ByteBuffer(string: "{"))),
+            PeerResponse(name: "b", outcome: .silent), PeerResponse(name: "c", outcome: .unlinked),
+            PeerResponse(name: "d", outcome: .response(ByteBuffer(string: "{"))),
         ]
         let survey = try self.survey(self.item("a", .connected), peers: peers)
-        #expect(survey.list.nodes.map(\.answer) == ["silent", "unlinked", "failed"])
+        #expect(survey.list.nodes.map(\.reason) == ["silent", "unlinked", "failed"])
         #expect(survey.list.text.contains("b did not respond") && survey.differences.isEmpty)
     }
 

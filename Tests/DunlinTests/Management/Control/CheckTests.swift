@@ -14,10 +14,10 @@ struct CheckTests {
     ]
 
     /// The result of checking two nodes. `change` modifies the second node's report.
-    private static func answer(
+    private static func response(
         members: [Member] = members,
         _ change: (inout CheckReport) -> Void = { _ in }
-    ) -> CheckQuestion.Answer {
+    ) -> CheckRequest.Response {
         var first = CheckReport(request: 1, retainedCount: 12)
         first.states = [TableState(sequence: 5, count: 2, digest: 0xAB)]
         first.peers = [CheckReport.Peer(name: "n2", epoch: 2)]
@@ -26,15 +26,15 @@ struct CheckTests {
         change(&second)
         var check = ClusterCheck()
         check.add([
-            CheckAnswer(name: "n1", epoch: 1, outcome: .report(first)),
-            CheckAnswer(name: "n2", epoch: 2, outcome: .report(second)),
+            CheckResponse(name: "n1", epoch: 1, outcome: .report(first)),
+            CheckResponse(name: "n2", epoch: 2, outcome: .report(second)),
         ])
-        return CheckQuestion.Answer(node: "n1", check, members: members)
+        return CheckRequest.Response(node: "n1", check, members: members)
     }
 
     @Test("without differences, the output has only the counts and a confirmation")
     func equal() throws {
-        let answer = Self.answer()
+        let response = Self.response()
         let text = """
             members   2 of 2 responded
             links     2 of 2 are open
@@ -44,14 +44,14 @@ struct CheckTests {
             No differences found.
 
             """
-        #expect(answer.text == text)
-        #expect(answer.isEqual && answer.differences == [])
-        #expect(try JSONDecoder().decode(CheckQuestion.Answer.self, from: JSONEncoder().encode(answer)) == answer)
+        #expect(response.text == text)
+        #expect(response.isEqual && response.differences == [])
+        #expect(try JSONDecoder().decode(CheckRequest.Response.self, from: JSONEncoder().encode(response)) == response)
     }
 
     @Test("each difference is printed with its numbers and with advice")
     func different() throws {
-        let answer = Self.answer { report in
+        let response = Self.response { report in
             report.peers[0].table.digest = 0xCD
             report.peers[0].isOutgoingUp = false
             report.peers[0].reason = "no\u{1b}"
@@ -77,21 +77,21 @@ struct CheckTests {
             "node status" on both nodes.
 
             """
-        #expect(answer.text == text)
-        #expect(!answer.isEqual && answer.differencesCount == 3)
-        let table = try #require(answer.differences.first { $0.kind == .table })
+        #expect(response.text == text)
+        #expect(!response.isEqual && response.differencesCount == 3)
+        let table = try #require(response.differences.first { $0.kind == .table })
         #expect((table.node, table.other) == ("n2", "n1"))
         #expect(table.table?.digest == "00000000000000cd" && table.otherTable?.digest == "00000000000000ab")
     }
 
     @Test("a node without an in-sync replica is reported with the consequence")
     func backup() {
-        let answer = Self.answer {
+        let response = Self.response {
             $0.lacksReplica = true
         }
-        #expect(answer.differences.map(\.kind) == [.backup] && !answer.isEqual)
+        #expect(response.differences.map(\.kind) == [.backup] && !response.isEqual)
         #expect(
-            answer.text.contains(
+            response.text.contains(
                 "\nn2 has no in-sync replica; messages it acknowledges are stored only on that node\n  "
             )
         )
@@ -99,43 +99,43 @@ struct CheckTests {
 
     @Test("missing replicas and an unsafe backlog are reported with their counts")
     func reducedSafety() {
-        let answer: CheckQuestion.Answer = Self.answer { report in
+        let response: CheckRequest.Response = Self.response { report in
             report.missingReplicas = 1
             report.unsafeBacklog = 300
         }
-        #expect(answer.differences.map(\.kind) == [.replicas, .backlog])
-        #expect(answer.text.contains("n2 has 1 in-sync replica fewer than configured"))
-        #expect(answer.text.contains("n2 holds 300 messages"))
+        #expect(response.differences.map(\.kind) == [.replicas, .backlog])
+        #expect(response.text.contains("n2 has 1 in-sync replica fewer than configured"))
+        #expect(response.text.contains("n2 holds 300 messages"))
     }
 
     @Test("a lagging table replica is distinguished from a wrong one")
     func behind() {
-        let answer = Self.answer { $0.peers[0].table.sequence = 4 }
-        #expect(answer.differences.map(\.kind) == [.behind])
+        let response = Self.response { $0.peers[0].table.sequence = 4 }
+        #expect(response.differences.map(\.kind) == [.behind])
     }
 
     @Test("a node without cluster links cannot be checked, so the check does not pass")
     func withoutLinks() {
         let other = Member(name: "n5", address: "127.0.0.5", port: 7946, tags: ["role": "dunlin"])
         let agent = Member(name: "serf", address: "127.0.0.6", port: 7946, tags: ["role": "watcher"])
-        let answer = Self.answer(members: Self.members + [other, agent])
-        #expect(!answer.isEqual)
-        #expect(answer.members == CheckQuestion.Tally(good: 2, all: 3))
-        #expect(answer.differences.map(\.message).joined().contains("link-port is off"))
+        let response = Self.response(members: Self.members + [other, agent])
+        #expect(!response.isEqual)
+        #expect(response.members == CheckRequest.Tally(good: 2, all: 3))
+        #expect(response.differences.map(\.message).joined().contains("link-port is off"))
     }
 
     @Test("a check without any response does not pass")
     func nobody() {
-        let answer = CheckQuestion.Answer(node: "n1", ClusterCheck(), members: [])
-        #expect(!answer.isEqual && !answer.text.contains("No differences found"))
+        let response = CheckRequest.Response(node: "n1", ClusterCheck(), members: [])
+        #expect(!response.isEqual && !response.text.contains("No differences found"))
     }
 
     @Test("only the first 500 differences are listed, followed by the number of others")
     func many() {
-        let answer = Self.answer { report in
+        let response = Self.response { report in
             report.peers += (0..<600).map { CheckReport.Peer(name: "x\($0)", epoch: 1, isOutgoingUp: false) }
         }
-        #expect(answer.differences.count == 500 && answer.differencesCount == 1_200)
-        #expect(answer.text.hasSuffix("\nand 700 more\n"))
+        #expect(response.differences.count == 500 && response.differencesCount == 1_200)
+        #expect(response.text.hasSuffix("\nand 700 more\n"))
     }
 }

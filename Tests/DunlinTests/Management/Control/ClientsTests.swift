@@ -25,7 +25,7 @@ struct ClientsTests {
     @Test("a client's JSON has every field, with null for missing values")
     func json() throws {
         let away = ClientStatus(id: "b", userName: nil, connected: nil, since: 1_764_266_400_999, queuedMessages: 0)
-        let items = [try Self.connected("a", "10.0.0.7"), away].map { ClientsQuestion.Item($0) }
+        let items = [try Self.connected("a", "10.0.0.7"), away].map { ClientsRequest.Item($0) }
         let object = try JSONSerialization.jsonObject(with: JSONEncoder().encode(items))
         let fields = try #require(object as? [[String: Any]])
         #expect(fields.allSatisfy { $0.count == 10 })
@@ -39,7 +39,7 @@ struct ClientsTests {
         for field in ["user", "address", "listener", "version", "connected_since", "keep_alive_seconds"] {
             #expect(fields[1][field] is NSNull, "\(field)")
         }
-        #expect(try JSONDecoder().decode([ClientsQuestion.Item].self, from: JSONEncoder().encode(items)) == items)
+        #expect(try JSONDecoder().decode([ClientsRequest.Item].self, from: JSONEncoder().encode(items)) == items)
     }
 
     @Test(
@@ -47,28 +47,28 @@ struct ClientsTests {
         arguments: [("::ffff:10.0.0.7", "10.0.0.7:4711"), ("fd00::7", "[fd00::7]:4711"), ("::1", "[::1]:4711")]
     )
     func address(host: String, text: String) throws {
-        #expect(ClientsQuestion.Item(try Self.connected("a", host)).address == text)
+        #expect(ClientsRequest.Item(try Self.connected("a", host)).address == text)
     }
 
     @Test("a cursor is safe in shells and URLs, and decodes to its client ID")
     func cursor() {
         for id in ["", "a", "-x", "sensor/1 ?&=", "é\u{1b}[2J\u{7f}", String(repeating: "ÿ", count: 32_767)] {
-            let cursor = ClientsQuestion.cursor(behind: id)
+            let cursor = ClientsRequest.cursor(behind: id)
             #expect(cursor.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_".contains($0)) })
             #expect(!cursor.hasPrefix("-"))
-            #expect(ClientsQuestion.identifier(ofCursor: cursor) == id)
-            #expect(cursor.utf8.count < ControlMessage.questionBytesMax / 4 * 3)
+            #expect(ClientsRequest.identifier(ofCursor: cursor) == id)
+            #expect(cursor.utf8.count < ControlMessage.requestBytesMax / 4 * 3)
         }
-        for wrong in ["?", "a", "_w", "a b"] { #expect(ClientsQuestion.identifier(ofCursor: wrong) == nil, "\(wrong)") }
+        for wrong in ["?", "a", "_w", "a b"] { #expect(ClientsRequest.identifier(ofCursor: wrong) == nil, "\(wrong)") }
     }
 
     @Test("client IDs are escaped and truncated in the table")
     func table() throws {
         let ids = ["a\u{1b}[2J", String(repeating: "x", count: 1000)]
-        let answer = ClientsQuestion.Answer(
-            items: try ids.map { ClientsQuestion.Item(try Self.connected($0, "10.0.0.7")) }
+        let response = ClientsRequest.Response(
+            items: try ids.map { ClientsRequest.Item(try Self.connected($0, "10.0.0.7")) }
         )
-        let lines = answer.table.split(separator: "\n")
+        let lines = response.table.split(separator: "\n")
         #expect(lines.count == 3)
         #expect(lines[1].hasPrefix(#"a\u{1b}[2J  "#))
         #expect(lines[1].contains("anna  10.0.0.7:4711  wss       3.1      connected  2025-11-27T18:00:00Z  2  "))

@@ -16,22 +16,22 @@ import Darwin
 #endif
 
 /// A request whose response is the request itself.
-private struct Echo: ControlQuestion {
+private struct Echo: ControlRequest {
     static let command = "echo"
-    typealias Answer = Echo
+    typealias Response = Echo
 
     var text = ""
 }
 
 @Suite("The control socket")
 struct ControlServerTests {
-    private static var answers: ControlAnswers {
-        var answers = ControlAnswers(release: "9.9")
-        answers.add(Echo.self) { question in
-            guard question.text != "fail" else { throw ControlFailure("it did not please") }
-            return question
+    private static var router: ControlRouter {
+        var router = ControlRouter(release: "9.9")
+        router.add(Echo.self) { request in
+            guard request.text != "fail" else { throw ControlFailure("it did not please") }
+            return request
         }
-        return answers
+        return router
     }
 
     /// Runs a test with a server in a folder of its own.
@@ -45,8 +45,8 @@ struct ControlServerTests {
             let server = try await ControlServer.start(
                 at: .folder(folder),
                 name: name,
-                answers: Self.answers,
-                times: .init(question: .hours(1), all: .hours(1))
+                router: Self.router,
+                times: .init(request: .hours(1), all: .hours(1))
             )
             do {
                 try await body(server, folder.path)
@@ -66,8 +66,8 @@ struct ControlServerTests {
         try await NIOThreadPool.singleton.runIfActive(body)
     }
 
-    private static func ask(_ text: String, _ path: String) async throws -> String {
-        try await Self.blocking { try ControlClient(path: path).ask(Echo(text: text), within: .seconds(60)).text }
+    private static func send(_ text: String, _ path: String) async throws -> String {
+        try await Self.blocking { try ControlClient(path: path).send(Echo(text: text), within: .seconds(60)).text }
     }
 
     /// Writes raw bytes and reads one line of response.
@@ -80,11 +80,11 @@ struct ControlServerTests {
     }
 
     @Test("a request gets its response, and a refusal keeps its message")
-    func answer() async throws {
+    func response() async throws {
         try await Self.withServer { server, _ in
-            let answer = try await Self.ask("hello\nworld", server.path)
-            #expect(answer == "hello\nworld")
-            let failure = await #expect(throws: ControlFailure.self) { try await Self.ask("fail", server.path) }
+            let response = try await Self.send("hello\nworld", server.path)
+            #expect(response == "hello\nworld")
+            let failure = await #expect(throws: ControlFailure.self) { try await Self.send("fail", server.path) }
             #expect(failure?.description == "it did not please")
         }
     }
@@ -117,8 +117,8 @@ struct ControlServerTests {
     )
     func nonsense(text: String, reason: String) async throws {
         try await Self.withServer { server, _ in
-            let answer = try #require(try await Self.raw(text, to: server.path))
-            #expect(answer.contains(#""error":"#) && answer.contains(reason), "\(answer)")
+            let response = try #require(try await Self.raw(text, to: server.path))
+            #expect(response.contains(#""error":"#) && response.contains(reason), "\(response)")
         }
     }
 
@@ -126,11 +126,11 @@ struct ControlServerTests {
     func endless() async throws {
         try await Self.withServer { server, _ in
             signal(SIGPIPE, SIG_IGN)
-            let endless = String(repeating: " ", count: ControlMessage.questionBytesMax + 1)
+            let endless = String(repeating: " ", count: ControlMessage.requestBytesMax + 1)
             // The server may close before everything is written, which throws, or afterwards, which returns nil.
-            let answer = try? await Self.raw(endless, to: server.path)
-            #expect(answer == nil)
-            let next = try await Self.ask("next", server.path)
+            let response = try? await Self.raw(endless, to: server.path)
+            #expect(response == nil)
+            let next = try await Self.send("next", server.path)
             #expect(next == "next")
         }
     }
@@ -142,9 +142,9 @@ struct ControlServerTests {
             for _ in 0..<ControlAdmission.askersMax {
                 silent.append(try LocalSocket(connectingTo: server.path, within: .seconds(60)))
             }
-            await #expect(throws: ControlFailure.self) { try await Self.ask("one more", server.path) }
+            await #expect(throws: ControlFailure.self) { try await Self.send("one more", server.path) }
             silent.removeAll()
-            try await eventually("a place is free again") { (try? await Self.ask("again", server.path)) == "again" }
+            try await eventually("a place is free again") { (try? await Self.send("again", server.path)) == "again" }
         }
     }
 
@@ -154,11 +154,11 @@ struct ControlServerTests {
     )
     func silence(text: String) throws {
         var ends = 0
-        let connection = ControlConnection(answer: { $0 }, onEnd: { ends += 1 })
+        let connection = ControlConnection(handler: { $0 }, onEnd: { ends += 1 })
         let channel = EmbeddedChannel(handler: connection)
         try channel.connect(to: SocketAddress(unixDomainSocketPath: "/c")).wait()
         try channel.writeInbound(ByteBuffer(string: text))
-        channel.embeddedEventLoop.advanceTime(by: ControlAdmission.Times().question - .milliseconds(1))
+        channel.embeddedEventLoop.advanceTime(by: ControlAdmission.Times().request - .milliseconds(1))
         #expect(channel.isActive && ends == 0)
         channel.embeddedEventLoop.advanceTime(by: .milliseconds(1))
         #expect(!channel.isActive && ends == 1)
@@ -169,13 +169,13 @@ struct ControlServerTests {
         try await TemporaryDirectory.with { directory in
             let folder = ControlDirectory(path: directory)
             for name in ["a", "b"] { try Self.leaveBehind(folder.socket(name)) }
-            let first = try await ControlServer.start(at: .folder(folder), name: "a", answers: Self.answers)
+            let first = try await ControlServer.start(at: .folder(folder), name: "a", router: Self.router)
             #expect(first.path == folder.socket("a"))
             #expect(folder.sockets == [first.path])
-            let second = try await ControlServer.start(at: .folder(folder), name: "a", answers: Self.answers)
+            let second = try await ControlServer.start(at: .folder(folder), name: "a", router: Self.router)
             #expect(second.path == folder.socket("a-\(getpid())"))
             for server in [first, second] {
-                #expect(try await Self.ask("yes", server.path) == "yes")
+                #expect(try await Self.send("yes", server.path) == "yes")
                 await server.stop()
             }
         }
@@ -188,10 +188,10 @@ struct ControlServerTests {
             let path = folder.socket("a")
             try AtomicFile.replace(path, with: "mine")
             let failure = await #expect(throws: ControlFailure.self) {
-                try await ControlServer.start(at: .path(path), name: "", answers: Self.answers)
+                try await ControlServer.start(at: .path(path), name: "", router: Self.router)
             }
             #expect(failure?.description.contains("not a socket") == true)
-            let server = try await ControlServer.start(at: .folder(folder), name: "a", answers: Self.answers)
+            let server = try await ControlServer.start(at: .folder(folder), name: "a", router: Self.router)
             #expect(server.path == folder.socket("a-\(getpid())"))
             await server.stop()
             #expect(try TextFile.read(path, bytesMax: 10) == "mine")
@@ -216,20 +216,20 @@ struct ControlServerTests {
         try await TemporaryDirectory.with { directory in
             let path = "\(directory)/n1.sock"
             try Self.leaveBehind(path)
-            let first = try await ControlServer.start(at: .path(path), name: "", answers: Self.answers)
+            let first = try await ControlServer.start(at: .path(path), name: "", router: Self.router)
             let failure = await #expect(throws: ControlFailure.self) {
-                try await ControlServer.start(at: .path(path), name: "", answers: Self.answers)
+                try await ControlServer.start(at: .path(path), name: "", router: Self.router)
             }
             #expect(failure?.description.contains("another process") == true)
             await first.stop()
             let long = "\(directory)/" + String(repeating: "x", count: 100 - directory.utf8.count)
             try ControlDirectory(path: long).prepare(userID: geteuid())
             let refusal = await #expect(throws: ControlFailure.self) {
-                try await ControlServer.start(at: .path("\(long)/n"), name: "", answers: Self.answers)
+                try await ControlServer.start(at: .path("\(long)/n"), name: "", router: Self.router)
             }
             #expect(refusal?.description.contains("too long") == true)
             await #expect(throws: ControlFailure.self) {
-                try await ControlServer.start(at: .path("\(directory)/no/n1.sock"), name: "", answers: Self.answers)
+                try await ControlServer.start(at: .path("\(directory)/no/n1.sock"), name: "", router: Self.router)
             }
         }
     }
@@ -276,7 +276,7 @@ struct ControlDirectoryTests {
 
     @Test("a running node is the predecessor of a new one with the same data directory or explicit name")
     func predecessor() {
-        var node = IdentityQuestion.Answer(name: "host", release: "1", addresses: [:], data: "/a")
+        var node = IdentityRequest.Response(name: "host", release: "1", addresses: [:], data: "/a")
         #expect(node.precedes(name: "other", isNameGiven: true, data: "/a"))
         #expect(node.precedes(name: "host", isNameGiven: true, data: "/b"))
         #expect(!node.precedes(name: "other", isNameGiven: true, data: nil))
@@ -295,7 +295,7 @@ struct ControlDirectoryTests {
 struct MembersTableTests {
     @Test("control characters in other nodes' names and tags are escaped in the table")
     func escape() {
-        let member = MembersQuestion.Entry(
+        let member = MembersRequest.Entry(
             name: "n2\u{1b}[2J",
             address: "10.0.0.2:7946",
             state: "suspect",
@@ -303,8 +303,8 @@ struct MembersTableTests {
             roundTripMilliseconds: 0.25,
             tags: ["role": "a\nb", "link": "7947"]
         )
-        let answer = MembersQuestion.Answer(node: "n1", healthScore: 2, members: [member])
-        let lines = answer.table.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+        let response = MembersRequest.Response(node: "n1", healthScore: 2, members: [member])
+        let lines = response.table.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
         #expect(lines[0].split(separator: " ").first == "name")
         #expect(lines[1].hasPrefix(#"n2\u{1b}[2J  10.0.0.2:7946  suspect  7"#))
         #expect(lines[1].hasSuffix(#"0.25 ms     link=7947,role=a\u{a}b"#))

@@ -19,8 +19,8 @@ private struct PullReplica {
         self.journal.append(try self.directory.apply(change, now: 0, using: &self.random))
     }
 
-    func answer(_ question: DirectoryQuestion) throws -> DirectoryQuestion.Answer {
-        switch question {
+    func respond(_ request: DirectorySyncRequest) throws -> DirectorySyncRequest.Response {
+        switch request {
         case .changes(let after, let digest):
             self.journal.changes(after: after, digest: digest, in: self.directory, bytesMax: 400)
         case .page(let buckets, let after):
@@ -29,19 +29,19 @@ private struct PullReplica {
         }
     }
 
-    /// `onAnswer` may change the source between requests.
+    /// `onResponse` may change the source between requests.
     @discardableResult
     mutating func pull(
         from source: inout PullReplica,
-        after position: DirectoryQuestion.Position? = nil,
-        onAnswer: (inout PullReplica, _ count: Int) throws -> Void = { _, _ in }
-    ) throws -> (position: DirectoryQuestion.Position?, requests: Int) {
+        after position: DirectorySyncRequest.Position? = nil,
+        onResponse: (inout PullReplica, _ count: Int) throws -> Void = { _, _ in }
+    ) throws -> (position: DirectorySyncRequest.Position?, requests: Int) {
         var pull = DirectoryPull(after: position, into: self.directory)
         var requests = 0
-        while let question = pull.question {
-            try pull.onAnswer(source.answer(question), directory: self.directory)
+        while let request = pull.request {
+            try pull.onResponse(source.respond(request), directory: self.directory)
             requests += 1
-            try onAnswer(&source, requests)
+            try onResponse(&source, requests)
         }
         self.journal.append(self.directory.merge(pull.records))
         return (pull.position, requests)
@@ -83,8 +83,8 @@ private struct PullReplica {
     func pullsConvergeDespiteJournalOverflowAndOversizedRecords(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         var (left, right) = (PullReplica(seed + 100), PullReplica(seed + 200))
-        var ofLeft: DirectoryQuestion.Position?
-        var ofRight: DirectoryQuestion.Position?
+        var ofLeft: DirectorySyncRequest.Position?
+        var ofRight: DirectorySyncRequest.Position?
         for _ in 0..<8 {
             for _ in 0..<random.next() % 40 {
                 let name = "r\(random.next() % 30)"
@@ -98,13 +98,13 @@ private struct PullReplica {
     }
 
     @Test func invalidResponsesAreRejected() {
-        let position = DirectoryQuestion.Position(process: 1, sequence: 1)
-        let answers: [DirectoryQuestion.Answer] = [
+        let position = DirectorySyncRequest.Position(process: 1, sequence: 1)
+        let responses: [DirectorySyncRequest.Response] = [
             .digests(digests: [1], position: position), .changes(records: ["AAAA"], position: position, hasMore: false),
         ]
-        for answer in answers {
+        for response in responses {
             var pull = DirectoryPull(after: nil, into: Directory())
-            #expect(throws: (any Error).self) { try pull.onAnswer(answer, directory: Directory()) }
+            #expect(throws: (any Error).self) { try pull.onResponse(response, directory: Directory()) }
         }
     }
 
@@ -113,12 +113,12 @@ private struct PullReplica {
         let start = source.journal.position
         // In base64, every fourth digit of these bytes is a slash.
         for number in 0..<15 { try source.set("r\(number)", filter: String(repeating: "?", count: 50_000)) }
-        let answers: [DirectoryQuestion.Answer] = [
+        let responses: [DirectorySyncRequest.Response] = [
             source.journal.changes(after: start, digest: 0, in: source.directory),
             .page(page: try source.directory.page(buckets: Array(0...255), after: nil)),
         ]
-        for answer in answers {
-            #expect(try ControlMessage.encode(answer).count < ControlMessage.peerAnswerBytesMax - 100)
+        for response in responses {
+            #expect(try ControlMessage.encode(response).count < ControlMessage.peerResponseBytesMax - 100)
         }
     }
 
@@ -130,7 +130,7 @@ private struct PullReplica {
             left: ["gone"]
         )
         let remote = DirectoryMembers(reachable: ["gone"], unreachable: ["earlier"], left: ["retired", "returned"])
-        let receipts = ["peer": DirectoryQuestion.Receipt(state: .stored, enforcesUsers: false, members: remote)]
+        let receipts = ["peer": DirectorySyncRequest.Receipt(state: .stored, enforcesUsers: false, members: remote)]
         #expect(local.pending(receipts, isBan: true) == ["absent", "dead", "earlier", "returned"])
         #expect(local.pending(receipts, isBan: false).contains("peer"))
     }

@@ -16,7 +16,7 @@ private final class ServiceNetwork: Sendable {
         var frozen: Set<String> = []
         var dead: Set<String> = []
         var old: Set<String> = []
-        var asked: Set<String> = []
+        var queried: Set<String> = []
         var timeoutsLeft = 0
     }
 
@@ -30,17 +30,17 @@ private final class ServiceNetwork: Sendable {
             return DirectoryMembers(reachable: others.subtracting(state.dead), unreachable: state.dead)
         }
 
-        func ask(_ question: DirectoryQuestion, of peer: String) async -> DirectoryResponse {
-            self.network.update { $0.asked.insert(peer) }
+        func send(_ request: DirectorySyncRequest, of peer: String) async -> DirectoryResponse {
+            self.network.update { $0.queried.insert(peer) }
             await self.network.wait { !$0.frozen.contains(peer) }
             let state = self.network.current
             self.network.update { $0.timeoutsLeft = max(0, $0.timeoutsLeft - 1) }
             guard !state.dead.contains(peer), state.timeoutsLeft == 0 else { return .failed }
             guard let service = state.services[peer] else { return .unsupported }
             do {
-                let received = try JSONDecoder().decode(DirectoryQuestion.self, from: JSONEncoder().encode(question))
-                let line = try JSONEncoder().encode(await service.answer(received))
-                return .answer(try JSONDecoder().decode(DirectoryQuestion.Answer.self, from: line))
+                let received = try JSONDecoder().decode(DirectorySyncRequest.self, from: JSONEncoder().encode(request))
+                let line = try JSONEncoder().encode(await service.respond(received))
+                return .response(try JSONDecoder().decode(DirectorySyncRequest.Response.self, from: line))
             } catch {
                 Issue.record(error)
                 return .failed
@@ -106,12 +106,12 @@ private final class ServiceNetwork: Sendable {
 
 extension DirectoryService {
     @discardableResult
-    fileprivate func addUser(_ name: String, isDryRun: Bool = false) async -> DirectoryChangeQuestion.Answer {
+    fileprivate func addUser(_ name: String, isDryRun: Bool = false) async -> DirectoryChangeRequest.Response {
         let change = DirectoryChange.addUser(name: name, user: DirectoryUser())
-        return await self.answer(DirectoryChangeQuestion(change: change, author: "test", isDryRun: isDryRun))
+        return await self.respond(DirectoryChangeRequest(change: change, author: "test", isDryRun: isDryRun))
     }
 
-    fileprivate var userCount: Int { self.answer(DirectoryListQuestion(kind: .users)).total }
+    fileprivate var userCount: Int { self.respond(DirectoryListRequest(kind: .users)).total }
 }
 
 @Suite struct DirectoryServiceTests {
@@ -122,9 +122,9 @@ extension DirectoryService {
             await withTaskGroup(of: Void.self) { group in
                 for number in 0..<60 {
                     group.addTask {
-                        let answer = await services[number % 3].addUser("u\(number)")
+                        let response = await services[number % 3].addUser("u\(number)")
                         let state = network.current
-                        #expect(answer.changed == 1 && answer.pending.isEmpty)
+                        #expect(response.changed == 1 && response.pending.isEmpty)
                         for name in names {
                             #expect(state.stored[name]?.contains(.user("u\(number)")) == true)
                             #expect(state.enforced[name]?.contains(.user("u\(number)")) == true)
@@ -159,10 +159,10 @@ extension DirectoryService {
         await ServiceNetwork.run { network in
             let services = ["a", "b", "c"].map { network.add($0) }
             network.update { $0.frozen = ["b"] }
-            async let answer = services[0].addUser("u")
+            async let response = services[0].addUser("u")
             await network.wait { $0.enforced["c"] == [.user("u")] }
             network.update { ($0.dead, $0.frozen) = (["b"], []) }
-            let pending = await answer.pending
+            let pending = await response.pending
             #expect(pending == ["b"])
         }
     }
@@ -206,7 +206,7 @@ extension DirectoryService {
             network.update { $0.frozen = ["a"] }
             let joiner = network.add("b")
             async let exchange: Void = joiner.awaitFirstExchange()
-            await network.wait { $0.asked.contains("a") }
+            await network.wait { $0.queried.contains("a") }
             network.update { $0.dead = ["a"] }
             await exchange
         }

@@ -4,24 +4,24 @@ import Testing
 
 @Suite("The table of keys")
 struct KeyTableTests {
-    private static func entry(_ name: String, _ keys: [String]) -> KeyQuestion.Entry {
-        KeyQuestion.Entry(name: name, outcome: .done, message: nil, keys: keys)
+    private static func entry(_ name: String, _ keys: [String]) -> KeyRequest.Entry {
+        KeyRequest.Entry(name: name, outcome: .done, message: nil, keys: keys)
     }
 
     @Test("the table shows on how many nodes each key is primary, and which nodes lack it")
     func table() {
-        let silent = KeyQuestion.Entry(name: "n4", outcome: .silent, message: "it did not answer", keys: nil)
-        let answer = KeyQuestion.Answer(
+        let silent = KeyRequest.Entry(name: "n4", outcome: .silent, message: "it did not answer", keys: nil)
+        let response = KeyRequest.Response(
             node: "n1",
             key: nil,
             members: [
                 Self.entry("n1", ["aa", "bb"]), Self.entry("n2", ["bb", "aa"]), Self.entry("n3", ["aa"]), silent,
             ]
         )
-        let rows = answer.table.split(separator: "\n").map(String.init)
+        let rows = response.table.split(separator: "\n").map(String.init)
         #expect(rows[1] == "aa   2           3 of 4")
         #expect(rows[2] == "bb   1           2 of 4; missing on n3")
-        #expect(!answer.isComplete)
-        #expect(answer.messages == ["n4: it did not answer"])
+        #expect(!response.isComplete)
+        #expect(response.messages == ["n4: it did not answer"])
     }
 }

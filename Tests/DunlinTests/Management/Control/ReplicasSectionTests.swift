@@ -44,7 +44,7 @@ struct ReplicasSectionTests {
                 .init(owner: "n3", isComplete: false, batch: 1, sessions: 0, bytes: 10),
             ]
             $0.promotedReplicas = [.init(owner: "n4", sessions: 7)]
-            $0.unsafeAnswers = 40
+            $0.unsafeAcknowledgements = 40
             $0.aloneSeconds = 61
         }
         let text = """

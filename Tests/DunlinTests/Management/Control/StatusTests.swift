@@ -10,9 +10,9 @@ import Testing
 
 @Suite("node status")
 struct StatusTests {
-    private static func answer(
+    private static func response(
         _ change: (inout BrokerStatus, inout GossipStatistics, inout ClusterStatus) -> Void = { _, _, _ in }
-    ) -> StatusQuestion.Answer {
+    ) -> StatusRequest.Response {
         var (status, gossip, cluster) = (BrokerStatus(), GossipStatistics(), ClusterStatus())
         change(&status, &gossip, &cluster)
         let members = [
@@ -20,7 +20,7 @@ struct StatusTests {
             Member(name: "n2", address: "127.0.0.2", port: 7946),
             Member(name: "n3", address: "127.0.0.3", port: 7946, state: .dead),
         ]
-        return StatusQuestion.Answer(
+        return StatusRequest.Response(
             node: NodeSection(
                 name: "n1",
                 release: "9.9.9",
@@ -43,17 +43,17 @@ struct StatusTests {
         return link
     }
 
-    private static func json(_ answer: StatusQuestion.Answer) throws -> [String: Any] {
-        try #require(try JSONSerialization.jsonObject(with: JSONEncoder().encode(answer)) as? [String: Any])
+    private static func json(_ response: StatusRequest.Response) throws -> [String: Any] {
+        try #require(try JSONSerialization.jsonObject(with: JSONEncoder().encode(response)) as? [String: Any])
     }
 
     @Test("the response survives a JSON round trip")
     func roundTrip() throws {
-        let answer = Self.answer { _, _, cluster in
+        let response = Self.response { _, _, cluster in
             cluster.links = [Self.link("n2", .connected), Self.link("n3", .connecting(reason: "no"))]
         }
-        let decoded = try JSONDecoder().decode(StatusQuestion.Answer.self, from: JSONEncoder().encode(answer))
-        #expect(decoded == answer)
+        let decoded = try JSONDecoder().decode(StatusRequest.Response.self, from: JSONEncoder().encode(response))
+        #expect(decoded == response)
     }
 
     @Test("the storage section reports writes, failures and corruption")
@@ -65,50 +65,50 @@ struct StatusTests {
         section.damage = .init(reason: "torn", file: "/d/old", kept: 3)
         #expect(section.text.contains("writes are failing"))
         #expect(section.text.contains("torn; 3 records recovered from /d/old"))
-        var answer = Self.answer()
-        #expect(!answer.text.contains("\nstorage\n"))
-        answer.storage = section
-        #expect(answer.text.contains("\nstorage\n"))
-        #expect(try JSONDecoder().decode(StatusQuestion.Answer.self, from: JSONEncoder().encode(answer)) == answer)
+        var response = Self.response()
+        #expect(!response.text.contains("\nstorage\n"))
+        response.storage = section
+        #expect(response.text.contains("\nstorage\n"))
+        #expect(try JSONDecoder().decode(StatusRequest.Response.self, from: JSONEncoder().encode(response)) == response)
     }
 
     @Test("a node is ready if it accepts clients, can write, and is in sync with an older peer if it has any")
     func readiness() {
-        var answer = Self.answer { _, _, cluster in
+        var response = Self.response { _, _, cluster in
             var link = Self.link("n2", .connected)
             link.isInSync = true
             cluster.links = [link, Self.link("n3", .connecting(reason: "no"))]
         }
-        #expect(Readiness.obstacles(answer) == ["the node is starting or stopping and does not accept clients"])
-        answer.node.acceptsClients = true
-        answer.storage = StorageSection(failing: false, writes: 4, changes: 10, failures: 1, writeSeconds: 0.002)
-        #expect(Readiness.obstacles(answer).isEmpty)
-        answer.storage?.failing = true
-        #expect(Readiness.obstacles(answer) == ["storage writes are failing; see the log"])
-        answer.storage = nil
-        answer.links?.peers[0].inSync = false
-        #expect(Readiness.obstacles(answer) == ["the node is not in sync with any peer that started before it"])
-        answer.links?.peers[0].bootEpoch = answer.node.bootEpoch + 1
-        answer.links?.peers[1].bootEpoch = answer.node.bootEpoch + 1
-        #expect(Readiness.obstacles(answer).isEmpty)
+        #expect(Readiness.obstacles(response) == ["the node is starting or stopping and does not accept clients"])
+        response.node.acceptsClients = true
+        response.storage = StorageSection(failing: false, writes: 4, changes: 10, failures: 1, writeSeconds: 0.002)
+        #expect(Readiness.obstacles(response).isEmpty)
+        response.storage?.failing = true
+        #expect(Readiness.obstacles(response) == ["storage writes are failing; see the log"])
+        response.storage = nil
+        response.links?.peers[0].inSync = false
+        #expect(Readiness.obstacles(response) == ["the node is not in sync with any peer that started before it"])
+        response.links?.peers[0].bootEpoch = response.node.bootEpoch + 1
+        response.links?.peers[1].bootEpoch = response.node.bootEpoch + 1
+        #expect(Readiness.obstacles(response).isEmpty)
         // A node without peers has nothing to synchronize.
-        answer.links?.peers = []
-        #expect(Readiness.obstacles(answer).isEmpty)
+        response.links?.peers = []
+        #expect(Readiness.obstacles(response).isEmpty)
     }
 
     @Test("a standalone node has no gossip or links section")
     func alone() throws {
-        var answer = Self.answer()
-        answer.gossip = nil
-        answer.links = nil
-        #expect(Set(try Self.json(answer).keys) == ["node", "broker"])
-        #expect(!answer.text.contains("gossip\n") && !answer.text.contains("links\n"))
-        #expect(answer.text.contains("broker\n"))
+        var response = Self.response()
+        response.gossip = nil
+        response.links = nil
+        #expect(Set(try Self.json(response).keys) == ["node", "broker"])
+        #expect(!response.text.contains("gossip\n") && !response.text.contains("links\n"))
+        #expect(response.text.contains("broker\n"))
     }
 
     @Test("the node section has the name, release, uptime, boot epoch and listeners")
     func node() throws {
-        let answer = Self.answer()
+        let response = Self.response()
         let text = """
             node n1, Dunlin 9.9.9
               up          1 h 2 min
@@ -117,15 +117,15 @@ struct StatusTests {
               mqtt        127.0.0.1:1883
 
             """
-        #expect(answer.node.text == text)
-        #expect(answer.text.hasPrefix(text + "\nbroker\n"))
-        let node = try #require(try Self.json(answer)["node"] as? [String: Any])
+        #expect(response.node.text == text)
+        #expect(response.text.hasPrefix(text + "\nbroker\n"))
+        let node = try #require(try Self.json(response)["node"] as? [String: Any])
         #expect(Set(node.keys) == ["name", "release", "uptime_seconds", "boot_epoch", "listeners"])
     }
 
     @Test("broker: the JSON has every counter, and the text only those above zero")
     func broker() throws {
-        let answer = Self.answer { status, _, _ in
+        let response = Self.response { status, _, _ in
             status.clientsConnected = 3
             status.clientsDisconnected = 2
             status.retainedMessages = 7
@@ -135,7 +135,7 @@ struct StatusTests {
             status.statistics.acceptPauses = 6
             status.statistics.bytesSent = 5 << 20
         }
-        let lines = answer.broker.text.split(separator: "\n").map(String.init)
+        let lines = response.broker.text.split(separator: "\n").map(String.init)
         #expect(lines.first == "broker")
         for line in [
             "  clients        3 connected, 2 offline with persistent sessions", "  retained       7 (2.0 KiB)",
@@ -144,7 +144,7 @@ struct StatusTests {
         ] {
             #expect(lines.contains(line), "\(line)")
         }
-        let broker = try #require(try Self.json(answer)["broker"] as? [String: Any])
+        let broker = try #require(try Self.json(response)["broker"] as? [String: Any])
         #expect(broker["dropped"] as? [String: Int] == ["slow": 4, "queue": 0, "size": 5])
         #expect(broker["errors"] as? [String: Int] == ["mqtt": 0, "tls": 0, "websocket": 0, "proxy": 0])
         #expect((broker["limits"] as? [String: Int])?["connect_rate"] == 6)
@@ -155,18 +155,18 @@ struct StatusTests {
 
     @Test("gossip: members by state, and every counter")
     func gossip() throws {
-        let answer = Self.answer { _, gossip, _ in
+        let response = Self.response { _, gossip, _ in
             gossip.packetsReceived = 9
             gossip.replayed = 2
             gossip.strangersDropped = 1
             gossip.healthScore = 3
         }
-        let text = try #require(answer.gossip?.text)
+        let text = try #require(response.gossip?.text)
         #expect(text.contains("  members       2 alive, 1 dead\n"))
         #expect(text.contains("  health score  3 (0 is healthy)\n"))
         #expect(text.contains("  dropped       replayed 2, strangers dropped 1\n"))
-        #expect(try #require(Self.answer().gossip?.text).contains("  dropped       none\n"))
-        let gossip = try #require(try Self.json(answer)["gossip"] as? [String: Any])
+        #expect(try #require(Self.response().gossip?.text).contains("  dropped       none\n"))
+        let gossip = try #require(try Self.json(response)["gossip"] as? [String: Any])
         #expect(gossip["members"] as? [String: Int] == ["alive": 2, "suspect": 0, "dead": 1, "left": 0])
         let counters = try #require(gossip["counters"] as? [String: Int])
         let statistics = GossipStatistics()
@@ -189,7 +189,7 @@ struct StatusTests {
 
     @Test("links: each has a row, followed by connection errors and dropped messages")
     func links() throws {
-        let answer = Self.answer { _, _, cluster in
+        let response = Self.response { _, _, cluster in
             cluster.tableSequence = 5
             cluster.tableCount = 2
             cluster.tableDigest = 0xAB
@@ -225,22 +225,22 @@ struct StatusTests {
               n4: no\\u{1b} key
 
             """
-        #expect(answer.links?.text == expected)
+        #expect(response.links?.text == expected)
     }
 
     @Test("links: a relayed link names its relay and the reason why it is not direct")
     func relayedLinks() throws {
-        let answer = Self.answer { _, _, cluster in
+        let response = Self.response { _, _, cluster in
             var out = Self.link("n2", .connected)
             (out.isUp, out.via, out.directFailure) = (true, "n3", "no connection in time")
             var back = Self.link("n4", .connected)
             (back.isUp, back.incomingVia) = (true, "n3")
             cluster.links = [out, back]
         }
-        let text = try #require(answer.links?.text)
+        let text = try #require(response.links?.text)
         #expect(text.contains("  n2: outgoing link is relayed through n3: no connection in time\n"))
         #expect(text.contains("  n4: incoming link is relayed through n3\n"))
-        let links = try #require(try Self.json(answer)["links"] as? [String: Any])
+        let links = try #require(try Self.json(response)["links"] as? [String: Any])
         let peers = try #require(links["peers"] as? [[String: Any]])
         #expect(peers.map { $0["state"] as? String } == ["connected", "connected"])
         #expect(peers.map { $0["via"] as? String } == ["n3", nil])
@@ -250,7 +250,7 @@ struct StatusTests {
 
     @Test("links: the text warns of a large clock offset, and the JSON has every known offset")
     func clocks() throws {
-        let answer = Self.answer { _, _, cluster in
+        let response = Self.response { _, _, cluster in
             let leads: [(name: String, milliseconds: Int64?)] = [("n2", -90_000), ("n3", 59_000), ("n4", nil)]
             cluster.links = leads.map { name, lead in
                 var link = Self.link(name, .connected)
@@ -258,10 +258,10 @@ struct StatusTests {
                 return link
             }
         }
-        let text = try #require(answer.links?.text)
+        let text = try #require(response.links?.text)
         #expect(text.contains("  n2: clock is 90 s behind; check time synchronization on both nodes\n"))
         #expect(!text.contains("n3: clock") && !text.contains("n4: clock"))
-        let links = try #require(try Self.json(answer)["links"] as? [String: Any])
+        let links = try #require(try Self.json(response)["links"] as? [String: Any])
         let peers = try #require(links["peers"] as? [[String: Any]])
         #expect(peers.map { $0["clock_ahead_ms"] as? Int } == [-90_000, 59_000, nil])
     }
@@ -287,7 +287,7 @@ struct StatusTests {
 
     @Test("links: the JSON has every counter and omits unknown values")
     func linksAsJSON() throws {
-        let answer = Self.answer { _, _, cluster in
+        let response = Self.response { _, _, cluster in
             cluster.tableDigest = 0xAB
             var up = Self.link("n2", .connected)
             up.isUp = true
@@ -295,7 +295,7 @@ struct StatusTests {
             up.bytesSent = 1_023
             cluster.links = [up, Self.link("n3", .connecting(reason: nil))]
         }
-        let links = try #require(try Self.json(answer)["links"] as? [String: Any])
+        let links = try #require(try Self.json(response)["links"] as? [String: Any])
         #expect((links["own_table"] as? [String: Any])?["digest"] as? String == "00000000000000ab")
         let peers = try #require(links["peers"] as? [[String: Any]])
         #expect(peers.map { $0["lanes"] as? Int } == [1, 0])

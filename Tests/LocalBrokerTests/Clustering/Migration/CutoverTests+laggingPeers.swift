@@ -45,8 +45,8 @@ extension CutoverTests {
             #expect(try await eventually { broker.sessionCount == 0 })
 
             // The client may return before the migration ends, and then gets a new session.
-            let (again, answer) = try await broker.connected(.test("s", keeps: true))
-            #expect(!answer.sessionPresent)
+            let (again, response) = try await broker.connected(.test("s", keeps: true))
+            #expect(!response.sessionPresent)
             try await again.subscribe("own")
             _ = try await peer.publish("t", "the new owner's")
             _ = try await laggingPeer.publish("t", "meanwhile")
@@ -134,8 +134,8 @@ extension CutoverTests {
             broker.broker.leaveOut(["c"], of: claim, migration: 7, until: session.value)
             broker.broker.finish(claim, arrived: [session.value], refusal: nil) {}
         }.get()
-        guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-        #expect(answer.sessionPresent)
+        guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+        #expect(response.sessionPresent)
         return (client, laggingPeer)
     }
 
@@ -156,7 +156,7 @@ extension CutoverTests {
                 try await client.send(.connect(.test("s", keeps: true)))
                 let claim = try await claims.next()
                 #expect(!claim.isNew)
-                try await self.answer(claim, at: broker)
+                try await self.respond(claim, at: broker)
                 guard case .connAck = try await client.next() else { throw TestClient.Failure.closed }
             }
             let residual = self.residual(["rest 1", "rest 2"])
@@ -202,9 +202,9 @@ extension CutoverTests {
             var connect = Connect.test("s", keeps: true)
             connect.cleanStart = true
             try await client.send(.connect(connect))
-            try await self.answer(try await claims.next(), at: broker)
-            guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-            #expect(!answer.sessionPresent)
+            try await self.respond(try await claims.next(), at: broker)
+            guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+            #expect(!response.sessionPresent)
             try await client.subscribe("t")
             let residual = self.residual(["of the old one"])
             try await broker.broker.linkLoop.submit {

@@ -66,8 +66,8 @@ extension CutoverTests {
             try await subscriber.subscribe("t", .atMostOnce)
             try await broker.connect("p", keeps: true).disconnect()
             replication.hold()
-            let (publisher, answer) = try await broker.connected(.test("p", keeps: true))
-            #expect(answer.sessionPresent)
+            let (publisher, response) = try await broker.connected(.test("p", keeps: true))
+            #expect(response.sessionPresent)
             // The wait for the replica must not time out on a slow machine.
             _ = try await broker.connection(of: "p") { (connection: Connection) -> Void in
                 guard let session = connection.session, session.replicaAwaitedUntil != .distantPast else { return }

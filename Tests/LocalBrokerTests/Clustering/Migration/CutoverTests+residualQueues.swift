@@ -29,11 +29,11 @@ extension CutoverTests {
             willPostponedSeconds: delay,
             expiryPostponedSeconds: delay
         )
-        let verdicts: [Bool] = [
+        let decisions: [Bool] = [
             residualQueue.yields(to: other), other.yields(to: SessionState()),
             other.yields(to: residualQueue), other.yields(to: other),
         ]
-        #expect(verdicts == [true, true, false, false])
+        #expect(decisions == [true, true, false, false])
     }
 
     @Test("the unconfirmed messages of a residual queue survive a restart", arguments: [false, true])

@@ -95,8 +95,8 @@ struct CutoverTests {
             let again = try await broker.client()
             try await again.send(.connect(.test("s", keeps: true)))
             try await outgoing.run { $0.takeBack() }
-            guard case .connAck(let answer) = try await again.next() else { throw TestClient.Failure.closed }
-            #expect(answer.sessionPresent)
+            guard case .connAck(let response) = try await again.next() else { throw TestClient.Failure.closed }
+            #expect(response.sessionPresent)
             let kept = ["own 0", "own 1", "own 2", "b before", "c before", "b after", "own after", "own after"]
             for payload in kept + ["own after", "last"] { try await again.expectMessage("t", payload) }
         }
@@ -132,8 +132,8 @@ struct CutoverTests {
             }
             if isCaptured { try await outgoing.run { $0.takeBack() } }
             for number in 220..<240 { try await publisher.publish("t", "\(number)") }
-            let (again, answer) = try await broker.connected(.test("s", keeps: true))
-            #expect(answer.sessionPresent)
+            let (again, response) = try await broker.connected(.test("s", keeps: true))
+            #expect(response.sessionPresent)
             for number in 0..<240 { try await again.expectMessage("t", "\(number)") }
             try await again.expectNothing()
         }
@@ -149,8 +149,8 @@ struct CutoverTests {
             #expect(
                 try await eventually { broker.sessionCount == 0 && broker.broker.shared.routes.ownRoutes().isEmpty }
             )
-            let (_, answer) = try await broker.connected(.test("s", keeps: true))
-            #expect(!answer.sessionPresent)
+            let (_, response) = try await broker.connected(.test("s", keeps: true))
+            #expect(!response.sessionPresent)
         }
     }
 
@@ -177,7 +177,7 @@ struct CutoverTests {
                 for index in 0..<round {
                     let other = try await broker.client()
                     try await other.send(.connect(.test("other \(index)", keeps: true)))
-                    try await self.answer(try await claims.next(), at: broker)
+                    try await self.respond(try await claims.next(), at: broker)
                     guard case .connAck = try await other.next() else { throw TestClient.Failure.closed }
                     others.append(other)
                 }
@@ -200,8 +200,8 @@ struct CutoverTests {
                         isTaken.set()
                     }
                 }.get()
-                guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-                #expect(answer.sessionPresent && answer.reason == .success)
+                guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+                #expect(response.sessionPresent && response.reason == .success)
                 #expect(try await eventually { isTaken.isSet })
                 for payload in ["first", "second", "b after", "late"] { try await client.expectMessage("t", payload) }
                 _ = try await peer.publish("t", "afterwards")
@@ -241,9 +241,9 @@ struct CutoverTests {
             broker.broker.setSessionClaims(claims)
             let client = try await broker.client()
             try await client.send(.connect(.test("s", keeps: true)))
-            try await self.answer(try await claims.next(), at: broker, refusal: .serverBusy)
-            guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-            #expect(answer.reason == .serverBusy)
+            try await self.respond(try await claims.next(), at: broker, refusal: .serverBusy)
+            guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+            #expect(response.reason == .serverBusy)
             #expect(try await eventually { broker.sessionCount == 0 })
         }
     }
@@ -258,7 +258,7 @@ struct CutoverTests {
         }
     }
 
-    func answer(_ claim: SessionClaim, at broker: TestBroker, refusal: ReasonCode? = nil) async throws {
+    func respond(_ claim: SessionClaim, at broker: TestBroker, refusal: ReasonCode? = nil) async throws {
         try await broker.broker.linkLoop.submit {
             broker.broker.finish(claim, arrived: [], refusal: refusal) {}
         }.get()

@@ -158,7 +158,7 @@ struct QueuePagingTests {
         if interruption != .never {
             let (outgoing, claim) = try await self.transfer(pages: 30, from: source, to: target, releases: releases)
             try await outgoing.run { $0.takeBack() }
-            try await self.cutover.answer(claim, at: target, refusal: .serverBusy)
+            try await self.cutover.respond(claim, at: target, refusal: .serverBusy)
             try await eventually("only a released prefix is kept") { target.broker.hasSession(of: "s") == releases }
             let remaining: Int = try await self.count(sourceDisk)
             let hasShrunk: Bool = remaining < 60

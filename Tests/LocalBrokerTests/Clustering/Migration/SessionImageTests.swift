@@ -155,7 +155,7 @@ struct SessionImageTests {
         var state = self.state()
         let messages = [
             FailedPrimary.Message(packetID: 3, batch: 8, isReplicated: true), FailedPrimary.Message(packetID: 4, batch: 9),
-            FailedPrimary.Message(packetID: 5, batch: 9, isAnswered: true),
+            FailedPrimary.Message(packetID: 5, batch: 9, isRetransmitted: true),
         ]
         state.failedPrimary = FailedPrimary(node: 77, batch: 6, messages: messages)
         let subscribed = try self.subscribed(state)

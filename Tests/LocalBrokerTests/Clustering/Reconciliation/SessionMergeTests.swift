@@ -75,8 +75,8 @@ struct SessionMergeTests {
             )
         }
         let ids: [UInt16] = [9, 10, 20, 21]
-        let verdicts = ids.map(SessionLedger(restoring: log).mayHaveSent)
-        #expect(verdicts == [false, true, true, false])
+        let decisions = ids.map(SessionLedger(restoring: log).mayHaveSent)
+        #expect(decisions == [false, true, true, false])
     }
 
     @Test("a merge adds, once and in order, the messages that are neither queued nor acknowledged")

@@ -106,8 +106,8 @@ struct ClientEventTests {
     func assigned() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
-            let (_, answer) = try await broker.connected(.test(""))
-            let id = try #require(answer.properties.assignedClientIdentifier)
+            let (_, response) = try await broker.connected(.test(""))
+            let id = try #require(response.properties.assignedClientIdentifier)
             try await events.expect("connected: \(id)")
         }
     }
@@ -204,11 +204,11 @@ struct ClientEventTests {
             let claim = try await claims.next()
             try await client.abort()
             #expect(try await eventually { try await broker.connectionCount() == 0 })
-            try await CutoverTests().answer(claim, at: broker)
+            try await CutoverTests().respond(claim, at: broker)
             #expect(try await eventually { broker.sessionCount == 0 })
             let last = try await broker.client()
             try await last.send(.connect(.test("last")))
-            try await CutoverTests().answer(try await claims.next(), at: broker)
+            try await CutoverTests().respond(try await claims.next(), at: broker)
             try await events.expect("connected: last")
         }
     }

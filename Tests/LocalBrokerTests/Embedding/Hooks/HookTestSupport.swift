@@ -62,7 +62,7 @@ extension BrokerConfiguration {
 
 extension TestBroker {
     /// How often a hook failed to return a decision.
-    var hookFailures: UInt64 { self.broker.shared.access.questions.hooks.failureCount }
+    var hookFailures: UInt64 { self.broker.shared.access.checks.hooks.failureCount }
 }
 
 extension TestClient {
@@ -84,7 +84,7 @@ extension TestClient {
     func unsubscribe(_ filters: String...) async throws -> [ReasonCode] {
         let id = self.nextPacketID()
         try await self.send(.unsubscribe(Unsubscribe(packetID: id, filters: filters)))
-        guard case .unsubAck(let answer) = try await self.next(), answer.packetID == id else { throw Failure.closed }
-        return answer.reasons
+        guard case .unsubAck(let response) = try await self.next(), response.packetID == id else { throw Failure.closed }
+        return response.reasons
     }
 }

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("The topic filters of a hook")
 struct HookTopicsTests {
-    private func asks(_ filters: [String], _ topic: String) -> Bool {
+    private func matchesHook(_ filters: [String], _ topic: String) -> Bool {
         Array(topic.utf8).withUnsafeBytes { HookTopics(filters).contains($0) }
     }
 
@@ -16,7 +16,7 @@ struct HookTopicsTests {
             (["#"], "any/topic", true), (["#"], "$own/topic", false), (["#", "$own/#"], "$own/topic", true),
         ]
     )
-    func matches(filters: [String], topic: String, isAsked: Bool) {
-        #expect(self.asks(filters, topic) == isAsked)
+    func matches(filters: [String], topic: String, isCalled: Bool) {
+        #expect(self.matchesHook(filters, topic) == isCalled)
     }
 }

@@ -44,7 +44,7 @@ struct PublishHookTests {
     }
 
     @Test("the hook accepts, drops and refuses messages at each QoS, in order", arguments: [0, 1], Self.both)
-    func verdicts(form: Int, version: ProtocolVersion) async throws {
+    func decisions(form: Int, version: ProtocolVersion) async throws {
         try await self.run(form) { broker in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("#", .exactlyOnce)

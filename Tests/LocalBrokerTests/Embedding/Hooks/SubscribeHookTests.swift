@@ -45,17 +45,17 @@ struct SubscribeHookTests {
         "the hook decides each filter in order, and SUBACK reports each decision",
         arguments: [ProtocolVersion.v311, .v5]
     )
-    func verdicts(version: ProtocolVersion) async throws {
+    func decisions(version: ProtocolVersion) async throws {
         let record = HookRecord()
         try await self.run(record) { broker in
             let client = try await broker.connect("c", version)
             let filters = ["a", "drop", "refuse", "oddly", "error", "wrong", "mine", "b"]
             let wanted = filters.map { Subscription(filter: $0, maximumQoS: .atLeastOnce) }
             try await client.send(.subscribe(Subscribe(packetID: 1, subscriptions: wanted)))
-            guard case .subAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
+            guard case .subAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
             let isNew = version == .v5
             #expect(
-                answer.reasons == [
+                response.reasons == [
                     .grantedQoS1, .grantedQoS1, isNew ? .quotaExceeded : .unspecifiedError,
                     isNew ? .notAuthorized : .unspecifiedError,
                     isNew ? .implementationSpecificError : .unspecifiedError,

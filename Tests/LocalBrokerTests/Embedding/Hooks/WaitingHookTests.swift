@@ -83,7 +83,7 @@ struct WaitingHookTests {
                 try await client.send(.message("a", "x", .atLeastOnce, id: 1))
                 clients.append(client)
             }
-            let turns = broker.broker.shared.access.questions.hooks.turns
+            let turns = broker.broker.shared.access.checks.hooks.turns
             try await eventually("two are asked about") { gate.count == 2 && turns.waitingCount == 4 }
             gate.open()
             for client in clients { try await client.expectAck(.pubAck, 1) }

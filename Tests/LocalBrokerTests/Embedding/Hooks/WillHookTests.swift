@@ -69,7 +69,7 @@ struct WillHookTests {
 
     @Test("the authorizer comes before the hook")
     func authorizerFirst() async throws {
-        struct Judge: Authorizer {
+        struct TestAuthorizer: Authorizer {
             func authorize(_ request: AuthorizationRequest) async -> AuthorizationDecision {
                 request.topic.hasSuffix("a") ? .allow : .deny
             }
@@ -81,7 +81,7 @@ struct WillHookTests {
         }
         let configuration = BrokerConfiguration.hooked {
             $0.hooks.publish = hook
-            $0.access.authorizer = Judge()
+            $0.access.authorizer = TestAuthorizer()
         }
         try await TestBroker.run(configuration) { broker in
             try await broker.expectRefused(.test("c", will: Will(topic: "b", payload: [])), .notAuthorized)

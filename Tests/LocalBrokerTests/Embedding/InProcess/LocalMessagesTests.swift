@@ -213,7 +213,7 @@ struct LocalMessagesTests {
                 // Retry, because a reader that was not scheduled for a long time counts as stuck.
                 try await eventually("publishers are\(slows ? "" : " not") slowed down") {
                     let messages = try await broker.broker.messages(matching: "t", buffer: buffer)
-                    let isAsked = try await shard.eventLoop.submit {
+                    let isConsulted = try await shard.eventLoop.submit {
                         shard.value.beginTick()
                         return (0..<8).contains { _ in
                             withMessage(topic: "t", payload: "0123456789") {
@@ -223,7 +223,7 @@ struct LocalMessagesTests {
                         }
                     }.get()
                     #expect(messages.missed == 0)
-                    return isAsked == slows
+                    return isConsulted == slows
                 }
             }
         }

@@ -9,7 +9,7 @@ import Testing
 @Suite("Limits of connections")
 struct ConnectionLimitTests {
     /// Connects and returns the reason code of the CONNACK. The connection is left open.
-    private func answer(
+    private func response(
         _ broker: TestBroker,
         _ id: String,
         _ version: ProtocolVersion = .v5
@@ -18,8 +18,8 @@ struct ConnectionLimitTests {
     {
         let client = try await broker.client(version)
         try await client.send(.connect(.test(id, version)))
-        guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-        return (client, answer.reason)
+        guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+        return (client, response.reason)
     }
 
     @Test("beyond the connection limit, clients get 0x89 (code 3 in MQTT 3) until a connection closes")
@@ -27,14 +27,14 @@ struct ConnectionLimitTests {
         try await TestBroker.run(.test { $0.maximumConnections = 2 }) { broker in
             let first = try await broker.connect("a")
             _ = try await broker.connect("b")
-            let (third, reason) = try await self.answer(broker, "c")
+            let (third, reason) = try await self.response(broker, "c")
             #expect(reason == .serverBusy)
             try await third.expectClosed()
-            #expect(try await self.answer(broker, "c", .v311).reason == .serverUnavailable)
+            #expect(try await self.response(broker, "c", .v311).reason == .serverUnavailable)
             #expect(await broker.statistics.refusedConnections == 2)
             try await first.disconnect()
             #expect(try await eventually { broker.broker.shared.admission.count == 1 })
-            #expect(try await self.answer(broker, "c").reason == .success)
+            #expect(try await self.response(broker, "c").reason == .success)
         }
     }
 
@@ -47,11 +47,11 @@ struct ConnectionLimitTests {
             }
         ) { broker in
             _ = try await broker.connect("a")
-            #expect(try await self.answer(broker, "b").reason == .serverBusy)
+            #expect(try await self.response(broker, "b").reason == .serverBusy)
             #expect(await broker.statistics.refusedListenerConnections == 1)
             let other = TestBroker(broker: broker.broker, address: broker.broker.addresses[1])
-            #expect(try await self.answer(other, "b").reason == .success)
-            #expect(try await self.answer(other, "c").reason == .success)
+            #expect(try await self.response(other, "b").reason == .success)
+            #expect(try await self.response(other, "c").reason == .success)
         }
     }
 
@@ -60,8 +60,8 @@ struct ConnectionLimitTests {
         try await TestBroker.run(.test { $0.maximumConnections = 1 }) { broker in
             _ = try await broker.connect("a")
             var clients: [TestClient] = []
-            for _ in 0..<Admission.answeredMax { clients.append(try await broker.client()) }
-            #expect(try await eventually { broker.broker.shared.admission.count == Admission.answeredMax + 1 })
+            for _ in 0..<Admission.refusalsMax { clients.append(try await broker.client()) }
+            #expect(try await eventually { broker.broker.shared.admission.count == Admission.refusalsMax + 1 })
             // It may be closed before this side has set it up.
             _ = try? await broker.client()
             #expect(try await eventually { await broker.statistics.closedAtAccept == 1 })
@@ -75,10 +75,10 @@ struct ConnectionLimitTests {
         try await TestBroker.run(.test { $0.maximumConnectionsPerAddress = 2 }) { broker in
             let first = try await broker.connect("a")
             _ = try await broker.connect("b")
-            #expect(try await self.answer(broker, "c").reason == .quotaExceeded)
+            #expect(try await self.response(broker, "c").reason == .quotaExceeded)
             #expect(await broker.statistics.refusedAddressConnections == 1)
             try await first.disconnect()
-            #expect(try await eventually { try await self.answer(broker, "c").reason == .success })
+            #expect(try await eventually { try await self.response(broker, "c").reason == .success })
         }
     }
 
@@ -103,8 +103,8 @@ struct ConnectionLimitTests {
             for _ in 0..<20 { clients.append(try await broker.client()) }
             for (number, client) in clients.enumerated() {
                 try await client.send(.connect(.test("\(number)")))
-                guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-                #expect(answer.reason == .success)
+                guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+                #expect(response.reason == .success)
             }
         }
     }
@@ -148,11 +148,11 @@ struct ConnectionLimitTests {
             .test { $0.flapLimit = .init(connects: 2, withinSeconds: 1000, holdOffSeconds: 1000) }
         ) { broker in
             for _ in 0..<2 { try await broker.connect("a").disconnect() }
-            let (client, reason) = try await self.answer(broker, "a")
+            let (client, reason) = try await self.response(broker, "a")
             #expect(reason == .connectionRateExceeded)
             try await client.expectClosed()
-            #expect(try await self.answer(broker, "a", .v311).reason == .serverUnavailable)
-            #expect(try await self.answer(broker, "b").reason == .success)
+            #expect(try await self.response(broker, "a", .v311).reason == .serverUnavailable)
+            #expect(try await self.response(broker, "b").reason == .success)
             #expect(await broker.statistics.refusedFlapping == 2)
         }
     }
@@ -161,8 +161,8 @@ struct ConnectionLimitTests {
     func sessions() async throws {
         try await TestBroker.run(.test { $0.maximumSessions = 1 }) { broker in
             try await broker.connect("a", keeps: true).disconnect()
-            let (client, answer) = try await broker.connected(.test("b", keeps: true))
-            #expect(answer.properties.sessionExpiryInterval == 0)
+            let (client, response) = try await broker.connected(.test("b", keeps: true))
+            #expect(response.properties.sessionExpiryInterval == 0)
             try await client.disconnect()
             #expect(try await eventually { broker.sessionCount == 1 })
             // An existing session stays persistent.
@@ -177,12 +177,12 @@ struct ConnectionLimitTests {
         try await TestBroker.run { broker in
             let early = try await broker.connect("early")
             try await broker.setMemory(level: 1, refusesClients: true)
-            #expect(try await self.answer(broker, "a").reason == .serverBusy)
-            #expect(try await self.answer(broker, "a", .v311).reason == .serverUnavailable)
+            #expect(try await self.response(broker, "a").reason == .serverBusy)
+            #expect(try await self.response(broker, "a", .v311).reason == .serverUnavailable)
             #expect(await broker.statistics.refusedMemory == 2)
             try await early.expectNothing()
             try await broker.setMemory(level: 0, refusesClients: false)
-            #expect(try await self.answer(broker, "a").reason == .success)
+            #expect(try await self.response(broker, "a").reason == .success)
         }
     }
 
@@ -190,7 +190,7 @@ struct ConnectionLimitTests {
     func mark() async throws {
         try await TestBroker.run(.test { $0.memoryMark = .bytes(1) }) { broker in
             let isNoticed = try await eventually {
-                let (client, reason) = try await self.answer(broker, "a")
+                let (client, reason) = try await self.response(broker, "a")
                 // The broker may have closed it already.
                 try? await client.abort()
                 return reason == .serverBusy
@@ -225,8 +225,8 @@ struct MessageLimitTests {
                 .message(topic, "3", .exactlyOnce, id: 8)
             )
             for (kind, id) in [(AckKind.pubAck, 7), (.pubRec, 8)] as [(AckKind, UInt16)] {
-                guard case .ack(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-                #expect(answer.kind == kind && answer.packetID == id && answer.reason == .topicNameInvalid)
+                guard case .ack(let response) = try await client.next() else { throw TestClient.Failure.closed }
+                #expect(response.kind == kind && response.packetID == id && response.reason == .topicNameInvalid)
             }
             try await client.expectNothing()
             try await broker.connect("p").publish("a/b/c/d", "4")
@@ -235,8 +235,8 @@ struct MessageLimitTests {
             let will = Will(topic: topic, payload: [], qos: .atMostOnce)
             let other = try await broker.client()
             try await other.send(.connect(.test("b", will: will)))
-            guard case .connAck(let answer) = try await other.next() else { throw TestClient.Failure.closed }
-            #expect(answer.reason == .topicNameInvalid)
+            guard case .connAck(let response) = try await other.next() else { throw TestClient.Failure.closed }
+            #expect(response.reason == .topicNameInvalid)
         }
     }
 

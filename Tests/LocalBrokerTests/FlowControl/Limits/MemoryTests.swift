@@ -64,8 +64,8 @@ struct MemoryGovernorTests {
     @Test("under lasting pressure, the allocator is occasionally asked to release free memory")
     func trims() {
         var governor = MemoryGovernor(markBytes: 1000)
-        let asked = self.directives(&governor, Array(repeating: 876, count: 15) + [875]).map(\.trims)
-        #expect(asked == (0..<16).map { $0 == 4 || $0 == 14 })
+        let requested = self.directives(&governor, Array(repeating: 876, count: 15) + [875]).map(\.trims)
+        #expect(requested == (0..<16).map { $0 == 4 || $0 == 14 })
     }
 
     @Test("every four memory levels halve a client's queue limit, down to the floor")

@@ -123,8 +123,8 @@ struct StrangerTests {
         try await TestBroker.run(.test { $0.responseInformation = "answers/%c" }) { broker in
             for (length, isTold) in [(65_527, true), (65_528, false)] {
                 let id = String(repeating: "i", count: length)
-                let answer = try await broker.connected(.test(id) { $0.requestResponseInformation = true }).1
-                #expect((answer.properties.responseInformation != nil) == isTold)
+                let response = try await broker.connected(.test(id) { $0.requestResponseInformation = true }).1
+                #expect((response.properties.responseInformation != nil) == isTold)
             }
         }
     }

@@ -32,7 +32,7 @@ struct ConnectionCoreTests {
         #expect(first == (type == .connect ? .handle : .refuse(.protocolError, requirement: "MQTT-3.1.0-1")))
         #expect(self.core(.connecting).onPacket(type) == .hold)
         #expect(self.core(.closed).onPacket(type) == .hold)
-        let connected: ConnectionCore.PacketVerdict =
+        let connected: ConnectionCore.PacketDecision =
             switch type {
             case .connect: .refuse(.protocolError, requirement: "MQTT-3.1.0-2")
             case .auth: .refuse(.protocolError, requirement: "MQTT-4.12.0-7")
@@ -51,7 +51,7 @@ struct ConnectionCoreTests {
         let isAllowed = type == .auth || type == .disconnect
         let requirement = Self.serverOnly.contains(type) ? "MQTT 2.1.2" : "MQTT-3.1.2-30"
         #expect(core.onPacket(type) == (isAllowed ? .handle : .refuse(.protocolError, requirement: requirement)))
-        core.onAnswer()
+        core.onAuthResponse()
         #expect(core.phase == .connecting)
     }
 

@@ -53,7 +53,7 @@ struct ListenerTests {
         let access = try AccessControl(.test())
         let request = AuthenticationRequest(clientID: "a", version: .v5, remoteAddress: nil, listener: "wss")
         for policy in [BrokerConfiguration.AnonymousPolicy.nobody, .privateAddresses] {
-            guard case .refused(_, let text)? = access.immediateVerdict(request, policy: policy) else {
+            guard case .refused(_, let text)? = access.immediateResult(request, policy: policy) else {
                 Issue.record("the client was accepted")
                 continue
             }

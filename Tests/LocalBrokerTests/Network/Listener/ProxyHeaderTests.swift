@@ -168,8 +168,8 @@ struct ProxyHeaderTests {
             let client = try await broker.client()
             try await client.send(bytes: ByteBuffer(bytes: Self.line("203.0.113.7")))
             try await client.send(.connect(.test("a")))
-            guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-            #expect(answer.reason == .notAuthorized)
+            guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+            #expect(response.reason == .notAuthorized)
         }
     }
 
@@ -194,8 +194,8 @@ struct ProxyHeaderTests {
                 isBehindPublicProxy: connection.remote.isBehindPublicProxy,
                 listener: "mqtt"
             )
-            let verdict = broker.shared.access.immediateVerdict(request, policy: policy)
-            if case .accepted? = verdict { #expect(!isRefused) } else { #expect(isRefused) }
+            let decision = broker.shared.access.immediateResult(request, policy: policy)
+            if case .accepted? = decision { #expect(!isRefused) } else { #expect(isRefused) }
             _ = try channel.finish(acceptAlreadyClosed: true)
         }
     }

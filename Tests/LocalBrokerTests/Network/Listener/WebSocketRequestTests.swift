@@ -22,17 +22,17 @@ struct WebSocketRequestTests {
         inPiecesOf size: Int = 1 << 20,
         path: String = "/mqtt",
         origins: WebSocketOrigins = .any
-    ) throws -> (verdict: WebSocketRequest.Verdict?, rest: String) {
-        var result: (verdict: WebSocketRequest.Verdict?, rest: String) = (nil, "")
+    ) throws -> (decision: WebSocketRequest.Decision?, rest: String) {
+        var result: (decision: WebSocketRequest.Decision?, rest: String) = (nil, "")
         let reader = WebSocketRequestReader(
             path: path,
             origins: origins,
             mayBuffer: { _ in true },
-            onVerdict: { verdict, rest in result = (verdict, String(buffer: rest)) }
+            onDecision: { decision, rest in result = (decision, String(buffer: rest)) }
         )
         let channel = EmbeddedChannel()
         try channel.pipeline.syncOperations.addHandler(reader)
-        for start in stride(from: 0, to: bytes.count, by: size) where result.verdict == nil {
+        for start in stride(from: 0, to: bytes.count, by: size) where result.decision == nil {
             try channel.writeInbound(ByteBuffer(bytes: bytes[start..<min(start + size, bytes.count)]))
         }
         let isClean = try channel.finish().isClean
@@ -40,8 +40,8 @@ struct WebSocketRequestTests {
         return result
     }
 
-    static func status(_ verdict: WebSocketRequest.Verdict?) -> Int {
-        switch verdict {
+    static func status(_ decision: WebSocketRequest.Decision?) -> Int {
+        switch decision {
         case .none: 0
         case .some(.accept): 101
         case .some(.refuse(let status, _)): status
@@ -203,11 +203,11 @@ struct WebSocketRequestTests {
     }
 
     @Test("each request gets its status, however it is split into reads", arguments: cases)
-    func verdict(of example: Case) throws {
+    func decision(of example: Case) throws {
         let bytes = Array(example.request.utf8)
         for size in [bytes.count, bytes.count < 1000 ? 1 : 61] {
             let result = try Self.read(bytes, inPiecesOf: size, path: example.path, origins: example.origins)
-            #expect(Self.status(result.verdict) == example.status)
+            #expect(Self.status(result.decision) == example.status)
         }
     }
 
@@ -220,7 +220,7 @@ struct WebSocketRequestTests {
         ] as [([UInt8], String)]
     )
     func foreign(bytes: [UInt8], text: String) throws {
-        guard case .refuse(400, let reason)? = try Self.read(bytes).verdict else {
+        guard case .refuse(400, let reason)? = try Self.read(bytes).decision else {
             Issue.record("it was not refused")
             return
         }
@@ -229,12 +229,12 @@ struct WebSocketRequestTests {
 
     /// The example in RFC 6455, 1.3.
     @Test("the response has the accept key and the client's first supported subprotocol")
-    func answer() throws {
+    func response() throws {
         #expect(WebSocketRequest.acceptKey(TestWebSocket.key) == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
         let request = Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "x, mqttv3.1, mqtt"])
         let rest = String(repeating: "rest", count: WebSocketRequest.lengthMax / 4)
         let result = try Self.read(Array((request + rest).utf8))
-        guard case .accept(let response)? = result.verdict else {
+        guard case .accept(let response)? = result.decision else {
             Issue.record("the request was not accepted")
             return
         }
@@ -260,7 +260,7 @@ struct WebSocketRequestTests {
                 default: bytes.insert(bytes[Int.random(in: 0..<bytes.count, using: &generator)], at: at)
                 }
             }
-            let status = Self.status(try Self.read(bytes).verdict)
+            let status = Self.status(try Self.read(bytes).decision)
             #expect([0, 101, 400, 404, 405, 426].contains(status))
         }
     }

@@ -103,8 +103,8 @@ struct InspectionTests {
             await broker.broker.keepOut("c", forSeconds: 100)
             let client = try await broker.client(.v5)
             try await client.send(.connect(.test("c")))
-            guard case .connAck(let answer)? = try await client.next() else { throw TestClient.Failure.closed }
-            #expect(answer.reason == .banned)
+            guard case .connAck(let response)? = try await client.next() else { throw TestClient.Failure.closed }
+            #expect(response.reason == .banned)
             _ = try await broker.connect("d")
             await broker.broker.keepOut("c", forSeconds: 0)
             _ = try await broker.connect("c")

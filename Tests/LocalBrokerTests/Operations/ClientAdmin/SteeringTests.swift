@@ -127,8 +127,8 @@ struct SteeringTests {
                 #expect(try await storage.all(table).isEmpty)
             }
             #expect(broker.broker.shared.routes.ownRoutes().isEmpty)
-            let (again, answer) = try await broker.connected(.test("c", keeps: true))
-            #expect(!answer.sessionPresent)
+            let (again, response) = try await broker.connected(.test("c", keeps: true))
+            #expect(!response.sessionPresent)
             try await publisher.publish("t", "y")
             try await again.expectNothing()
         }
@@ -161,7 +161,7 @@ struct SteeringTests {
             let claim = try await claims.next()
             async let isDone = isDeletion ? broker.broker.deleteSession("c") : broker.broker.disconnect("c")
             #expect(try await eventually { try await Self.isHeld("c", at: broker) })
-            try await CutoverTests().answer(claim, at: broker)
+            try await CutoverTests().respond(claim, at: broker)
             #expect(await isDone)
             guard case .connAck? = try await client.next() else { throw TestClient.Failure.closed }
             try await client.expectClosed(.administrativeAction)

@@ -89,8 +89,8 @@ struct SystemTopicBrokerTests {
     @Test("added statistics are available to the first client and are polled at each interval")
     func others() async throws {
         let inner = try await Broker.make(configuration: .test { $0.systemIntervalSeconds = 1 })
-        let asked = Atomic<Int>(0)
-        inner.addSystemFigures { [("ring/asked", asked.add(1, ordering: .relaxed).newValue)] }
+        let calls = Atomic<Int>(0)
+        inner.addSystemFigures { [("ring/asked", calls.add(1, ordering: .relaxed).newValue)] }
         try await inner.bindListeners()
         await inner.acceptClients()
         let broker = TestBroker(broker: inner, address: try #require(inner.addresses.first))

@@ -60,8 +60,8 @@ struct BridgeTests {
             try await broker.connected(Self.connect(keeps: true)).0.subscribe("t")
         }
         try await TestBroker.run(configuration) { broker in
-            let (bridge, answer) = try await broker.connected(Self.connect(keeps: true))
-            #expect(answer.sessionPresent)
+            let (bridge, response) = try await broker.connected(Self.connect(keeps: true))
+            #expect(response.sessionPresent)
             try await bridge.publish("t", "own")
             try await bridge.expectNothing()
             try await broker.connect("p").publish("t", "kept", retain: true)

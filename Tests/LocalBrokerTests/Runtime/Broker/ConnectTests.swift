@@ -10,8 +10,8 @@ struct ConnectTests {
     @Test("a client of each version is connected", arguments: [ProtocolVersion.v31, .v311, .v5])
     func versions(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
-            let (client, answer) = try await broker.connected(.test("a", version))
-            #expect(!answer.sessionPresent)
+            let (client, response) = try await broker.connected(.test("a", version))
+            #expect(!response.sessionPresent)
             try await client.expectNothing()
             try await client.disconnect()
             #expect(try await eventually { broker.sessionCount == 0 })
@@ -29,24 +29,24 @@ struct ConnectTests {
         for _ in 0..<20 { _ = await broker.statistics }
         #expect(broker.sessionCount == 0)
         await inner.acceptClients()
-        guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-        #expect(answer.reason == .success)
+        guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+        #expect(response.reason == .success)
         await inner.stop()
     }
 
     @Test("CONNACK tells an MQTT 5 client the broker's limits and features")
     func limits() async throws {
         try await TestBroker.run { broker in
-            let answer = try await broker.connected(.test("a")).1.properties
-            #expect(answer.receiveMaximum == 1000)
-            #expect(answer.maximumPacketSize == 4_194_304)
+            let response = try await broker.connected(.test("a")).1.properties
+            #expect(response.receiveMaximum == 1000)
+            #expect(response.maximumPacketSize == 4_194_304)
             // An absent property means that the feature is available. (MQTT 5, section 3.2.2.3)
-            #expect(answer.subscriptionIdentifierAvailable == nil)
-            #expect(answer.sharedSubscriptionAvailable == nil)
-            #expect(answer.topicAliasMaximum == 32)
-            #expect(answer.serverKeepAlive == nil)
-            #expect(answer.responseInformation == nil)
-            #expect(answer.assignedClientIdentifier == nil)
+            #expect(response.subscriptionIdentifierAvailable == nil)
+            #expect(response.sharedSubscriptionAvailable == nil)
+            #expect(response.topicAliasMaximum == 32)
+            #expect(response.serverKeepAlive == nil)
+            #expect(response.responseInformation == nil)
+            #expect(response.assignedClientIdentifier == nil)
         }
     }
 
@@ -64,8 +64,8 @@ struct ConnectTests {
     @Test("a session expiry above the limit is reduced and reported in CONNACK")
     func expiryLimit() async throws {
         try await TestBroker.run(.test { $0.maximumSessionExpiry = 100 }) { broker in
-            let answer = try await broker.connected(.test("a", keeps: true)).1
-            #expect(answer.properties.sessionExpiryInterval == 100)
+            let response = try await broker.connected(.test("a", keeps: true)).1
+            #expect(response.properties.sessionExpiryInterval == 100)
         }
     }
 
@@ -166,8 +166,8 @@ struct ConnectTests {
                     .pingReq,
                     .message("u", "x", .exactlyOnce, id: UInt16(10 + round))
                 )
-                guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-                #expect(answer.sessionPresent == (round > 0))
+                guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+                #expect(response.sessionPresent == (round > 0))
                 var types: Set<PacketType> = []
                 for _ in 0..<3 { types.insert(try #require(await client.next()).type) }
                 #expect(types == [.subAck, .pingResp, .pubRec])

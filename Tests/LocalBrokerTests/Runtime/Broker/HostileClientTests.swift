@@ -106,7 +106,7 @@ struct HostileClientTests {
     }
 
     /// An acknowledgement that does not match the message's QoS, or is premature.
-    struct WrongAnswer: Sendable {
+    struct WrongAcknowledgement: Sendable {
         var qos: QoS
         /// Whether a valid PUBREC is sent first.
         var isReceived = false
@@ -116,30 +116,30 @@ struct HostileClientTests {
     @Test(
         "an acknowledgement of the wrong type closes the connection, and delivery resumes on the next one",
         arguments: [
-            WrongAnswer(qos: .atLeastOnce, kind: .pubRec), WrongAnswer(qos: .atLeastOnce, kind: .pubComp),
-            WrongAnswer(qos: .exactlyOnce, kind: .pubAck), WrongAnswer(qos: .exactlyOnce, kind: .pubComp),
-            WrongAnswer(qos: .exactlyOnce, isReceived: true, kind: .pubAck),
+            WrongAcknowledgement(qos: .atLeastOnce, kind: .pubRec), WrongAcknowledgement(qos: .atLeastOnce, kind: .pubComp),
+            WrongAcknowledgement(qos: .exactlyOnce, kind: .pubAck), WrongAcknowledgement(qos: .exactlyOnce, kind: .pubComp),
+            WrongAcknowledgement(qos: .exactlyOnce, isReceived: true, kind: .pubAck),
         ],
         [ProtocolVersion.v311, .v5]
     )
-    func wrongAcknowledgement(answer: WrongAnswer, version: ProtocolVersion) async throws {
+    func wrongAcknowledgement(acknowledgement: WrongAcknowledgement, version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             var client = try await broker.connect("a", version, keeps: true)
             try await client.subscribe("t", .exactlyOnce)
-            try await broker.connect("p").publish("t", "x", answer.qos)
-            let id = try await client.expectMessage("t", "x", answer.qos, acknowledges: false)
-            if answer.isReceived {
+            try await broker.connect("p").publish("t", "x", acknowledgement.qos)
+            let id = try await client.expectMessage("t", "x", acknowledgement.qos, acknowledges: false)
+            if acknowledgement.isReceived {
                 try await client.send(.ack(Ack(.pubRec, packetID: id)))
                 try await client.expect(.ack(Ack(.pubRel, packetID: id)))
             }
-            try await client.send(.ack(Ack(answer.kind, packetID: id)))
+            try await client.send(.ack(Ack(acknowledgement.kind, packetID: id)))
             try await client.expectClosed(.protocolError)
             client = try await broker.reconnect("a", version)
-            if answer.isReceived {
+            if acknowledgement.isReceived {
                 try await client.expect(.ack(Ack(.pubRel, packetID: id)))
                 try await client.send(.ack(Ack(.pubComp, packetID: id)))
             } else {
-                #expect(try await client.expectMessage("t", "x", answer.qos, dup: true) == id)
+                #expect(try await client.expectMessage("t", "x", acknowledgement.qos, dup: true) == id)
             }
             try await client.expectNothing()
         }
@@ -195,7 +195,7 @@ struct HostileClientTests {
     }
 
     @Test("a client that keeps sending PINGREQ without reading the responses is disconnected")
-    func answersNotRead() async throws {
+    func responsesNotRead() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedBytes = 64 * 1024 }) { broker in
             let client = try await broker.connect("a", .v311, receiveBuffer: 4096)
             try await client.setReading(false)

@@ -153,7 +153,7 @@ struct PropertyTests {
     // MARK: Packet sizes
 
     @Test("a response larger than the client's maximum packet size closes the connection with 0x95")
-    func answerTooLarge() async throws {
+    func responseTooLarge() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a") { $0.maximumPacketSize = 40 }
             let subscriptions = (0..<60).map { Subscription(filter: "\($0)", maximumQoS: .atMostOnce) }
@@ -206,9 +206,9 @@ struct PropertyTests {
     @Test("a keep alive of 0 or above the limit is overridden by Server Keep Alive [MQTT-3.2.2-21]")
     func serverKeepAlive() async throws {
         try await TestBroker.run(.test { $0.maximumKeepAlive = 60 }) { broker in
-            for (asked, told) in [(120, 60), (0, 60), (60, nil), (10, nil)] as [(UInt16, UInt16?)] {
-                let answer = try await broker.connected(.test("a", keepAlive: asked)).1
-                #expect(answer.properties.serverKeepAlive == told)
+            for (requested, told) in [(120, 60), (0, 60), (60, nil), (10, nil)] as [(UInt16, UInt16?)] {
+                let response = try await broker.connected(.test("a", keepAlive: requested)).1
+                #expect(response.properties.serverKeepAlive == told)
             }
             _ = try await broker.connect("old", .v311, keepAlive: 120)
         }
@@ -217,8 +217,8 @@ struct PropertyTests {
     @Test("response information is sent only to clients that request it")
     func responseInformation() async throws {
         try await TestBroker.run(.test { $0.responseInformation = "answers/%c" }) { broker in
-            let asked = try await broker.connected(.test("a") { $0.requestResponseInformation = true }).1
-            #expect(asked.properties.responseInformation == "answers/a")
+            let requested = try await broker.connected(.test("a") { $0.requestResponseInformation = true }).1
+            #expect(requested.properties.responseInformation == "answers/a")
             let other = try await broker.connected(.test("b")).1
             #expect(other.properties.responseInformation == nil)
         }

@@ -35,9 +35,9 @@ struct TestBroker {
     func connected(_ connect: Connect, receiveBuffer: Int? = nil) async throws -> (TestClient, ConnAck) {
         let client = try await self.client(connect.version, receiveBuffer: receiveBuffer)
         try await client.send(.connect(connect))
-        guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-        #expect(answer.reason == .success)
-        return (client, answer)
+        guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+        #expect(response.reason == .success)
+        return (client, response)
     }
 
     /// Connects a client with a clean session, or with a persistent one if `keeps` is true.
@@ -63,8 +63,8 @@ struct TestBroker {
         _ configure: (inout Properties) -> Void = { _ in },
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws -> TestClient {
-        let (client, answer) = try await self.connected(.test(id, version, keeps: true, configure))
-        #expect(answer.sessionPresent == (version != .v31), sourceLocation: sourceLocation)
+        let (client, response) = try await self.connected(.test(id, version, keeps: true, configure))
+        #expect(response.sessionPresent == (version != .v31), sourceLocation: sourceLocation)
         return client
     }
 

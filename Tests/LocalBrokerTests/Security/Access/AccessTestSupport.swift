@@ -67,11 +67,11 @@ extension BrokerConfiguration {
 
 extension TestBroker {
     /// Sends a CONNECT and returns the client with its CONNACK.
-    func answer(_ connect: Connect) async throws -> (TestClient, ConnAck) {
+    func response(_ connect: Connect) async throws -> (TestClient, ConnAck) {
         let client = try await self.client(connect.version)
         try await client.send(.connect(connect))
-        guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-        return (client, answer)
+        guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+        return (client, response)
     }
 
     /// Connects as a user whose password is its name followed by "pw".
@@ -94,10 +94,10 @@ extension TestBroker {
         _ reason: ReasonCode,
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
-        let (client, answer) = try await self.answer(connect)
+        let (client, response) = try await self.response(connect)
         let expected = connect.version == .v5 ? reason : ReasonCode(connectReturnCode: reason.connectReturnCode)
-        #expect(answer.reason == expected, sourceLocation: sourceLocation)
-        #expect(!answer.sessionPresent, sourceLocation: sourceLocation)
+        #expect(response.reason == expected, sourceLocation: sourceLocation)
+        #expect(!response.sessionPresent, sourceLocation: sourceLocation)
         try await client.expectClosed(sourceLocation: sourceLocation)
     }
 }
@@ -105,8 +105,8 @@ extension TestBroker {
 extension TestClient {
     /// Expects a successful CONNACK.
     func expectAccepted(sourceLocation: SourceLocation = #_sourceLocation) async throws {
-        guard case .connAck(let answer) = try await self.next() else { throw Failure.closed }
-        #expect(answer.reason == .success, sourceLocation: sourceLocation)
+        guard case .connAck(let response) = try await self.next() else { throw Failure.closed }
+        #expect(response.reason == .success, sourceLocation: sourceLocation)
     }
 
     /// Expects the acknowledgement of a denied message: "not authorized" in MQTT 5, and an ordinary one in MQTT 3.

@@ -9,12 +9,12 @@ import Testing
 @Suite("The application's authorizer")
 struct AuthorizerTests {
     /// Allows topics that begin with "ok", and never responds for topics that begin with "never".
-    private final class Judge: Authorizer {
-        private let state = Mutex<(asked: [AuthorizationRequest], denied: Set<String>)>(([], []))
+    private final class TestAuthorizer: Authorizer {
+        private let state = Mutex<(requests: [AuthorizationRequest], denied: Set<String>)>(([], []))
         /// The topic whose decisions are blocked, and the calls that are waiting for it.
         private let blocked = Mutex<(topic: String?, waiters: [CheckedContinuation<Void, Never>])>((nil, []))
 
-        var asked: [AuthorizationRequest] { self.state.withLock { $0.asked } }
+        var requests: [AuthorizationRequest] { self.state.withLock { $0.requests } }
 
         func block(_ topic: String) { self.blocked.withLock { $0.topic = topic } }
 
@@ -41,7 +41,7 @@ struct AuthorizerTests {
 
         func authorize(_ request: AuthorizationRequest) async -> AuthorizationDecision {
             let isDenied = self.state.withLock { state in
-                state.asked.append(request)
+                state.requests.append(request)
                 return state.denied.contains(request.topic)
             }
             if request.topic.hasPrefix("never") {
@@ -52,7 +52,7 @@ struct AuthorizerTests {
         }
     }
 
-    private func run(_ body: (TestBroker, Judge) async throws -> Void) async throws {
+    private func run(_ body: (TestBroker, TestAuthorizer) async throws -> Void) async throws {
         try await self.run(\.access.decisionTimeoutSeconds, 1000, body)
     }
 
@@ -60,19 +60,19 @@ struct AuthorizerTests {
     private func run<Value>(
         _ setting: WritableKeyPath<BrokerConfiguration, Value>,
         _ value: Value,
-        _ body: (TestBroker, Judge) async throws -> Void
+        _ body: (TestBroker, TestAuthorizer) async throws -> Void
     ) async throws {
-        let judge = Judge()
+        let authorizer = TestAuthorizer()
         let configuration = BrokerConfiguration.test {
-            $0.access.authorizer = judge
+            $0.access.authorizer = authorizer
             $0[keyPath: setting] = value
         }
-        try await TestBroker.run(configuration) { try await body($0, judge) }
+        try await TestBroker.run(configuration) { try await body($0, authorizer) }
     }
 
     @Test("the authorizer allows and denies messages and subscriptions, and responses keep the packet order")
-    func verdicts() async throws {
-        try await self.run { broker, judge in
+    func decisions() async throws {
+        try await self.run { broker, authorizer in
             let client = try await broker.connect("c1")
             #expect(
                 try await client.subscribe(
@@ -105,37 +105,37 @@ struct AuthorizerTests {
                 ]
             )
             #expect(messages == ["1", "3"])
-            let first = try #require(judge.asked.first)
+            let first = try #require(authorizer.requests.first)
             #expect(first.action == .subscribe && first.topic == "ok/#" && first.clientID == "c1")
             #expect(
-                judge.asked.contains { $0.action == .publish(qos: .exactlyOnce, retain: false) && $0.topic == "ok/2" }
+                authorizer.requests.contains { $0.action == .publish(qos: .exactlyOnce, retain: false) && $0.topic == "ok/2" }
             )
         }
     }
 
     @Test("decisions are cached per topic, QoS and retain flag")
     func cached() async throws {
-        try await self.run { broker, judge in
+        try await self.run { broker, authorizer in
             let client = try await broker.connect("c1")
             for index in 0..<50 {
                 try await client.publish("ok/\(index % 3)", "x")
                 try await client.send(.message("no/\(index % 3)", "x", .atLeastOnce, id: 200))
                 try await client.expectDenied(.pubAck, 200)
             }
-            #expect(judge.asked.count == 6)
+            #expect(authorizer.requests.count == 6)
             try await client.publish("ok/1", "x", .exactlyOnce)
             try await client.publish("ok/1", "x", retain: true)
-            #expect(judge.asked.count == 8)
+            #expect(authorizer.requests.count == 8)
         }
     }
 
     @Test("with a cache time of 0, the authorizer is called for every message")
     func uncached() async throws {
-        try await self.run(\.access.decisionCacheSeconds, 0) { broker, judge in
+        try await self.run(\.access.decisionCacheSeconds, 0) { broker, authorizer in
             let client = try await broker.connect("c1")
             for _ in 0..<5 { try await client.publish("ok/1", "x") }
-            #expect(judge.asked.count == 5)
-            judge.deny("ok/1")
+            #expect(authorizer.requests.count == 5)
+            authorizer.deny("ok/1")
             try await client.send(.message("ok/1", "x", .atLeastOnce, id: 9))
             try await client.expectDenied(.pubAck, 9)
         }
@@ -169,22 +169,22 @@ struct AuthorizerTests {
             #expect(clock.end() == [.seconds(1000), .seconds(1000)])
             try await slow.expectDenied(.pubAck, 1)
             try await slow.expect(.pingResp)
-            async let answer = slow.subscribe("never/#")
+            async let response = slow.subscribe("never/#")
             #expect(try await eventually { clock.count == 3 })
             _ = clock.end()
-            #expect(try await answer == [.notAuthorized])
+            #expect(try await response == [.notAuthorized])
         }
     }
 
     @Test("when too many decisions are pending, further messages and subscriptions are denied")
     func busy() async throws {
-        try await self.run(\.access.maximumPendingDecisions, 0) { broker, judge in
+        try await self.run(\.access.maximumPendingDecisions, 0) { broker, authorizer in
             let client = try await broker.connect("c1")
             try await client.send(.message("ok/1", "x", .atLeastOnce, id: 1), .pingReq)
             try await client.expectDenied(.pubAck, 1)
             try await client.expect(.pingResp)
             #expect(try await client.subscribe("ok/#") == [.notAuthorized])
-            #expect(judge.asked.isEmpty)
+            #expect(authorizer.requests.isEmpty)
         }
     }
 
@@ -194,17 +194,17 @@ struct AuthorizerTests {
     )
     func timeoutInMQTT3(qos: QoS) async throws {
         let clock = DecisionClock()
-        try await self.run(\.access.decisionTimer, clock.timer) { broker, judge in
+        try await self.run(\.access.decisionTimer, clock.timer) { broker, authorizer in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("ok/#", .atMostOnce)
             let client = try await broker.connect("p", .v311, keeps: true)
-            judge.block("ok/1")
+            authorizer.block("ok/1")
             let before = clock.count
             try await client.send(.message("ok/1", "x", qos, id: 1), .message("ok/2", "later", qos, id: 2))
             #expect(try await eventually { clock.count > before })
             _ = clock.end()
             try await client.expectClosed()
-            judge.unblock()
+            authorizer.unblock()
             let back = try await broker.reconnect("p", .v311)
             try await back.send(.message("ok/1", "x", qos, id: 1))
             try await subscriber.expectMessage("ok/1", "x", .atMostOnce)
@@ -228,13 +228,13 @@ struct AuthorizerTests {
     func rulesFirst() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", "topic ok/a/#\n")
-            try await self.run(\.access.aclFile, path) { broker, judge in
+            try await self.run(\.access.aclFile, path) { broker, authorizer in
                 let client = try await broker.connect("c1")
                 #expect(try await client.subscribe("ok/b") == [.notAuthorized])
                 #expect(try await client.subscribe("ok/a/#") == [.grantedQoS1])
                 try await client.send(.message("ok/b", "x", .atLeastOnce, id: 9))
                 try await client.expectDenied(.pubAck, 9)
-                #expect(judge.asked.map(\.topic) == ["ok/a/#"])
+                #expect(authorizer.requests.map(\.topic) == ["ok/a/#"])
             }
         }
     }
@@ -245,7 +245,7 @@ struct AuthorizerTests {
             var connect = Connect.test("c1", will: Will(topic: "no", payload: []))
             try await broker.expectRefused(connect, .notAuthorized)
             connect.will = Will(topic: "ok", payload: [])
-            #expect(try await broker.answer(connect).1.reason == .success)
+            #expect(try await broker.response(connect).1.reason == .success)
         }
     }
 
@@ -253,23 +253,23 @@ struct AuthorizerTests {
         "if authorizing a resumed session times out, the client is refused as busy and loses no subscription",
         arguments: [ProtocolVersion.v311, .v5]
     )
-    func notJudged(version: ProtocolVersion) async throws {
+    func notChecked(version: ProtocolVersion) async throws {
         let clock = DecisionClock()
-        try await self.run(\.access.decisionTimer, clock.timer) { broker, judge in
+        try await self.run(\.access.decisionTimer, clock.timer) { broker, authorizer in
             let client = try await broker.connect("c1", version, keeps: true)
             try await client.subscribe("ok/1")
             try await client.subscribe("ok/2")
             try await client.disconnect()
             let publisher = try await broker.connect("p")
             try await publisher.publish("ok/1", "x")
-            judge.block("ok/2")
+            authorizer.block("ok/2")
             let busy: ReasonCode = version == .v5 ? .serverBusy : .serverUnavailable
             let before = clock.count
             async let refused: Void = broker.expectRefused(.test("c1", version, keeps: true), busy)
             #expect(try await eventually { clock.count > before })
             _ = clock.end()
             try await refused
-            judge.unblock()
+            authorizer.unblock()
             try await publisher.publish("ok/2", "y")
             let back = try await broker.reconnect("c1", version)
             try await back.expectMessage("ok/1", "x")
@@ -283,23 +283,23 @@ struct AuthorizerTests {
     func willWhileConnecting() async throws {
         try await TestFiles.run { files in
             let path = try files.write("rules", "topic ok/#\n")
-            try await self.run(\.access.aclFile, path) { broker, judge in
+            try await self.run(\.access.aclFile, path) { broker, authorizer in
                 let watcher = try await broker.connect("w")
                 try await watcher.subscribe("ok/will")
                 let client = try await broker.connect("c1", keeps: true)
                 try await client.subscribe("ok/1")
                 try await client.disconnect()
-                judge.block("ok/1")
+                authorizer.block("ok/1")
                 let back = try await broker.client()
                 let will = Will(topic: "ok/will", payload: [])
                 try await back.send(.connect(.test("c1", keeps: true, will: will)))
-                #expect(try await eventually { judge.asked.count { $0.topic == "ok/1" } == 2 })
+                #expect(try await eventually { authorizer.requests.count { $0.topic == "ok/1" } == 2 })
                 try files.write("rules", "topic read ok/#\n")
                 await broker.broker.reload()
                 _ = await broker.statistics
-                judge.unblock()
-                guard case .connAck(let answer) = try await back.next() else { throw TestClient.Failure.closed }
-                #expect(answer.reason == .success && answer.sessionPresent)
+                authorizer.unblock()
+                guard case .connAck(let response) = try await back.next() else { throw TestClient.Failure.closed }
+                #expect(response.reason == .success && response.sessionPresent)
                 try await back.abort()
                 #expect(try await eventually { try await broker.shard(of: "c1") == nil })
                 try await watcher.expectNothing()
@@ -309,12 +309,12 @@ struct AuthorizerTests {
 
     @Test("a session's subscriptions are authorized again when its client reconnects")
     func comesBack() async throws {
-        try await self.run { broker, judge in
+        try await self.run { broker, authorizer in
             let client = try await broker.connect("c1", keeps: true)
             try await client.subscribe("ok/1")
             try await client.subscribe("ok/2")
             try await client.disconnect()
-            judge.deny("ok/1")
+            authorizer.deny("ok/1")
             let back = try await broker.reconnect("c1")
             let publisher = try await broker.connect("p")
             try await broker.broker.publish(Message("ok/1", "denied"))

@@ -30,7 +30,7 @@ struct CertificateLoginTests {
         }
     }
 
-    private func answer(
+    private func response(
         _ broker: TestBroker,
         _ certificate: TestCertificates.Signed?,
         _ connect: Connect
@@ -38,15 +38,15 @@ struct CertificateLoginTests {
         let prepare = try TestTransport.tls(client: certificate)
         let client = try await TestClient(to: broker.address, version: connect.version, prepare: prepare)
         try await client.send(.connect(connect))
-        guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-        return (client, answer.reason)
+        guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+        return (client, response.reason)
     }
 
     @Test("the certificate's name overrides the user name in CONNECT and needs no password")
     func name() async throws {
         for passwords in [false, true] {
             try await self.run(.required, passwords: passwords) { certificates, broker in
-                let (client, reason) = try await self.answer(
+                let (client, reason) = try await self.response(
                     broker,
                     certificates.sign("alice"),
                     .credentials("bob", "wrong")
@@ -61,7 +61,7 @@ struct CertificateLoginTests {
     @Test("a certificate without a name is refused where one is required")
     func noName() async throws {
         try await self.run(.required) { certificates, broker in
-            let (_, reason) = try await self.answer(broker, certificates.sign(nil), .test("a"))
+            let (_, reason) = try await self.response(broker, certificates.sign(nil), .test("a"))
             #expect(reason == .badUserNameOrPassword)
         }
     }
@@ -83,15 +83,15 @@ struct CertificateLoginTests {
         connect.userName = name
         try await client.send(.connect(connect))
         switch try await client.next() {
-        case .connAck(let answer): return answer.reason
+        case .connAck(let response): return response.reason
         case .auth(let challenge):
-            var answer = Auth(reason: .continueAuthentication)
-            answer.properties.authenticationMethod = SCRAMServer.method
-            answer.properties.authenticationData =
+            var response = Auth(reason: .continueAuthentication)
+            response.properties.authenticationMethod = SCRAMServer.method
+            response.properties.authenticationData =
                 try scram.final(challenge.properties.authenticationData ?? []).message
-            try await client.send(.auth(answer))
-            guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-            return answer.reason
+            try await client.send(.auth(response))
+            guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+            return response.reason
         default: throw TestClient.Failure.closed
         }
     }
@@ -124,8 +124,8 @@ struct CertificateLoginTests {
                 }
                 try await TestBroker.run(configuration) { broker in
                     let reason: ReasonCode = policy == nil ? .notAuthorized : .success
-                    #expect(try await broker.answer(.test("a")).1.reason == reason)
-                    #expect(try await broker.answer(.credentials("alice", "x")).1.reason == reason)
+                    #expect(try await broker.response(.test("a")).1.reason == reason)
+                    #expect(try await broker.response(.credentials("alice", "x")).1.reason == reason)
                     let address = try #require(broker.broker.address(ofListener: "mqtts"))
                     let prepare = try TestTransport.tls(client: certificates.sign("alice"))
                     let client = try await TestClient(to: address, version: .v5, prepare: prepare)
@@ -139,11 +139,11 @@ struct CertificateLoginTests {
     @Test("with optional certificates, a client without one must log in with a password")
     func optional() async throws {
         try await self.run(.optional, passwords: true) { certificates, broker in
-            #expect(try await self.answer(broker, nil, .test("a")).1 == .notAuthorized)
-            #expect(try await self.answer(broker, nil, .credentials("alice", "x")).1 == .badUserNameOrPassword)
-            #expect(try await self.answer(broker, nil, .credentials("bob", "bobpw")).1 == .success)
+            #expect(try await self.response(broker, nil, .test("a")).1 == .notAuthorized)
+            #expect(try await self.response(broker, nil, .credentials("alice", "x")).1 == .badUserNameOrPassword)
+            #expect(try await self.response(broker, nil, .credentials("bob", "bobpw")).1 == .success)
             let certificate = try certificates.sign("alice")
-            #expect(try await self.answer(broker, certificate, .test("b")).1 == .success)
+            #expect(try await self.response(broker, certificate, .test("b")).1 == .success)
         }
     }
 }

@@ -10,11 +10,11 @@ import Testing
 @Suite("Client information for the application")
 struct ClientInfoTests {
     /// Accepts every client with an attachment, and records the requests.
-    private final class Judge: Authenticator {
-        let asked = Mutex<[AuthenticationRequest]>([])
+    private final class TestAuthenticator: Authenticator {
+        let requests = Mutex<[AuthenticationRequest]>([])
 
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
-            self.asked.withLock { $0.append(request) }
+            self.requests.withLock { $0.append(request) }
             return .accept(AcceptedClient(userName: "u", attachment: "tenant of \(request.clientID)"))
         }
     }
@@ -25,7 +25,7 @@ struct ClientInfoTests {
 
     @Test("what an authenticator attaches is kept with the connection")
     func attachment() async throws {
-        try await TestBroker.run(.test { $0.access.authenticator = Judge() }) { broker in
+        try await TestBroker.run(.test { $0.access.authenticator = TestAuthenticator() }) { broker in
             _ = try await broker.connect("c")
             _ = try await broker.connect("d")
             let info = try await self.info(broker)
@@ -83,9 +83,9 @@ struct ClientInfoTests {
         "the authenticator and hooks see the whole CONNECT packet except its password",
         arguments: [true, false]
     )
-    func connect(isJudged: Bool) async throws {
-        let judge = Judge()
-        try await TestBroker.run(.test { if isJudged { $0.access.authenticator = judge } }) { broker in
+    func connect(usesAuthenticator: Bool) async throws {
+        let authenticator = TestAuthenticator()
+        try await TestBroker.run(.test { if usesAuthenticator { $0.access.authenticator = authenticator } }) { broker in
             broker.broker.shared.access.keepsClientInfo.store(true, ordering: .relaxed)
             var connect = Connect.credentials("u", "secret")
             connect.properties.userProperties = [UserProperty("tenant", "7")]
@@ -94,16 +94,16 @@ struct ClientInfoTests {
             try await client.expectAccepted()
             connect.password = nil
             #expect(try await broker.connection(of: "c") { $0.clientAccess?.proof.info?.connect } == connect)
-            #expect(judge.asked.withLock { $0.map(\.connect) } == (isJudged ? [connect] : []))
+            #expect(authenticator.requests.withLock { $0.map(\.connect) } == (usesAuthenticator ? [connect] : []))
         }
     }
 
     @Test("a client's certificate is known to the authenticator and to hooks")
     func certificate() async throws {
         try await TestCertificates.run { certificates in
-            let judge = Judge()
+            let authenticator = TestAuthenticator()
             let configuration = BrokerConfiguration.test {
-                $0.access.authenticator = judge
+                $0.access.authenticator = authenticator
                 $0.listeners[0].tls = certificates.options(.optional)
             }
             try await TestBroker.run(configuration) { broker in
@@ -115,7 +115,7 @@ struct ClientInfoTests {
                     try await client.send(.connect(.test(id)))
                     try await client.expectAccepted()
                     let expected = certificate == nil ? nil : bytes
-                    #expect(judge.asked.withLock { $0.last?.certificate } == expected)
+                    #expect(authenticator.requests.withLock { $0.last?.certificate } == expected)
                     #expect(try await self.info(broker, id).certificate == expected)
                 }
             }
@@ -148,8 +148,8 @@ struct ClientInfoTests {
                 auth.properties.authenticationMethod = "LABEL"
                 auth.properties.authenticationData = data
                 try await client.send(.auth(auth))
-                guard case .auth(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-                #expect(answer.reason == .success)
+                guard case .auth(let response) = try await client.next() else { throw TestClient.Failure.closed }
+                #expect(response.reason == .success)
                 let next = try await self.info(broker)
                 #expect(next !== info && next.attachment as? [UInt8] == expected)
                 info = next
@@ -159,12 +159,12 @@ struct ClientInfoTests {
 
     @Test("an authenticator can be tested without a broker")
     func request() async {
-        let judge = Judge()
+        let authenticator = TestAuthenticator()
         var connect = Connect.credentials("u", "secret", id: "")
         connect.will = Will(topic: "t", payload: [1])
         let request = AuthenticationRequest(clientID: "made up", userName: "u", password: [1], connect: connect)
         #expect(request.connect.will?.topic == "t" && request.connect.password == nil && request.password == [1])
-        guard case .accept(let client) = await judge.authenticate(request) else {
+        guard case .accept(let client) = await authenticator.authenticate(request) else {
             Issue.record("refused")
             return
         }

@@ -25,7 +25,7 @@ struct DecisionPoolTests {
     private let events = Events()
 
     /// Requests a decision that completes only when its task is cancelled.
-    private func ask(_ pool: DecisionPool, _ name: String, _ origin: AddressOrigin?) async throws {
+    private func submit(_ pool: DecisionPool, _ name: String, _ origin: AddressOrigin?) async throws {
         try await self.decide(pool, name, origin) {
             // It ends early only when the task is cancelled.
             try? await Task.sleep(for: .seconds(3600))
@@ -53,7 +53,7 @@ struct DecisionPoolTests {
     }
 
     /// The decisions completed so far.
-    private func answers() async throws -> [String] {
+    private func responses() async throws -> [String] {
         try await self.loop.submit {}.get()
         return self.events.all
     }
@@ -61,20 +61,20 @@ struct DecisionPoolTests {
     @Test("one address may fill the pool, but its newest requests are evicted when other addresses need room")
     func givesWay() async throws {
         let pool = DecisionPool(pendingMax: 4, timeout: .hours(1))
-        for index in 1...4 { try await self.ask(pool, "one-\(index)", one) }
-        #expect(try await self.answers() == [])
-        try await self.ask(pool, "one-5", one)
-        #expect(try await self.answers() == ["one-5 busy"])
-        try await self.ask(pool, "two-1", two)
-        #expect(try await self.answers() == ["one-5 busy", "one-4 busy"])
-        try await self.ask(pool, "two-2", two)
-        #expect(try await self.answers() == ["one-5 busy", "one-4 busy", "one-3 busy"])
+        for index in 1...4 { try await self.submit(pool, "one-\(index)", one) }
+        #expect(try await self.responses() == [])
+        try await self.submit(pool, "one-5", one)
+        #expect(try await self.responses() == ["one-5 busy"])
+        try await self.submit(pool, "two-1", two)
+        #expect(try await self.responses() == ["one-5 busy", "one-4 busy"])
+        try await self.submit(pool, "two-2", two)
+        #expect(try await self.responses() == ["one-5 busy", "one-4 busy", "one-3 busy"])
         // Each address now has two pending decisions.
-        try await self.ask(pool, "two-3", two)
-        #expect(try await self.answers().last == "two-3 busy")
-        try await self.ask(pool, "three-1", three)
-        #expect(try await self.answers().count == 5)
-        #expect(["one-2 busy", "two-2 busy"].contains(try await self.answers().last))
+        try await self.submit(pool, "two-3", two)
+        #expect(try await self.responses().last == "two-3 busy")
+        try await self.submit(pool, "three-1", three)
+        #expect(try await self.responses().count == 5)
+        #expect(["one-2 busy", "two-2 busy"].contains(try await self.responses().last))
         #expect(pool.pendingCount == 4)
     }
 
@@ -88,7 +88,7 @@ struct DecisionPoolTests {
                 return "never"
             }
         }
-        #expect(try await self.answers() == ["2 busy", "4 busy", "5 busy", "6 busy"])
+        #expect(try await self.responses() == ["2 busy", "4 busy", "5 busy", "6 busy"])
     }
 
     @Test("a completed decision frees its place in the pool")
@@ -123,7 +123,7 @@ struct FairTurnsTests {
     private let gate = Gate()
 
     /// Submits work and waits until it is queued or running.
-    private func ask(_ name: String, _ origin: AddressOrigin) async throws -> Task<Void, Never> {
+    private func submit(_ name: String, _ origin: AddressOrigin) async throws -> Task<Void, Never> {
         let count = self.turns.waitingCount + self.events.all.count
         let task = Task {
             let done: Void? = await self.turns.run(for: origin) {
@@ -138,23 +138,23 @@ struct FairTurnsTests {
 
     @Test("addresses take turns, regardless of how much work each has queued")
     func turns() async throws {
-        for name in ["a1", "a2", "a3", "a4"] { _ = try await self.ask(name, one) }
-        for name in ["b1", "b2"] { _ = try await self.ask(name, two) }
-        _ = try await self.ask("c1", three)
+        for name in ["a1", "a2", "a3", "a4"] { _ = try await self.submit(name, one) }
+        for name in ["b1", "b2"] { _ = try await self.submit(name, two) }
+        _ = try await self.submit("c1", three)
         for _ in 1...7 { #expect(try await eventually { self.gate.open() }) }
         #expect(self.events.all == ["a1", "a2", "b1", "c1", "a3", "b2", "a4"])
     }
 
     @Test("a task that is cancelled while waiting is skipped, and the next one runs")
     func cancelled() async throws {
-        _ = try await self.ask("a1", one)
-        let waiting = try await self.ask("b1", two)
-        _ = try await self.ask("c1", three)
+        _ = try await self.submit("a1", one)
+        let waiting = try await self.submit("b1", two)
+        _ = try await self.submit("c1", three)
         waiting.cancel()
         await waiting.value
         for _ in 1...2 { #expect(try await eventually { self.gate.open() }) }
         #expect(self.events.all == ["a1", "b1 gone", "c1"])
-        _ = try await self.ask("b2", two)
+        _ = try await self.submit("b2", two)
         #expect(try await eventually { self.gate.open() })
     }
 

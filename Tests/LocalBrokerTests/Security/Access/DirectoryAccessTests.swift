@@ -18,7 +18,7 @@ extension TestBroker {
     }
 
     fileprivate func code(_ user: String?, _ password: String?, id: String) async throws -> ReasonCode {
-        try await self.answer(.credentials(user, password, id: id)).1.reason
+        try await self.response(.credentials(user, password, id: id)).1.reason
     }
 }
 
@@ -296,8 +296,8 @@ struct DirectoryAccessTests {
             try await broker.change(.setDisabled(name: "alice", isDisabled: isDisabled))
             auth.properties.authenticationData = try scram.final(auth.properties.authenticationData ?? []).0
             try await client.send(.auth(auth))
-            guard case .connAck(let answer)? = try await client.next() else { throw TestClient.Failure.closed }
-            #expect(answer.reason == (isDisabled ? .badUserNameOrPassword : .success))
+            guard case .connAck(let response)? = try await client.next() else { throw TestClient.Failure.closed }
+            #expect(response.reason == (isDisabled ? .badUserNameOrPassword : .success))
         }
     }
 
@@ -318,8 +318,8 @@ struct DirectoryAccessTests {
                 auth.properties.authenticationData = try scram.final(auth.properties.authenticationData ?? []).0
                 try await client.send(.auth(auth))
                 switch try await client.next() {
-                case .connAck(let answer)?: #expect(answer.reason == .success)
-                case .auth(let answer)?: #expect(answer.reason == .success)
+                case .connAck(let response)?: #expect(response.reason == .success)
+                case .auth(let response)?: #expect(response.reason == .success)
                 default: throw TestClient.Failure.closed
                 }
                 try await client.publish("home/lamp", "on")

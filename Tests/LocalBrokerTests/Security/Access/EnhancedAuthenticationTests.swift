@@ -54,12 +54,12 @@ struct EnhancedAuthenticationTests {
     private func connected(_ broker: TestBroker, _ scram: SCRAMClient) async throws -> TestClient {
         let client = try await broker.client()
         try await client.send(.connect(Self.connect(scram.first)))
-        let (message, answer) = try scram.final(try await Self.challenge(client))
+        let (message, response) = try scram.final(try await Self.challenge(client))
         try await client.send(Self.auth(.continueAuthentication, message))
         guard case .connAck(let ack) = try await client.next() else { throw TestClient.Failure.closed }
         #expect(ack.reason == .success)
         #expect(ack.properties.authenticationMethod == Self.method)
-        #expect(ack.properties.authenticationData == answer)
+        #expect(ack.properties.authenticationData == response)
         return client
     }
 
@@ -171,8 +171,8 @@ struct EnhancedAuthenticationTests {
         try await self.run(\.access.authenticator, Gatekeeper()) { broker, _ in
             try await self.connected(broker, self.alice).disconnect()
             try await broker.expectRefused(Self.connect(self.alice.first, user: "banned"), .banned)
-            let (_, answer) = try await broker.answer(Self.connect(self.alice.first, user: "friend"))
-            #expect(answer.reason == .success && answer.properties.authenticationMethod == Self.method)
+            let (_, response) = try await broker.response(Self.connect(self.alice.first, user: "friend"))
+            #expect(response.reason == .success && response.properties.authenticationMethod == Self.method)
             try await broker.expectRefused(.credentials("alice", "alicepw"), .banned)
         }
     }
@@ -208,10 +208,10 @@ struct EnhancedAuthenticationTests {
             let client = try await self.connected(broker, self.alice)
             for _ in 0..<2 {
                 try await client.send(Self.auth(.reAuthenticate, self.alice.first))
-                let (message, answer) = try self.alice.final(try await Self.challenge(client))
+                let (message, response) = try self.alice.final(try await Self.challenge(client))
                 try await client.publish("a", "x")
                 try await client.send(Self.auth(.continueAuthentication, message))
-                try await client.expect(Self.auth(.success, answer))
+                try await client.expect(Self.auth(.success, response))
                 try await client.publish("a", "y")
             }
         }

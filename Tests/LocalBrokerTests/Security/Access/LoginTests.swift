@@ -85,8 +85,8 @@ struct LoginTests {
     @Test("without authentication, credentials are ignored")
     func open() async throws {
         try await TestBroker.run { broker in
-            let (_, answer) = try await broker.answer(.credentials("alice", "x"))
-            #expect(answer.reason == .success)
+            let (_, response) = try await broker.response(.credentials("alice", "x"))
+            #expect(response.reason == .success)
         }
     }
 
@@ -117,7 +117,7 @@ struct LoginTests {
                 let reasons = try await withThrowingTaskGroup(of: ReasonCode.self) { group in
                     for index in 0..<count {
                         group.addTask {
-                            try await broker.answer(.credentials("u\(index)", "pw", id: "\(index)")).1.reason
+                            try await broker.response(.credentials("u\(index)", "pw", id: "\(index)")).1.reason
                         }
                     }
                     return try await group.reduce(into: []) { $0.append($1) }
@@ -137,8 +137,8 @@ struct LoginTests {
                 for (user, isKnown) in [("alice", true), ("bob", false)] {
                     request.userName = user
                     request.password = Array("\(user)pw".utf8)
-                    let verdict = broker.broker.shared.access.immediateVerdict(request, policy: nil)
-                    #expect((verdict != nil) == isKnown)
+                    let decision = broker.broker.shared.access.immediateResult(request, policy: nil)
+                    #expect((decision != nil) == isKnown)
                 }
             }
         }
@@ -150,8 +150,8 @@ struct LoginTests {
             try await TestBroker.run(.access(passwords: files.writePasswords("alice"))) { broker in
                 let client = try await broker.client()
                 try await client.send(.connect(.credentials("alice", "alicepw")), .pingReq)
-                guard case .connAck(let answer) = try await client.next() else { throw TestClient.Failure.closed }
-                #expect(answer.reason == .success)
+                guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
+                #expect(response.reason == .success)
                 try await client.expect(.pingResp)
             }
         }
@@ -186,14 +186,14 @@ struct LoginTests {
 
     // MARK: The application's authenticator
 
-    private final class Judge: Authenticator {
+    private final class TestAuthenticator: Authenticator {
         let body: @Sendable (AuthenticationRequest) async -> AuthenticationDecision
-        let asked = Mutex<[AuthenticationRequest]>([])
+        let requests = Mutex<[AuthenticationRequest]>([])
 
         init(_ body: @escaping @Sendable (AuthenticationRequest) async -> AuthenticationDecision) { self.body = body }
 
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
-            self.asked.withLock { $0.append(request) }
+            self.requests.withLock { $0.append(request) }
             return await self.body(request)
         }
     }
@@ -201,7 +201,7 @@ struct LoginTests {
     @Test("an authenticator accepts, refuses with its own reason, and passes on to the password file")
     func authenticator() async throws {
         try await TestFiles.run { files in
-            let judge = Judge { request in
+            let authenticator = TestAuthenticator { request in
                 switch request.userName {
                 case "good": .accept(AcceptedClient(userName: "renamed", grant: TopicGrant(publish: ["%u/%c"])))
                 case "banned": .refuse(.banned)
@@ -211,11 +211,11 @@ struct LoginTests {
                 }
             }
             let configuration = try BrokerConfiguration.access(passwords: files.writePasswords("alice")) {
-                $0.access.authenticator = judge
+                $0.access.authenticator = authenticator
             }
             try await TestBroker.run(configuration) { broker in
-                let (client, answer) = try await broker.answer(.credentials("good", nil, id: "c1"))
-                #expect(answer.reason == .success)
+                let (client, response) = try await broker.response(.credentials("good", nil, id: "c1"))
+                #expect(response.reason == .success)
                 try await client.publish("renamed/c1", "x")
                 try await client.send(.message("good/c1", "x", .atLeastOnce, id: 9))
                 try await client.expectDenied(.pubAck, 9)
@@ -225,7 +225,7 @@ struct LoginTests {
                 try await broker.user("alice").disconnect()
                 try await broker.expectRefused(.credentials("alice", "x"), .badUserNameOrPassword)
                 try await broker.expectRefused(.test("a"), .notAuthorized)
-                let first = try #require(judge.asked.withLock { $0.first })
+                let first = try #require(authenticator.requests.withLock { $0.first })
                 #expect(first.clientID == "c1" && first.version == .v5 && first.listener == "mqtt")
                 #expect(first.remoteAddress?.ipAddress == "127.0.0.1")
             }
@@ -234,14 +234,14 @@ struct LoginTests {
 
     @Test("an unresponsive authenticator times out and does not block other clients")
     func silentAuthenticator() async throws {
-        let judge = Judge { request in
+        let authenticator = TestAuthenticator { request in
             guard request.userName == "slow" else { return .accept(AcceptedClient(userName: nil)) }
             await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }
             return .pass
         }
         let clock = DecisionClock()
         let configuration = BrokerConfiguration.test {
-            $0.access.authenticator = judge
+            $0.access.authenticator = authenticator
             $0.access.decisionTimeoutSeconds = 7
             $0.access.decisionTimer = clock.timer
         }
@@ -258,20 +258,20 @@ struct LoginTests {
 
     @Test("the connect timeout does not close a client whose authentication is pending")
     func slowerThanConnect() async throws {
-        let judge = Judge { _ in
+        let authenticator = TestAuthenticator { _ in
             await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }
             return .pass
         }
-        try await TestBroker.run(.test { $0.access.authenticator = judge }) { broker in
+        try await TestBroker.run(.test { $0.access.authenticator = authenticator }) { broker in
             let client = try await broker.client()
             try await client.send(.connect(.test("a")))
-            #expect(try await eventually { judge.asked.withLock { !$0.isEmpty } })
+            #expect(try await eventually { authenticator.requests.withLock { !$0.isEmpty } })
             for shard in broker.broker.shards {
                 try await shard.eventLoop.submit {
                     for connection in shard.value.connections.values {
                         connection.timer = ConnectionTimer(now: shard.value.now)
                         connection.onTimer()
-                        connection.login?.onVerdict(.anonymous)
+                        connection.login?.onLoginResult(.anonymous)
                     }
                 }.get()
             }
@@ -282,22 +282,22 @@ struct LoginTests {
     @Test("a client whose credentials are revoked during authentication is refused")
     func revoked() async throws {
         try await TestFiles.run { files in
-            let judge = Judge { _ in
+            let authenticator = TestAuthenticator { _ in
                 await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }
                 return .pass
             }
             let configuration = try BrokerConfiguration.access(passwords: files.writePasswords("alice")) {
-                $0.access.authenticator = judge
+                $0.access.authenticator = authenticator
             }
             try await TestBroker.run(configuration) { broker in
                 let client = try await broker.client()
                 try await client.send(.connect(.credentials("alice", "alicepw")))
-                #expect(try await eventually { judge.asked.withLock { !$0.isEmpty } })
+                #expect(try await eventually { authenticator.requests.withLock { !$0.isEmpty } })
                 let old = TestFiles.hash("alicepw")
                 for shard in broker.broker.shards {
                     try await shard.eventLoop.submit {
                         for connection in shard.value.connections.values {
-                            connection.login?.onVerdict(.accepted(AcceptedClient(userName: "alice"), .password([old])))
+                            connection.login?.onLoginResult(.accepted(AcceptedClient(userName: "alice"), .password([old])))
                         }
                     }.get()
                 }
@@ -309,23 +309,23 @@ struct LoginTests {
 
     @Test("a client that disconnects during authentication cancels it and leaves no session")
     func abandoned() async throws {
-        let isAsked = Mutex(false)
+        let isCalled = Mutex(false)
         let isCancelled = Mutex(false)
-        let judge = Judge { _ in
-            isAsked.withLock { $0 = true }
+        let authenticator = TestAuthenticator { _ in
+            isCalled.withLock { $0 = true }
             // It ends early only when the task is cancelled.
             try? await Task.sleep(for: .seconds(3600))
             isCancelled.withLock { $0 = Task.isCancelled }
             return .accept(AcceptedClient(userName: nil))
         }
         let configuration = BrokerConfiguration.test {
-            $0.access.authenticator = judge
+            $0.access.authenticator = authenticator
             $0.access.decisionTimeoutSeconds = 3600
         }
         try await TestBroker.run(configuration) { broker in
             let client = try await broker.client()
             try await client.send(.connect(.test("a")))
-            #expect(try await eventually { isAsked.withLock { $0 } })
+            #expect(try await eventually { isCalled.withLock { $0 } })
             try await client.abort()
             #expect(try await eventually { isCancelled.withLock { $0 } })
             #expect(broker.sessionCount == 0)

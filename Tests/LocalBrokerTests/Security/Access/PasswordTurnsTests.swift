@@ -90,7 +90,7 @@ struct PasswordTurnsTests {
     }
 
     /// Records the client address to which password hashing would be attributed.
-    private final class Judge: Authenticator, EnhancedAuthenticator, EnhancedAuthentication {
+    private final class TestAuthenticator: Authenticator, EnhancedAuthenticator, EnhancedAuthentication {
         let method = "OWN"
         let origins = Mutex<[AddressOrigin?]>([])
 
@@ -109,16 +109,16 @@ struct PasswordTurnsTests {
 
     @Test("password hashing in an authenticator is scheduled by the client's address")
     func origin() async throws {
-        let judge = Judge()
+        let authenticator = TestAuthenticator()
         let configuration = BrokerConfiguration.test {
-            $0.access.authenticator = judge
-            $0.access.enhancedAuthenticators = [judge]
+            $0.access.authenticator = authenticator
+            $0.access.enhancedAuthenticators = [authenticator]
         }
         try await TestBroker.run(configuration) { broker in
             _ = try await broker.connect("a")
             _ = try await broker.connect("b") { $0.authenticationMethod = "OWN" }
             let origin = try #require(AddressOrigin(broker.address))
-            #expect(judge.origins.withLock { $0 } == [origin, origin, origin])
+            #expect(authenticator.origins.withLock { $0 } == [origin, origin, origin])
         }
     }
 }

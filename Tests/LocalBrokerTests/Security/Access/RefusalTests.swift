@@ -7,7 +7,7 @@ import Testing
 @Suite("Explained refusals")
 struct RefusalTests {
     /// Refuses by user name, and gives an explanation to clients that send a password.
-    private struct Judge: Authenticator {
+    private struct TestAuthenticator: Authenticator {
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
             switch request.userName {
             case "moved": .refuse(.serverMoved)
@@ -37,7 +37,7 @@ struct RefusalTests {
     private func run(_ body: (TestBroker) async throws -> Void) async throws {
         try await TestFiles.run { files in
             let configuration = try BrokerConfiguration.access(passwords: files.writePasswords("alice")) {
-                $0.access.authenticator = Judge()
+                $0.access.authenticator = TestAuthenticator()
             }
             try await TestBroker.run(configuration, body)
         }
@@ -59,10 +59,10 @@ struct RefusalTests {
                 Example(user: "moved", password: "bad server", reason: .serverMoved, text: "157 bad server"),
                 Example(user: "banned", password: "\u{0}", reason: .banned),
             ] {
-                let (client, answer) = try await broker.answer(.credentials(example.user, example.password))
-                #expect(answer.reason == example.reason)
-                #expect(answer.properties.reasonString == example.text)
-                #expect(answer.properties.serverReference == example.server)
+                let (client, response) = try await broker.response(.credentials(example.user, example.password))
+                #expect(response.reason == example.reason)
+                #expect(response.properties.reasonString == example.text)
+                #expect(response.properties.serverReference == example.server)
                 try await client.expectClosed()
             }
             #expect(await broker.statistics.connectionsRefused == 7)
@@ -79,10 +79,10 @@ struct RefusalTests {
             {
                 var connect = Connect.credentials("moved", "p")
                 connect.properties.maximumPacketSize = size
-                let (_, answer) = try await broker.answer(connect)
-                #expect(answer.reason == .serverMoved)
-                #expect(answer.properties.reasonString == text)
-                #expect(answer.properties.serverReference == server)
+                let (_, response) = try await broker.response(connect)
+                #expect(response.reason == .serverMoved)
+                #expect(response.properties.reasonString == text)
+                #expect(response.properties.serverReference == server)
             }
         }
     }

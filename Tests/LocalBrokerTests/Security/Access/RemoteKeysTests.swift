@@ -58,7 +58,7 @@ private struct JWKSSigner {
     func isAccepted(by remote: RemoteKeys) async -> Bool { await remote.keys?.verify(self.token) != nil }
 
     func refusal(by verifier: TokenVerifier) async -> ReasonCode? {
-        guard case .refused(let code, _) = await verifier.verdict(self.token, userName: nil, now: 0) else { return nil }
+        guard case .refused(let code, _) = await verifier.loginResult(self.token, userName: nil, now: 0) else { return nil }
         return code
     }
 }
@@ -151,7 +151,7 @@ struct RemoteKeysTests {
     }
 
     @Test("without a set, tokens get 'server busy' unless a key file verifies them")
-    func verdicts() async throws {
+    func decisions() async throws {
         try await TestFiles.run { files in
             let (local, distant) = (try await JWKSSigner("local"), try await JWKSSigner("distant"))
             let source = JWKSSource(nil)

@@ -112,7 +112,7 @@ struct RuleTests {
         try await TestFiles.run { files in
             let path = try files.write("rules", Self.rules)
             try await TestBroker.run(.access(rules: path)) { broker in
-                let client = try await broker.answer(.credentials("alice", "alicepw")).0
+                let client = try await broker.response(.credentials("alice", "alicepw")).0
                 #expect(try await client.subscribe("home/a") == [.notAuthorized])
                 #expect(try await client.subscribe("open/a") == [.grantedQoS1])
             }
@@ -126,8 +126,8 @@ struct RuleTests {
             connect.will = Will(topic: "home/safe/will", payload: [])
             try await broker.expectRefused(connect, .notAuthorized)
             connect.will = Will(topic: "home/will", payload: [1])
-            let (client, answer) = try await broker.answer(connect)
-            #expect(answer.reason == .success)
+            let (client, response) = try await broker.response(connect)
+            #expect(response.reason == .success)
             let bob = try await broker.user("bob")
             try await bob.subscribe("home/#")
             try await client.abort()
@@ -149,8 +149,8 @@ struct RuleTests {
             var connect = Connect.test("host.plant", .v311)
             connect.isBridge = true
             connect.will = Will(topic: state, payload: Array("0".utf8), qos: .atLeastOnce, retain: true)
-            let (bridge, answer) = try await broker.answer(connect)
-            #expect(answer.reason == .success)
+            let (bridge, response) = try await broker.response(connect)
+            #expect(response.reason == .success)
             try await bridge.publish(state, "1", retain: true)
             try await bridge.publish("t", "x")
             try await bridge.abort()
@@ -191,7 +191,7 @@ struct RuleTests {
             try await back.disconnect(expiry: 0)
             #expect(
                 try await eventually {
-                    try await broker.answer(.credentials("bob", "bobpw", id: "c")).1.reason == .success
+                    try await broker.response(.credentials("bob", "bobpw", id: "c")).1.reason == .success
                 }
             )
         }
@@ -204,8 +204,8 @@ struct RuleTests {
             try await anonymous.subscribe("open/a")
             var connect = Connect.credentials("alice", "alicepw", id: "c")
             connect.cleanStart = false
-            let (alice, answer) = try await broker.connected(connect)
-            #expect(!answer.sessionPresent)
+            let (alice, response) = try await broker.connected(connect)
+            #expect(!response.sessionPresent)
             try await anonymous.expectClosed(.sessionTakenOver)
             try await alice.publish("open/a", "x")
             try await alice.expectNothing()
@@ -325,7 +325,7 @@ struct RuleTests {
             try await carol.expectNothing()
             try await anonymous.expectNothing()
             try await broker.expectRefused(.credentials("alice", "alicepw"), .badUserNameOrPassword)
-            #expect(try await broker.answer(.credentials("alice", "new")).1.reason == .success)
+            #expect(try await broker.response(.credentials("alice", "new")).1.reason == .success)
             try await broker.expectRefused(.credentials("bob", "bobpw", id: "d"), .badUserNameOrPassword)
         }
     }

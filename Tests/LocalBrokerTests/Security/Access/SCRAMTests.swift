@@ -70,12 +70,12 @@ struct SCRAMTests {
     @Test("escaped commas and equals signs in a user name are decoded")
     func escapes() {
         var server = self.server()
-        var asked: String?
+        var queried: String?
         _ = server.onMessage(Array("n,a=a=2Cb=3Dc,n=a=2Cb=3Dc,r=abc".utf8)) { name in
-            asked = name
+            queried = name
             return Self.verifier
         }
-        #expect(asked == "a,b=c")
+        #expect(queried == "a,b=c")
     }
 
     @Test(
@@ -118,7 +118,7 @@ struct SCRAMClient {
     var first: [UInt8] { Array("n,,\(self.bare)".utf8) }
 
     /// Returns the client's final message and the expected server response.
-    func final(_ challenge: [UInt8]) throws -> (message: [UInt8], answer: [UInt8]) {
+    func final(_ challenge: [UInt8]) throws -> (message: [UInt8], response: [UInt8]) {
         let text = String(decoding: challenge, as: UTF8.self)
         let fields = text.split(separator: ",").map { String($0.dropFirst(2)) }
         let salt = try #require(Base64.decode(fields[1]))

@@ -40,7 +40,7 @@ struct TokenTests {
 
     // MARK: Claims
 
-    private func judge(
+    private func validate(
         _ claims: [String: JWTClaimValue],
         user: String? = nil,
         _ configure: (inout JWTConfiguration) -> Void = { _ in }
@@ -55,34 +55,34 @@ struct TokenTests {
 
     @Test("the user name comes from sub or the configured claim, and must match the one in CONNECT")
     func user() {
-        #expect(self.judge(["sub": .string("alice")])?.userName == "alice")
-        #expect(self.judge(["sub": .string("alice")], user: "")?.userName == "alice")
-        #expect(self.judge(["sub": .string("alice")], user: "alice")?.userName == "alice")
-        #expect(self.judge(["sub": .string("alice")], user: "bob") == nil)
-        #expect(self.judge([:]) == nil)
-        #expect(self.judge(["sub": .string("")]) == nil)
-        #expect(self.judge(["sub": .number(1)]) == nil)
-        #expect(self.judge(["sub": .string("a"), "name": .string("b")]) { $0.userClaim = "name" }?.userName == "b")
+        #expect(self.validate(["sub": .string("alice")])?.userName == "alice")
+        #expect(self.validate(["sub": .string("alice")], user: "")?.userName == "alice")
+        #expect(self.validate(["sub": .string("alice")], user: "alice")?.userName == "alice")
+        #expect(self.validate(["sub": .string("alice")], user: "bob") == nil)
+        #expect(self.validate([:]) == nil)
+        #expect(self.validate(["sub": .string("")]) == nil)
+        #expect(self.validate(["sub": .number(1)]) == nil)
+        #expect(self.validate(["sub": .string("a"), "name": .string("b")]) { $0.userClaim = "name" }?.userName == "b")
     }
 
     @Test("a token is valid from a minute before nbf to a minute after exp, and invalid times are refused")
     func times() {
-        func judge(_ name: String, _ value: JWTClaimValue) -> AcceptedClient? {
-            self.judge(["sub": .string("a"), name: value])
+        func validate(_ name: String, _ value: JWTClaimValue) -> AcceptedClient? {
+            self.validate(["sub": .string("a"), name: value])
         }
-        #expect(judge("exp", .number(1001.5))?.expiresAt == 1061)
-        #expect(judge("exp", .number(941))?.expiresAt == 1001)
-        #expect(judge("exp", .number(940)) == nil)
-        #expect(judge("exp", .number(1.8446744073709550e19)) != nil)
-        #expect(judge("nbf", .number(1060)) != nil)
-        #expect(judge("nbf", .number(1061)) == nil)
+        #expect(validate("exp", .number(1001.5))?.expiresAt == 1061)
+        #expect(validate("exp", .number(941))?.expiresAt == 1001)
+        #expect(validate("exp", .number(940)) == nil)
+        #expect(validate("exp", .number(1.8446744073709550e19)) != nil)
+        #expect(validate("nbf", .number(1060)) != nil)
+        #expect(validate("nbf", .number(1061)) == nil)
         for name in ["exp", "nbf"] {
             for wrong in [JWTClaimValue.string("1000"), .number(-1), .number(1e300), .null] {
-                #expect(judge(name, wrong) == nil, "\(name): \(wrong)")
+                #expect(validate(name, wrong) == nil, "\(name): \(wrong)")
             }
         }
         // The issue time is ignored.
-        #expect(judge("iat", .number(1_000_000)) != nil)
+        #expect(validate("iat", .number(1_000_000)) != nil)
     }
 
     @Test("audience and issuer are checked only if they are configured")
@@ -92,19 +92,19 @@ struct TokenTests {
             (JWTClaimValue.string("me"), true), (.array([.string("x"), .string("me")]), true), (.string("x"), false),
             (.array([]), false), (.number(1), false),
         ] {
-            let client = self.judge(user.merging(["aud": claim]) { $1 }) { $0.audience = "me" }
+            let client = self.validate(user.merging(["aud": claim]) { $1 }) { $0.audience = "me" }
             #expect((client != nil) == isRight)
         }
-        #expect(self.judge(user) { $0.audience = "me" } == nil)
-        #expect(self.judge(user) { $0.issuer = "them" } == nil)
-        #expect(self.judge(user.merging(["iss": .string("them")]) { $1 }) { $0.issuer = "them" } != nil)
-        #expect(self.judge(user.merging(["aud": .string("x"), "iss": .string("y")]) { $1 }) != nil)
+        #expect(self.validate(user) { $0.audience = "me" } == nil)
+        #expect(self.validate(user) { $0.issuer = "them" } == nil)
+        #expect(self.validate(user.merging(["iss": .string("them")]) { $1 }) { $0.issuer = "them" } != nil)
+        #expect(self.validate(user.merging(["aud": .string("x"), "iss": .string("y")]) { $1 }) != nil)
     }
 
     @Test("permissions are read from publ and subs, or from acl, and invalid filters are refused")
     func grants() {
         func grant(_ claims: [String: JWTClaimValue]) -> AcceptedClient? {
-            self.judge(claims.merging(["sub": .string("a")]) { $1 })
+            self.validate(claims.merging(["sub": .string("a")]) { $1 })
         }
         let list: JWTClaimValue = .array([.string("a/#"), .string("b")])
         #expect(grant([:])?.grant == nil)
@@ -288,8 +288,8 @@ struct TokenTests {
                     "sub": .string("alice"), "publ": .array([.string("%u/%c")]), "subs": .array([.string("in/#")]),
                 ])
                 for user in [nil, "", "alice"] {
-                    let (client, answer) = try await broker.answer(.credentials(user, token, id: "c1"))
-                    #expect(answer.reason == .success)
+                    let (client, response) = try await broker.response(.credentials(user, token, id: "c1"))
+                    #expect(response.reason == .success)
                     try await client.publish("alice/c1", "x")
                     #expect(try await client.subscribe("in/a") == [.grantedQoS1])
                     #expect(try await client.subscribe("out/#") == [.notAuthorized])
@@ -331,8 +331,8 @@ struct TokenTests {
                 var connected: TestClient?
                 _ = try await eventually {
                     let token = try await Self.token(["sub": .string("a"), "exp": .number(Self.now() - 58)])
-                    let (client, answer) = try await broker.answer(.credentials(nil, token))
-                    if answer.reason == .success { connected = client }
+                    let (client, response) = try await broker.response(.credentials(nil, token))
+                    if response.reason == .success { connected = client }
                     return connected != nil
                 }
                 try await #require(connected).expectClosed(.notAuthorized)

@@ -11,9 +11,9 @@ struct TopicServiceTests {
     /// Admits every user, and allows topics that begin with "ok".
     private final class Service: AuthenticationService, TopicService {
         let cacheSeconds = 100_000
-        private let state = Mutex<(isDown: Bool, asked: [TopicRequest])>((false, []))
+        private let state = Mutex<(isDown: Bool, requests: [TopicRequest])>((false, []))
 
-        var asked: [TopicRequest] { self.state.withLock { $0.asked } }
+        var requests: [TopicRequest] { self.state.withLock { $0.requests } }
 
         func setDown(_ isDown: Bool) { self.state.withLock { $0.isDown = isDown } }
 
@@ -23,7 +23,7 @@ struct TopicServiceTests {
 
         func authorize(_ request: TopicRequest) async -> TopicDecision {
             self.state.withLock { state in
-                state.asked.append(request)
+                state.requests.append(request)
                 if state.isDown { return .unavailable }
                 return request.topic.hasPrefix("ok") ? .allowed : .denied
             }
@@ -78,10 +78,10 @@ struct TopicServiceTests {
             try await broker.expectRefused(self.login("s"), .serverBusy)
             try await broker.expectRefused(self.login("w", will: Will(topic: "ok", payload: [])), .serverBusy)
             service.setDown(false)
-            let (resumed, answer) = try await broker.connected(self.login("s"))
-            #expect(answer.sessionPresent)
+            let (resumed, response) = try await broker.connected(self.login("s"))
+            #expect(response.sessionPresent)
             #expect(try await resumed.nextMessage().text == "queued")
-            #expect(service.asked.last?.qos == 1)
+            #expect(service.requests.last?.qos == 1)
         }
     }
 
@@ -95,27 +95,27 @@ struct TopicServiceTests {
                 try await client.expectDenied(.pubAck, 1)
                 service.setDown(true)
             }
-            #expect(service.asked.count == 51)
+            #expect(service.requests.count == 51)
         }
     }
 
     @Test("cached decisions are bounded and expire")
     func cacheLimits() {
         let access = ServiceAccess(Service())
-        let questions = (0...ServiceAccess.answersMax).map { TopicQuestion(kind: 0, topic: Array("\($0)".utf8)) }
-        for question in questions { access.remember([question: true], until: .uptimeNanoseconds(2)) }
-        let counts = [1, 2].map { now in questions.count { access.answer(to: $0, now: .uptimeNanoseconds(now)) != nil }
+        let checks = (0...ServiceAccess.responsesMax).map { TopicCheck(kind: 0, topic: Array("\($0)".utf8)) }
+        for check in checks { access.remember([check: true], until: .uptimeNanoseconds(2)) }
+        let counts = [1, 2].map { now in checks.count { access.response(to: $0, now: .uptimeNanoseconds(now)) != nil }
         }
-        #expect(counts == [ServiceAccess.answersMax, 0])
+        #expect(counts == [ServiceAccess.responsesMax, 0])
     }
 
     @Test("each of many filters gets its own decision")
     func manyFilters() async {
-        let questions = (0..<50).map {
-            TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(($0 % 2 == 0 ? "ok/\($0)" : "no/\($0)").utf8))
+        let checks = (0..<50).map {
+            TopicCheck(kind: TopicCheck.subscribe, topic: Array(($0 % 2 == 0 ? "ok/\($0)" : "no/\($0)").utf8))
         }
-        let answers = AnswerBox()
-        #expect(await TopicInquiry(service: Service(), clientID: "c").ask(questions, into: answers))
-        for (index, question) in questions.enumerated() { #expect(answers[question] == index.isMultiple(of: 2)) }
+        let responses = AuthorizationResults()
+        #expect(await TopicAuthorization(service: Service(), clientID: "c").query(checks, into: responses))
+        for (index, check) in checks.enumerated() { #expect(responses[check] == index.isMultiple(of: 2)) }
     }
 }

@@ -185,7 +185,7 @@ struct DeliveryTests {
     }
 
     @Test("packets that precede DISCONNECT in the same write get their responses")
-    func answersBeforeDisconnect() async throws {
+    func acknowledgesBeforeDisconnect() async throws {
         try await TestBroker.run { broker in
             let client = try await broker.connect("a")
             try await client.send(.message("t", "x", .atLeastOnce, id: 1), .pingReq, .disconnect(Disconnect()))

@@ -197,7 +197,7 @@ struct SessionTimeTests {
             let expiresAt = broker.wallMilliseconds / 1000 + 3
             let left = TimeAmount.milliseconds(Int64(expiresAt * 1000 - broker.wallMilliseconds))
             broker.shards[0].beginTick()
-            client.connection.login?.onVerdict(.accepted(AcceptedClient(userName: "a", expiresAt: expiresAt), .none))
+            client.connection.login?.onLoginResult(.accepted(AcceptedClient(userName: "a", expiresAt: expiresAt), .none))
             broker.setWallClock(ahead: .hours(24))
             self.expect(broker, after: left, "came at \(offset) ms") { !client.isOpen }
             client.receive()

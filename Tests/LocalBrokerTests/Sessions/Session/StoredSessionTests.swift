@@ -128,8 +128,8 @@ struct StoredSessionTests {
         }
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(broker.sessionCount == 0)
-            let (_, answer) = try await broker.connected(.test("c", keeps: true))
-            #expect(!answer.sessionPresent)
+            let (_, response) = try await broker.connected(.test("c", keeps: true))
+            #expect(!response.sessionPresent)
         }
         #expect(try await storage.all(.subscriptions).isEmpty)
     }

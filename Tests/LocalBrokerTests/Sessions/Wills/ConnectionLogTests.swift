@@ -21,11 +21,11 @@ struct ConnectionLogTests {
         #expect(log.page(after: 0, countMax: 2) == first)
         #expect(log.page(after: 3, countMax: 2) == second)
         let old = all[0]
-        let verdicts = [
+        let decisions = [
             log.isSuperseded(old), log.isSuperseded(all[2]), log.isSuperseded(old, asOf: 3),
             log.isSuperseded(old, asOf: 2), log.isSuperseded(old, before: 31), log.isSuperseded(old, before: 30),
         ]
-        #expect(verdicts == [true, false, true, false, true, false])
+        #expect(decisions == [true, false, true, false, true, false])
     }
 
     @Test("eviction spares connected clients, and an evicted entry is not learned again")
@@ -42,13 +42,13 @@ struct ConnectionLogTests {
         let registry = WillRegistry()
         let old = self.connection(1, 10)
         let next = self.connection(1, 20)
-        let verdicts = [
+        let decisions = [
             registry.admit(MessageID(willOf: old), isOwn: true, nowSeconds: 0),
             registry.accept(next, nowSeconds: 0), registry.accept(next, nowSeconds: 0),
             registry.admit(registry.close(old, lastReadSeconds: 5), isOwn: true, nowSeconds: 9),
             registry.admit(registry.close(old, lastReadSeconds: 6), isOwn: true, nowSeconds: 9),
         ]
-        #expect(verdicts == [true, false, true, false, true])
+        #expect(decisions == [true, false, true, false, true])
         #expect(registry.epoch(for: old) == 23)
     }
 

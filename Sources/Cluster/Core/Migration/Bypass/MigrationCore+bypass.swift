@@ -4,8 +4,8 @@ import NIOCore
 /// Finishes claims without the response of one unresponsive peer that cannot have the session.
 extension MigrationCore {
     /// Exempts a claim from bypasses, for a reason that the directory does not show.
-    package mutating func requireAllAnswers(to number: UInt64) {
-        self.claims[number]?.requiresAllAnswers = true
+    package mutating func requireAllResponses(to number: UInt64) {
+        self.claims[number]?.requiresAllResponses = true
     }
 
     /// Whether to schedule a call of `onSilenceCheck`.
@@ -13,7 +13,7 @@ extension MigrationCore {
         self.bypass.hasSuspects || self.claims.values.contains { $0.mayRequestBypass }
     }
 
-    /// Announces a bypass even for claims that cannot use it, because those stop waiting after `answerTimeout`.
+    /// Announces a bypass even for claims that cannot use it, because those stop waiting after `responseTimeout`.
     package mutating func onSilenceCheck() -> [Action] {
         var silent: Set<String> = []
         for claim in self.claims.values where claim.awaited.count == 1 && claim.mayRequestBypass {
@@ -31,10 +31,10 @@ extension MigrationCore {
 
     func canBypass(_ claim: Claim) -> Bool {
         guard !self.bypass.isIdle, claim.awaited.count == 1, let peer = claim.awaited.first,
-            self.bypass.isBypassed(peer), !claim.requiresAllAnswers
+            self.bypass.isBypassed(peer), !claim.requiresAllResponses
         else { return false }
         // Any other member could be the witness of a bypass in the opposite direction.
-        guard claim.asked.count > 1, !self.peers.hasLiveMember(outside: claim.asked) else { return false }
+        guard claim.queried.count > 1, !self.peers.hasLiveMember(outside: claim.queried) else { return false }
         guard self.promotedReplicas.isEmpty, claim.replicas.isEmpty, claim.incoming.isEmpty, claim.owners[peer] == nil,
             !claim.isOvertaken, !claim.paging.isActive
         else { return false }
@@ -50,7 +50,7 @@ extension MigrationCore {
         // Two refused connections are enough to displace the session's node from the directory.
         if claim.isNew, !claim.message.discards, owners.previous != nil { return false }
         // The peer may have adopted the sessions of a node that is gone.
-        return owners.last != peer && owners.previous != peer && claim.asked.contains(owners.last)
+        return owners.last != peer && owners.previous != peer && claim.queried.contains(owners.last)
     }
 
     /// The epoch of a newer claim that bypassed the peer and crossed the peer's claim.
@@ -64,5 +64,5 @@ extension MigrationCore {
 }
 
 extension MigrationCore.Claim {
-    fileprivate var mayRequestBypass: Bool { !self.isOverdue && !self.awaited.isEmpty && self.asked.count > 1 }
+    fileprivate var mayRequestBypass: Bool { !self.isOverdue && !self.awaited.isEmpty && self.queried.count > 1 }
 }

@@ -29,7 +29,7 @@ extension MigrationCore {
             return self.decline(number, peer, .outOfSequence, now: now) + self.finishIfDone(number, now: now)
         }
         var actions: [Action] = earlier == nil ? [] : self.drop(number, peer)
-        self.claims[number]?.asked.insert(peer)
+        self.claims[number]?.queried.insert(peer)
         self.claims[number]?.awaited.insert(peer)
         guard isLast else {
             self.claims[number]?.paging.partialHeads[peer] = head
@@ -66,7 +66,7 @@ extension MigrationCore {
             let newest: (key: String, value: PagedClaim.Head)? = claim.paging.heads.max {
                 ($0.value.epoch, $0.key) < ($1.value.epoch, $1.key)
             }
-            guard others.isAnswered, let newest else { return [] }
+            guard others.hasAllResponses, let newest else { return [] }
             let paged: IncomingMigration = IncomingMigration(epoch: newest.value.epoch, deadline: now)
             if claim.incoming.allSatisfy({ paged.isNewer(newest.key, than: $0.value, $0.key) }) {
                 // A dead node cannot take its session back.
@@ -85,7 +85,7 @@ extension MigrationCore {
 
     /// The peer has a session, so the claim waits neither for its replica nor for its response.
     private mutating func noteHolder(_ number: UInt64, _ peer: String) {
-        self.noteAnswer(number, of: peer)
+        self.noteResponse(number, of: peer)
         guard let replicas = self.claims[number]?.replicas else { return }
         self.claims[number]?.replicas = replicas.filter { $0.key.name != peer }
         self.claims[number]?.owners[peer] = nil

@@ -60,7 +60,7 @@ extension MigrationCore {
     /// Cancels paging in favor of a later connection.
     mutating func preempt(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let outgoing = self.outgoing[key], outgoing.paging != nil else { return [] }
-        let refusal: MigrationMessage = .answer(claim: key.number, .refused, epoch: outgoing.claim.epoch)
+        let refusal: MigrationMessage = .response(claim: key.number, .refused, epoch: outgoing.claim.epoch)
         return [Action.send(refusal, to: key.newOwner)] + self.cancel(key, now: now)
     }
 
@@ -82,7 +82,7 @@ extension MigrationCore {
     }
 
     private static func takenBack(_ key: ClaimKey) -> Action {
-        .send(.answer(claim: key.number, .none, epoch: 1), to: key.newOwner)
+        .send(.response(claim: key.number, .none, epoch: 1), to: key.newOwner)
     }
 
     private static func sendParts(

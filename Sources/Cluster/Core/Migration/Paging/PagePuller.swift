@@ -202,11 +202,11 @@ struct PagePuller: Sendable {
     func stalledSources(timeout: TimeAmount, now: NIODeadline) -> [String: PageAction.Failure] {
         var stalled: [String: PageAction.Failure] = [:]
         for transfer in self.transfers.values {
-            let unanswered: Pull? = transfer.pulls.first { $0.receivedBytes == nil }
-            let askedAt: NIODeadline? = transfer.phase == .complete ? transfer.phaseStart : unanswered?.sentAt
+            let pending: Pull? = transfer.pulls.first { $0.receivedBytes == nil }
+            let requestedAt: NIODeadline? = transfer.phase == .complete ? transfer.phaseStart : pending?.sentAt
             let writeAt: NIODeadline? = transfer.phase == .opening ? transfer.phaseStart : transfer.pulls.first?.sentAt
             let heardAt: NIODeadline = self.sources[transfer.source]?.heardAt ?? .distantPast
-            if let askedAt, now - max(askedAt, heardAt) >= timeout {
+            if let requestedAt, now - max(requestedAt, heardAt) >= timeout {
                 stalled[transfer.source] = .sourceTimeout
             } else if let writeAt, stalled[transfer.source] == nil {
                 let progressAt: NIODeadline = max(writeAt, heardAt, self.storedAt)

@@ -6,9 +6,9 @@ import NIOCore
 /// Called on the link loop. An error closes the link.
 protocol LinkRequestHandler: AnyObject {
     /// A peer has sent a request. The response is sent on the same link.
-    func onQuestion(_ question: ByteBuffer, _ number: UInt64, on link: IncomingLink)
+    func onRequest(_ request: ByteBuffer, _ number: UInt64, on link: IncomingLink)
 
-    func onAnswer(_ part: ByteBuffer, isLast: Bool, to number: UInt64, from name: String) throws(LinkError)
+    func onResponse(_ part: ByteBuffer, isLast: Bool, to number: UInt64, from name: String) throws(LinkError)
 
     /// This node's response to a consistency check.
     func report(for request: UInt64) -> CheckReport

@@ -24,9 +24,9 @@ extension LinkHub {
 
     /// A member asks this node to relay its link to another. The connection becomes a tunnel.
     func relay(_ call: RelayCall, from channel: any Channel) {
-        let verdict = self.judge(call)
-        guard verdict == .accepted, let target = self.peers[call.target] else {
-            channel.send(.relayAnswer(verdict))
+        let decision = self.evaluate(call)
+        guard decision == .accepted, let target = self.peers[call.target] else {
+            channel.send(.relayResponse(decision))
             return channel.close(promise: nil)
         }
         // An initiator has only one link to each member, so it has abandoned any earlier one.
@@ -41,7 +41,7 @@ extension LinkHub {
         }
     }
 
-    private func judge(_ call: RelayCall) -> RelayVerdict {
+    private func evaluate(_ call: RelayCall) -> RelayResponse {
         if self.isStopping { return .stopping }
         guard let origin = self.peers[call.origin], origin.epoch == call.originEpoch else { return .unknownMember }
         guard let target = self.peers[call.target], target.epoch == call.targetEpoch, target.outgoing.phase == .up,

@@ -28,7 +28,7 @@ extension OutgoingLink {
         case .waiting, .connecting:
             self.onDown(ending, reason, wasConnected: false)
             self.callRelay()
-        case .awaitingAnswer, .up:
+        case .awaitingResponse, .up:
             // A relay carries the link meanwhile.
             let delay = LinkConnector.relayedRetry(using: &self.hub.generator)
             self.hub.loop.assumeIsolated().scheduleTask(in: delay) { [weak self] in self?.connect() }
@@ -58,10 +58,10 @@ extension OutgoingLink {
         self.doubt = deadline
         self.relayChoice.onUnreached()
         self.callRelay()
-        self.confirmDeathIfNobodyIsAsked()
+        self.confirmDeathUnlessProbing()
     }
 
-    private func confirmDeathIfNobodyIsAsked() {
+    private func confirmDeathUnlessProbing() {
         if self.relayCall == nil { self.confirmDeath() }
     }
 
@@ -119,7 +119,7 @@ extension OutgoingLink {
             metadata: ["peer": "\(self.name.nodeDisplayName)", "relay": "\(opener.relay)", "reason": "\(reason)"]
         )
         self.callRelay()
-        self.confirmDeathIfNobodyIsAsked()
+        self.confirmDeathUnlessProbing()
     }
 
     /// Whether messages are sent on the current connection.
@@ -136,13 +136,13 @@ extension OutgoingLink {
         switch self.phase {
         case .waiting, .connecting:
             return true
-        case .awaitingAnswer where self.via != nil && handler.via == nil:
+        case .awaitingResponse where self.via != nil && handler.via == nil:
             self.leaveConnection()
             return true
         case .up where self.via != nil && handler.via == nil && self.replacement == nil:
             self.beginChangeOver(to: handler, channel)
             return false
-        case .awaitingAnswer, .up, .stopped:
+        case .awaitingResponse, .up, .stopped:
             channel.close(promise: nil)
             return false
         }

@@ -44,10 +44,10 @@ final class RelayOpener: ChannelInboundHandler, RemovableChannelHandler {
         do throws(LinkError) {
             guard let frame = try self.decoder.next() else { return }
             // The target sends nothing before it has received the hello.
-            guard case .relayAnswer(let verdict) = frame, self.decoder.buffer.readableBytes == 0 else {
+            guard case .relayResponse(let decision) = frame, self.decoder.buffer.readableBytes == 0 else {
                 throw LinkError(.unexpectedFrame, "frame type \(frame.type) from a relay node")
             }
-            guard verdict == .accepted else { throw LinkError(.refused, verdict.explanation) }
+            guard decision == .accepted else { throw LinkError(.refused, decision.explanation) }
         } catch {
             return self.fail(plainDescription(of: error), context)
         }

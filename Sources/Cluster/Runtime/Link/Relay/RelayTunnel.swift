@@ -45,11 +45,11 @@ final class RelayTunnel {
                 case .success(let far):
                     guard !self.isClosed else { return far.close(promise: nil) }
                     self.far = far
-                    self.near.send(.relayAnswer(.accepted))
+                    self.near.send(.relayResponse(.accepted))
                     self.log("started relaying a link")
                     nearEnd.begin(with: farEnd)
                 case .failure:
-                    self.near.send(.relayAnswer(.noLink))
+                    self.near.send(.relayResponse(.noLink))
                     self.close()
                 }
             }

@@ -73,7 +73,7 @@ enum LinkHandshakeFailure {
     }
 
     /// The acceptor closed the connection after an unprotected hello.
-    static let unanswered =
+    static let noResponse =
         """
         the peer closed the connection without responding; if it uses a cluster key or link certificates, start this \
         node with the same --cluster-key-file, --cluster-secret or --link-tls-ca

@@ -10,7 +10,7 @@ enum LinkOpening: Hashable, Sendable {
     case other
 
     /// - Returns: nil if no byte has arrived yet.
-    static func judge(_ bytes: ByteBuffer) -> LinkOpening? {
+    static func classify(_ bytes: ByteBuffer) -> LinkOpening? {
         guard let first = bytes.getInteger(at: bytes.readerIndex, as: UInt8.self) else { return nil }
         // A TLS handshake begins with 22. A hello begins with its length, which is larger.
         if first == 22 { return .handshake }
@@ -42,7 +42,7 @@ final class LinkOpeningHandler: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if self.state == .waiting, let opening = LinkOpening.judge(self.unwrapInboundIn(data)) {
+        if self.state == .waiting, let opening = LinkOpening.classify(self.unwrapInboundIn(data)) {
             self.state = opening == .handshake ? .open : .refused
             if opening != .handshake {
                 self.link?.onUnprotected(opening)

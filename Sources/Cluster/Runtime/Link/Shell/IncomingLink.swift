@@ -31,12 +31,12 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private var acknowledging = FlushPolicy(messages: 256, delay: .milliseconds(2))
     private var unacknowledged = 0
     /// The number of the peer's administrative requests that are being handled.
-    var openQuestions = 0
+    var openRequests = 0
     private var isTimerArmed = false
     private var isAcknowledgementQueued: Bool = false
     private var isClosed = false
     private var lastHeard: NIODeadline
-    private var lastAnswered: NIODeadline
+    private var lastResponded: NIODeadline
     private var context: ChannelHandlerContext?
 
     init(hub: LinkHub, number: UInt64, source: StrangerLimit.Source) {
@@ -44,7 +44,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.number = number
         self.source = source
         self.lastHeard = hub.loop.now
-        self.lastAnswered = self.lastHeard
+        self.lastResponded = self.lastHeard
     }
 
     // MARK: Channel events
@@ -159,7 +159,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             let made = self.input.decoder.buffer.readableBytes - before
             self.peer?.statistics.bytesReceivedRaw += UInt64(made)
             if !self.isIdentified, try !self.input.decoder.canBeHello() {
-                guard LinkOpening.judge(self.input.decoder.buffer) == .handshake else {
+                guard LinkOpening.classify(self.input.decoder.buffer) == .handshake else {
                     throw LinkError(.notALink, "the connection did not start with a hello frame")
                 }
                 throw LinkError(.handshake, LinkHandshakeFailure.words(of: .handshake, .none))
@@ -203,7 +203,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .publishOnce(let batch):
             self.publish(batch, from: peer, position: nil) {}
             // If this node fails, the time of its last acknowledgement shows where its clients' replay begins.
-            if self.hub.lastContacts != nil, self.lastHeard - self.lastAnswered > .milliseconds(20) {
+            if self.hub.lastContacts != nil, self.lastHeard - self.lastResponded > .milliseconds(20) {
                 self.unacknowledged += 1
             }
         case .control(let body):
@@ -249,14 +249,14 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.hub.lifecycle?.onMembership(message, from: peer)
         case .checkRequest(let request):
             for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
-        case .question(let number, let question):
-            self.hub.requestHandler?.onQuestion(question, number, on: self)
+        case .request(let number, let request):
+            self.hub.requestHandler?.onRequest(request, number, on: self)
         case .goodbye(let reason):
             throw LinkError(.goodbye, reason.explanation)
         case .skipped:
             break
-        case .hello, .helloAnswer, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .answer, .relay,
-            .relayAnswer, .replication, .replicated, .held, .written:
+        case .hello, .helloResponse, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .response, .relay,
+            .relayResponse, .replication, .replicated, .held, .written:
             throw LinkError(.unexpectedFrame, "frame type \(frame.type) from the initiator")
         }
     }
@@ -330,18 +330,18 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         guard !self.input.hasUnreadBytes else {
             throw LinkError(.unexpectedFrame, "the initiator sent data before the handshake completed")
         }
-        let (answer, peer) = self.hub.admit(hello, link: self)
-        self.send(.helloAnswer(answer))
+        let (response, peer) = self.hub.admit(hello, link: self)
+        self.send(.helloResponse(response))
         guard let peer else {
-            throw LinkError(answer.verdict.failure, "\(hello.origin.nodeDisplayName): \(answer.verdict.explanation)")
+            throw LinkError(response.decision.failure, "\(hello.origin.nodeDisplayName): \(response.decision.explanation)")
         }
         if hello.lane == LinkProtocol.messageLane { self.peer = peer } else { self.owner = peer.name }
         self.via = hello.via
         self.hub.onIdentified(self.source)
         self.input.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
-        if self.peer != nil, answer.version == 3 { self.hub.host.setPressure([.allGroupsBusy], of: peer.outlet) }
+        if self.peer != nil, response.version == 3 { self.hub.host.setPressure([.allGroupsBusy], of: peer.outlet) }
         self.writeReporter = self.peer.map { WriteReporter(link: self, peer: $0) }
-        try self.setUpInput(isCompressed: answer.compression == .zstd)
+        try self.setUpInput(isCompressed: response.compression == .zstd)
         guard let owner = self.owner else { return }
         self.hub.replicationReceiver?.onConnected(self, from: owner, epoch: hello.originEpoch)
         self.hub.onConnected()
@@ -425,7 +425,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.unacknowledged = 0
         let now = self.hub.loop.now
         self.acknowledging.onFlushed(at: now)
-        self.lastAnswered = now
+        self.lastResponded = now
         if self.hub.tellsHeld, peer.receiver.held > peer.receiver.acknowledgeable {
             self.send(.held(sequence: peer.receiver.held), flushes: false)
         }
@@ -454,7 +454,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
             return self.fail(LinkError(.silence, "no data received from the peer"))
         }
-        if self.lastHeard > self.lastAnswered { self.acknowledge() }
+        if self.lastHeard > self.lastResponded { self.acknowledge() }
     }
 
     func close(_ reason: LinkGoodbye) {

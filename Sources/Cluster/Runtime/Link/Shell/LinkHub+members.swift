@@ -13,7 +13,7 @@ extension LinkHub {
         let wasUnreachable: Bool = self.absentPeers[name]?.isSilent == true
         if let known = self.peers[name] {
             if known.epoch > epoch { return }
-            known.deferredVerdict.take()?.cancel()
+            known.deferredDeath.take()?.cancel()
             if known.epoch == epoch, known.outgoing.address == address { return }
             self.forget(known)
             if known.epoch < epoch { self.lifecycle?.peerRestarted(known) }
@@ -68,19 +68,19 @@ extension LinkHub {
         guard let peer = self.peers[name], peer.epoch == epoch, !peer.isDead, peer.outgoing.isLively else {
             return self.memberDeparted(name: name, epoch: epoch)
         }
-        guard peer.deferredVerdict == nil else { return }
-        peer.deferredVerdict = self.loop.assumeIsolated().scheduleTask(in: self.configuration.refutationMax) {
+        guard peer.deferredDeath == nil else { return }
+        peer.deferredDeath = self.loop.assumeIsolated().scheduleTask(in: self.configuration.refutationMax) {
             [weak self] in
             guard let self else { return }
-            self.enforceVerdict(on: name)
+            self.enforceDeath(on: name)
         }
     }
 
     /// A member that was declared dead has not refuted that in time, or its link has broken.
-    func enforceVerdict(on name: String) {
-        guard let peer = self.peers[name], peer.deferredVerdict != nil else { return }
+    func enforceDeath(on name: String) {
+        guard let peer = self.peers[name], peer.deferredDeath != nil else { return }
         self.memberDeparted(name: name, epoch: peer.epoch)
-        self.onDeferredVerdict()
+        self.onDeferredDeath()
     }
 
     /// A member has failed or left. Its links are closed and its routes removed at once, except those of persistent
@@ -142,7 +142,7 @@ extension LinkHub {
         if let time = peer.outgoing.lastAcknowledged {
             self.lastContacts?[NodeID(name: peer.name, epoch: peer.epoch)] = time
         }
-        peer.deferredVerdict.take()?.cancel()
+        peer.deferredDeath.take()?.cancel()
         self.endRelaying(with: peer.name)
         peer.incoming?.close(.superseded)
         self.subscriptionBarrier.review()

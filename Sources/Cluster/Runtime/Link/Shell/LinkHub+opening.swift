@@ -57,14 +57,14 @@ extension LinkHub {
     /// offered.
     ///
     /// - Returns: the compressor for everything that follows on the connection; nil for no compression.
-    func accept(_ answer: LinkHelloAnswer, of name: String, epoch: UInt64) throws(LinkError) -> ZstdCompressor? {
-        guard answer.name == name, answer.epoch == epoch else {
+    func accept(_ response: LinkHelloResponse, of name: String, epoch: UInt64) throws(LinkError) -> ZstdCompressor? {
+        guard response.name == name, response.epoch == epoch else {
             throw LinkError(.malformed, "the response came from a different node")
         }
-        guard (LinkProtocol.versionMin...LinkProtocol.versionMax).contains(answer.version) else {
-            throw LinkError(.malformed, "version \(answer.version) was not offered")
+        guard (LinkProtocol.versionMin...LinkProtocol.versionMax).contains(response.version) else {
+            throw LinkError(.malformed, "version \(response.version) was not offered")
         }
-        guard answer.compression == .zstd else { return nil }
+        guard response.compression == .zstd else { return nil }
         guard let level = self.configuration.compressionLevel else {
             throw LinkError(.malformed, "the compression method was not offered")
         }

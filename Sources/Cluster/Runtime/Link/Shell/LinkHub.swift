@@ -37,7 +37,7 @@ package final class LinkHub {
     /// The state that is kept for absent members, in case they were only unreachable.
     var absentPeers: [String: AbsentPeer] = [:]
     /// Called when a deferred declaration of a member's death takes effect.
-    var onDeferredVerdict: () -> Void = {}
+    var onDeferredDeath: () -> Void = {}
     /// Called when a link to a member is up, or a member has opened a replication connection.
     var onConnected: () -> Void = {}
     /// Whether peers are sent *held* for messages that are here and not yet replicated.
@@ -261,9 +261,9 @@ package final class LinkHub {
     /// Decides whether to accept a link.
     ///
     /// - Returns: the answer to the hello, and the peer if it is accepted.
-    func admit(_ hello: LinkHello, link: IncomingLink) -> (LinkHelloAnswer, LinkPeer?) {
-        var answer = LinkHelloAnswer(
-            verdict: .accepted,
+    func admit(_ hello: LinkHello, link: IncomingLink) -> (LinkHelloResponse, LinkPeer?) {
+        var response = LinkHelloResponse(
+            decision: .accepted,
             name: self.configuration.name,
             epoch: self.configuration.epoch,
             frameBytesMax: UInt32(clamping: self.configuration.frameBytesMax)
@@ -272,22 +272,22 @@ package final class LinkHub {
         if let admission = self.admission, admission.defersLinks, hello.target == self.configuration.name {
             admission.helloDeferred(hello)
             // The initiator retries soon.
-            answer.verdict = .unknownMember
-            return (answer, nil)
+            response.decision = .unknownMember
+            return (response, nil)
         }
         let peer = self.peers[hello.origin]
-        answer.verdict = self.verdict(hello, peer)
-        if answer.verdict == .accepted, self.admission?.mustWait(hello) == true { answer.verdict = .unknownMember }
-        guard answer.verdict == .accepted, let peer, let version = hello.commonVersion() else {
-            return (answer, nil)
+        response.decision = self.decision(hello, peer)
+        if response.decision == .accepted, self.admission?.mustWait(hello) == true { response.decision = .unknownMember }
+        guard response.decision == .accepted, let peer, let version = hello.commonVersion() else {
+            return (response, nil)
         }
-        var accepting = answer
+        var accepting = response
         accepting.version = version
         accepting.compression = hello.compressionOffered & 1 == 1 ? .zstd : .none
         guard hello.lane == LinkProtocol.messageLane else { return (accepting, peer) }
         guard let sequence = peer.receiver.onHello(stream: hello.stream) else {
-            answer.verdict = .wrongStream
-            return (answer, nil)
+            response.decision = .wrongStream
+            return (response, nil)
         }
         // The peer will retransmit whatever the older connection has not read.
         peer.incoming?.close(.superseded)
@@ -300,7 +300,7 @@ package final class LinkHub {
         return (accepting, peer)
     }
 
-    private func verdict(_ hello: LinkHello, _ peer: LinkPeer?) -> LinkHelloAnswer.Verdict {
+    private func decision(_ hello: LinkHello, _ peer: LinkPeer?) -> LinkHelloResponse.Decision {
         if hello.commonVersion() == nil { return .noCommonVersion }
         if self.isStopping { return .stopping }
         if hello.target != self.configuration.name || hello.targetEpoch != self.configuration.epoch {

@@ -28,7 +28,7 @@ package final class LinkPeer {
     /// Its process is proven dead.
     var isDead = false
     /// Gossip has declared it dead. That takes effect when this task runs, or when the link breaks.
-    var deferredVerdict: Scheduled<Void>?
+    var deferredDeath: Scheduled<Void>?
     /// Its initial control messages have arrived. Set by the layer that interprets them.
     var hasAnnouncedState = false
     var statistics = LinkStatistics()

@@ -67,7 +67,7 @@ extension OutgoingLink {
     /// TLS or the socket has failed. After a failed handshake, another key is tried if there is one, and otherwise the
     /// cause is logged.
     func onError(_ handler: OutgoingLinkHandler, _ error: any Error) {
-        guard self.isPresent(handler), self.phase == .awaitingAnswer else { return }
+        guard self.isPresent(handler), self.phase == .awaitingResponse else { return }
         let openings = self.credentials.openings
         if LinkHandshakeFailure.isUnknownKey(error), self.keyChoice.onUnknown(of: openings.count) {
             let isRelayed = self.via != nil
@@ -85,8 +85,8 @@ extension OutgoingLink {
     }
 
     /// The acceptor closed the connection instead of responding.
-    func onUnanswered() {
-        self.onHandshakeFailed(LinkHandshakeFailure.unanswered)
+    func onNoResponse() {
+        self.onHandshakeFailed(LinkHandshakeFailure.noResponse)
     }
 
     private func onHandshakeFailed(_ reason: String) {

@@ -30,7 +30,7 @@ extension OutgoingLink {
     private var state: LinkState {
         switch self.phase {
         case .up: .connected
-        case .waiting, .connecting, .awaitingAnswer: .connecting(reason: self.failure)
+        case .waiting, .connecting, .awaitingResponse: .connecting(reason: self.failure)
         case .stopped: .unlinked(reason: self.failure ?? "this node is stopping")
         }
     }

@@ -12,7 +12,7 @@ package final class OutgoingLink: LinkOpener {
     enum Phase {
         case waiting
         case connecting
-        case awaitingAnswer
+        case awaitingResponse
         case up
         case stopped
     }
@@ -50,7 +50,7 @@ package final class OutgoingLink: LinkOpener {
     var directFailure: String?
     /// The name of the credentials with which the last direct link was accepted.
     private(set) var provenOpening: String?
-    private var lastRefusal: LinkHelloAnswer.Verdict?
+    private var lastRefusal: LinkHelloResponse.Decision?
     /// The observer was told that the link is open.
     private var isAnnounced = false
     /// Since when the link has been up or down.
@@ -109,7 +109,7 @@ package final class OutgoingLink: LinkOpener {
 
     func onConnected(_ handler: OutgoingLinkHandler, channel: any Channel) {
         guard self.makeWay(for: handler, channel) else { return }
-        self.phase = .awaitingAnswer
+        self.phase = .awaitingResponse
         self.handler = handler
         self.via = handler.via
         self.channel = channel
@@ -118,7 +118,7 @@ package final class OutgoingLink: LinkOpener {
         self.hub.sendHello(to: self.name, epoch: self.epoch, stream: stream, via: handler.via, on: channel)
         let timeout = self.hub.configuration.helloTimeout
         channel.eventLoop.assumeIsolated().scheduleTask(in: timeout) { [weak self, weak handler] in
-            guard let self, let handler, self.handler === handler, self.phase == .awaitingAnswer else { return }
+            guard let self, let handler, self.handler === handler, self.phase == .awaitingResponse else { return }
             self.fail(LinkError(.silence, "no response to the hello frame"))
         }
     }
@@ -127,7 +127,7 @@ package final class OutgoingLink: LinkOpener {
 
     func onClosed(_ handler: OutgoingLinkHandler) {
         guard self.handler === handler else { return }
-        if self.phase == .awaitingAnswer, !self.isStopping { self.onUnanswered() }
+        if self.phase == .awaitingResponse, !self.isStopping { self.onNoResponse() }
         self.onDown(.other, "the connection was closed", wasConnected: self.phase == .up)
     }
 
@@ -146,7 +146,7 @@ package final class OutgoingLink: LinkOpener {
         )
         if instruction.isProofOfDeath { self.onProofOfDeath(isCertain: ending == .reborn) }
         if self.isStopping { return self.stopNow() }
-        self.hub.enforceVerdict(on: self.name)
+        self.hub.enforceDeath(on: self.name)
         // The member may just have been declared dead.
         guard self.phase != .stopped else { return }
         self.hub.loop.assumeIsolated().scheduleTask(in: instruction.retryAfter) { [weak self] in self?.connect() }
@@ -220,8 +220,8 @@ package final class OutgoingLink: LinkOpener {
 
     func onFrame(_ frame: LinkFrame) throws(LinkError) {
         switch (self.phase, frame) {
-        case (.awaitingAnswer, .helloAnswer(let answer)):
-            try self.onAnswer(answer)
+        case (.awaitingResponse, .helloResponse(let response)):
+            try self.onResponse(response)
         case (.up, .acknowledgement(let sequence, let tableSequence)):
             try self.sender.onAcknowledged(sequence)
             self.tableAcknowledged = tableSequence
@@ -242,8 +242,8 @@ package final class OutgoingLink: LinkOpener {
             self.drain()
         case (.up, .checkReport(let part)):
             try self.hub.requestHandler?.onReport(part, from: self)
-        case (.up, .answer(let number, let isLast, let part)):
-            try self.hub.requestHandler?.onAnswer(part, isLast: isLast, to: number, from: self.name)
+        case (.up, .response(let number, let isLast, let part)):
+            try self.hub.requestHandler?.onResponse(part, isLast: isLast, to: number, from: self.name)
         case (_, .goodbye(let reason)):
             throw LinkError(.goodbye, reason.explanation)
         case (_, .skipped):
@@ -253,12 +253,12 @@ package final class OutgoingLink: LinkOpener {
         }
     }
 
-    private func onAnswer(_ answer: LinkHelloAnswer) throws(LinkError) {
-        guard answer.verdict == .accepted else { throw self.refusal(answer) }
+    private func onResponse(_ response: LinkHelloResponse) throws(LinkError) {
+        guard response.decision == .accepted else { throw self.refusal(response) }
         guard let channel = self.channel else { return }
-        let compressor = try self.hub.accept(answer, of: self.name, epoch: self.epoch)
-        let next = try self.sender.onConnected(peerSequence: answer.sequence)
-        let recordMax = Int(answer.frameBytesMax) - LinkProtocol.frameOverheadBytes
+        let compressor = try self.hub.accept(response, of: self.name, epoch: self.epoch)
+        let next = try self.sender.onConnected(peerSequence: response.sequence)
+        let recordMax = Int(response.frameBytesMax) - LinkProtocol.frameOverheadBytes
         self.sender.limits.recordBytesMax = max(1_024, min(self.hub.configuration.sender.recordBytesMax, recordMax))
         self.phase = .up
         self.changedAt = self.hub.loop.now
@@ -275,24 +275,24 @@ package final class OutgoingLink: LinkOpener {
         output.offload(to: self.hub.workers, for: self)
         let feed = LinkFeed(
             output: output,
-            version: answer.version,
+            version: response.version,
             isEncrypted: self.opening != nil,
             host: self.hub.host,
-            tableSequence: answer.tableSequence,
+            tableSequence: response.tableSequence,
             connections: ConnectionAnnouncer(
                 hub: self.hub,
                 peer: self.name,
                 output: output,
-                serial: answer.connectionSerial,
+                serial: response.connectionSerial,
                 recordBytesMax: self.sender.limits.recordBytesMax
             ),
             recordBytesMax: self.sender.limits.recordBytesMax
         )
         self.feed = feed
         self.hub.lifecycle?.onLinkUp(self.name)
-        self.tableAcknowledged = answer.tableSequence
+        self.tableAcknowledged = response.tableSequence
         var metadata: Logger.Metadata = [
-            "peer": "\(self.name.nodeDisplayName)", "compression": "\(answer.compression)",
+            "peer": "\(self.name.nodeDisplayName)", "compression": "\(response.compression)",
             "protection": "\(protection)",
         ]
         if let via = self.via { metadata["via"] = "\(via)" }
@@ -313,15 +313,15 @@ package final class OutgoingLink: LinkOpener {
         if self.hub.knowsAllMembers { self.hub.onConnected() }
     }
 
-    private func refusal(_ answer: LinkHelloAnswer) -> LinkError {
-        self.lastRefusal = answer.verdict
-        if answer.verdict == .retiredData { self.hub.admission?.onOwnDataRetired() }
+    private func refusal(_ response: LinkHelloResponse) -> LinkError {
+        self.lastRefusal = response.decision
+        if response.decision == .retiredData { self.hub.admission?.onOwnDataRetired() }
         // Only the same name with another epoch proves that the peer has restarted and the expected process is dead.
-        if answer.verdict == .wrongTarget, answer.name != self.name || answer.epoch == self.epoch {
+        if response.decision == .wrongTarget, response.name != self.name || response.epoch == self.epoch {
             self.lastRefusal = nil
         }
-        if answer.verdict == .wrongStream { self.sender.restart(stream: self.hub.nextStream()) }
-        return LinkError(answer.verdict.failure, answer.verdict.explanation)
+        if response.decision == .wrongStream { self.sender.restart(stream: self.hub.nextStream()) }
+        return LinkError(response.decision.failure, response.decision.explanation)
     }
 
     // MARK: Ending

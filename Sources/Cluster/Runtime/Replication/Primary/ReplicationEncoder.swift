@@ -21,7 +21,7 @@ struct ReplicationEncoder: StorageReplication {
         await self.gate.pass()
     }
 
-    var answered: UInt64? { self.gate.answered }
+    var acknowledged: UInt64? { self.gate.released }
 
     func wantedPage() -> StorageRead? { self.gate.wantedRead }
 

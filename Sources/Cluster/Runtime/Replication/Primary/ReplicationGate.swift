@@ -11,7 +11,7 @@ final class ReplicationGate: Sendable {
         var isFull = false
         var waiting: CheckedContinuation<Void, Never>?
         /// The last released batch; nil while acknowledgements wait for no replica.
-        var answered: UInt64?
+        var released: UInt64?
         var reads: [(read: StorageRead, generation: UInt64)] = []
 
         var isShut: Bool { self.isFull || self.untaken >= ReplicationGate.untakenMax }
@@ -40,7 +40,7 @@ final class ReplicationGate: Sendable {
         }
     }
 
-    var answered: UInt64? { self.state.withLock { $0.answered } }
+    var released: UInt64? { self.state.withLock { $0.released } }
 
     var wantedRead: StorageRead? { self.state.withLock { $0.reads.first?.read } }
 
@@ -60,8 +60,8 @@ final class ReplicationGate: Sendable {
         }?.resume()
     }
 
-    func setAnswered(_ batch: UInt64?) {
-        self.state.withLock { $0.answered = batch }
+    func setReleased(_ batch: UInt64?) {
+        self.state.withLock { $0.released = batch }
     }
 
     func setFull(_ isFull: Bool) {

@@ -13,7 +13,7 @@ final class ReplicationLink: LinkOpener {
     private enum Phase {
         case waiting
         case connecting
-        case awaitingAnswer
+        case awaitingResponse
         case up
         case stopped
     }
@@ -71,12 +71,12 @@ final class ReplicationLink: LinkOpener {
 
     func onConnected(_ handler: OutgoingLinkHandler, channel: any Channel) {
         guard self.isPresent(handler), self.phase == .connecting else { return channel.close(promise: nil) }
-        self.phase = .awaitingAnswer
+        self.phase = .awaitingResponse
         self.channel = channel
         self.hub.sendHello(to: self.name, epoch: self.epoch, lane: LinkProtocol.replicationLane, stream: 0, on: channel)
         let timeout = self.hub.configuration.helloTimeout
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self, weak handler] in
-            guard let self, let handler, self.isPresent(handler), self.phase == .awaitingAnswer else { return }
+            guard let self, let handler, self.isPresent(handler), self.phase == .awaitingResponse else { return }
             self.fail(LinkError(.silence, "no response to the hello frame"))
         }
     }
@@ -84,7 +84,7 @@ final class ReplicationLink: LinkOpener {
     func isPresent(_ handler: OutgoingLinkHandler) -> Bool { self.handler === handler }
 
     func onError(_ handler: OutgoingLinkHandler, _ error: any Error) {
-        guard self.isPresent(handler), self.phase == .awaitingAnswer else { return }
+        guard self.isPresent(handler), self.phase == .awaitingResponse else { return }
         if LinkHandshakeFailure.isUnknownKey(error), self.keyChoice.onUnknown(of: self.credentials.openings.count) {
             self.leaveConnection()
             return self.connect()
@@ -153,18 +153,18 @@ final class ReplicationLink: LinkOpener {
 
     func onFrame(_ frame: LinkFrame) throws(LinkError) {
         switch (self.phase, frame) {
-        case (.awaitingAnswer, .helloAnswer(let answer)): try self.onAnswer(answer)
-        case (.up, .replicated(let answer)): try self.shell?.onAnswer(answer, from: self)
+        case (.awaitingResponse, .helloResponse(let response)): try self.onResponse(response)
+        case (.up, .replicated(let response)): try self.shell?.onResponse(response, from: self)
         case (_, .goodbye(let reason)): throw LinkError(.goodbye, reason.explanation)
         case (_, .skipped): break
         default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) from a replica node")
         }
     }
 
-    private func onAnswer(_ answer: LinkHelloAnswer) throws(LinkError) {
-        guard answer.verdict == .accepted else { throw LinkError(answer.verdict.failure, answer.verdict.explanation) }
+    private func onResponse(_ response: LinkHelloResponse) throws(LinkError) {
+        guard response.decision == .accepted else { throw LinkError(response.decision.failure, response.decision.explanation) }
         guard let channel = self.channel else { return }
-        let compressor = try self.hub.accept(answer, of: self.name, epoch: self.epoch)
+        let compressor = try self.hub.accept(response, of: self.name, epoch: self.epoch)
         self.output = LinkOutput(channel: channel, compressor: compressor)
         self.output?.offload(to: self.hub.workers, for: self)
         self.clocksDue = self.hub.loop.now

@@ -212,9 +212,9 @@ final class ReplicationShell {
 
     // MARK: The replica nodes
 
-    func onAnswer(_ answer: ReplicationResponse, from link: ReplicationLink) throws(LinkError) {
+    func onResponse(_ response: ReplicationResponse, from link: ReplicationLink) throws(LinkError) {
         guard self.links[link.name] === link else { return }
-        self.carryOut(try self.replicaSet.onAnswer(answer, from: link.name, now: self.hub.loop.now))
+        self.carryOut(try self.replicaSet.onResponse(response, from: link.name, now: self.hub.loop.now))
     }
 
     func onDisconnected(_ link: ReplicationLink) {
@@ -258,7 +258,7 @@ final class ReplicationShell {
         self.gate.setFull(!self.replicaSet.mayStore)
         if self.withoutReplica == .reject { self.failover.broker?.setRejectsWithoutReplica(self.replicaSet.isAlone) }
         let waitsForNone = self.replicaSet.isAlone && self.withoutReplica == .degrade
-        self.gate.setAnswered(waitsForNone ? nil : self.replicaSet.released)
+        self.gate.setReleased(waitsForNone ? nil : self.replicaSet.released)
         self.noteAlone()
     }
 
@@ -327,7 +327,7 @@ final class ReplicationShell {
         }.sorted { $0.name < $1.name }
         status.lacksZones = self.replicaSet.lacksZones
         status.underReplicated = self.underReplicatedMessages
-        status.unsafeAnswers = self.unsafeMessages
+        status.unsafeAcknowledgements = self.unsafeMessages
         let alone = self.aloneBefore + (self.aloneSince.map { self.hub.loop.now - $0 } ?? .zero)
         status.aloneSeconds = UInt64(alone.nanoseconds / 1_000_000_000)
         return status

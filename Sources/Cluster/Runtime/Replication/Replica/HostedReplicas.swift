@@ -158,7 +158,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
         kept.lastHeard = self.loop.now
         switch try kept.receiver.onMessage(message, shortage: self.spaceMonitor.shortage) {
         case .nothing: break
-        case .answer(let answer): link.send(.replicated(answer))
+        case .response(let response): link.send(.replicated(response))
         case .apply(let batch):
             let bound = NIOLoopBound((self, kept), eventLoop: self.loop)
             let isComplete = kept.receiver.isComplete && kept.receiver.applied?.generation == batch.position.generation
@@ -177,15 +177,15 @@ final class HostedReplicas: ReplicationLaneReceiver {
                     let kept = bound.value
                     kept.isComparing = false
                     if refusal == .diskShort { kept.backlog.onWritten(.max) }
-                    guard let refusal, let answer = kept.receiver.onCompared(page, refusal) else { return }
-                    kept.link?.send(.replicated(answer))
+                    guard let refusal, let response = kept.receiver.onCompared(page, refusal) else { return }
+                    kept.link?.send(.replicated(response))
                 }
             }
-        case .delete(let answer):
+        case .delete(let response):
             let bound = NIOLoopBound(kept, eventLoop: self.loop)
             kept.store.delete {
                 // Respond only now that the space is free again.
-                bound.eventLoop.execute { if let answer { bound.value.link?.send(.replicated(answer)) } }
+                bound.eventLoop.execute { if let response { bound.value.link?.send(.replicated(response)) } }
             }
         }
     }
@@ -339,8 +339,8 @@ final class HostedReplicas: ReplicationLaneReceiver {
     /// Confirms the batches that a stalled disk has not written in time.
     private func confirmLate(_ kept: Kept) {
         guard self.directory != nil else { return }
-        if let batch = kept.backlog.takeLate(now: self.loop.now), let answer = kept.receiver.onApplied(batch) {
-            kept.link?.send(.replicated(answer))
+        if let batch = kept.backlog.takeLate(now: self.loop.now), let response = kept.receiver.onApplied(batch) {
+            kept.link?.send(.replicated(response))
         }
         guard !kept.isTimerArmed, let due = kept.backlog.nextDue else { return }
         kept.isTimerArmed = true
@@ -370,9 +370,9 @@ final class HostedReplicas: ReplicationLaneReceiver {
         if refusal == nil { self.scheduleSync(of: kept) }
         // After a failure, the store does not report the following batches.
         if kept.backlog.onWritten(refusal == nil ? number : .max) { return }
-        let answer = refusal.map { kept.receiver.onFailed($0) } ?? kept.receiver.onApplied(batch)
+        let response = refusal.map { kept.receiver.onFailed($0) } ?? kept.receiver.onApplied(batch)
         if kept.receiver.isComplete { kept.isOutdated = false }
-        if let answer { kept.link?.send(.replicated(answer)) }
+        if let response { kept.link?.send(.replicated(response)) }
     }
 }
 

@@ -49,7 +49,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             path: self.path,
             origins: self.origins,
             mayBuffer: { bytes in self.mayBuffer(bytes) },
-            onVerdict: { verdict, rest in self.onRequest(verdict, rest: rest) }
+            onDecision: { decision, rest in self.onRequest(decision, rest: rest) }
         )
         do {
             try context.pipeline.syncOperations.addHandler(reader, position: .before(self))
@@ -86,9 +86,9 @@ final class WebSocketHandler: ChannelDuplexHandler {
         return false
     }
 
-    private func onRequest(_ verdict: WebSocketRequest.Verdict, rest: ByteBuffer) {
+    private func onRequest(_ decision: WebSocketRequest.Decision, rest: ByteBuffer) {
         guard case .opening = self.phase, let context = self.context else { return }
-        switch verdict {
+        switch decision {
         case .accept(let response):
             self.phase = .open
             context.writeAndFlush(self.wrapOutboundOut(ByteBuffer(string: response)), promise: nil)

@@ -5,7 +5,7 @@ import Support
 /// The request that opens a WebSocket: one HTTP/1.1 GET, checked as a value.
 struct WebSocketRequest {
     /// What to answer.
-    enum Verdict: Equatable {
+    enum Decision: Equatable {
         case accept(response: String)
         case refuse(status: Int, reason: String)
     }
@@ -46,14 +46,14 @@ struct WebSocketRequest {
     /// at the end does not matter.
     private func isServed(_ path: String) -> Bool {
         guard self.path.first == "/" else { return false }
-        let asked = self.path.last == "/" ? self.path.dropLast() : self.path
-        return asked.isEmpty || asked == (path.last == "/" ? path.dropLast() : path[...])
+        let requested = self.path.last == "/" ? self.path.dropLast() : self.path
+        return requested.isEmpty || requested == (path.last == "/" ? path.dropLast() : path[...])
     }
 
     /// [RFC 6455, 4.2.1, 4.2.2]
     ///
     /// - Parameter path: the path that the request must ask for, unless that is `/`.
-    func verdict(path: String, origins: WebSocketOrigins) -> Verdict {
+    func decision(path: String, origins: WebSocketOrigins) -> Decision {
         guard self.head.version == .http1_1 else { return .refuse(status: 400, reason: "HTTP/1.1 is required") }
         guard self.head.headers["host"].count == 1 else {
             return .refuse(status: 400, reason: "the Host header is missing or repeated")

@@ -15,7 +15,7 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
     private let path: String
     private let origins: WebSocketOrigins
     private let mayBuffer: (_ bytes: Int) -> Bool
-    private let onVerdict: (WebSocketRequest.Verdict, _ rest: ByteBuffer) -> Void
+    private let onDecision: (WebSocketRequest.Decision, _ rest: ByteBuffer) -> Void
     private let decoder: HTTPRequestDecoder = HTTPRequestDecoder(leftOverBytesStrategy: .dropBytes)
     private let collector: RequestHeadCollector = RequestHeadCollector()
     /// Everything passed to the decoder so far. The reader index marks what it has consumed.
@@ -23,17 +23,17 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
 
     /// - Parameters:
     ///   - mayBuffer: whether an incomplete request of this size may be kept in memory.
-    ///   - onVerdict: called at most once, with the bytes that followed the request.
+    ///   - onDecision: called at most once, with the bytes that followed the request.
     init(
         path: String,
         origins: WebSocketOrigins,
         mayBuffer: @escaping (_ bytes: Int) -> Bool,
-        onVerdict: @escaping (WebSocketRequest.Verdict, _ rest: ByteBuffer) -> Void
+        onDecision: @escaping (WebSocketRequest.Decision, _ rest: ByteBuffer) -> Void
     ) {
         self.path = path
         self.origins = origins
         self.mayBuffer = mayBuffer
-        self.onVerdict = onVerdict
+        self.onDecision = onDecision
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -53,34 +53,34 @@ final class WebSocketRequestReader: ChannelInboundHandler, RemovableChannelHandl
         let bytes: ByteBufferView = self.unwrapInboundIn(data).readableBytesView
         let room: Int = WebSocketRequest.lengthMax - self.received.writerIndex
         self.received.writeBytes(bytes.prefix(room))
-        guard let verdict = self.decode(context) else { return }
+        guard let decision = self.decode(context) else { return }
         self.received.writeBytes(bytes.dropFirst(room))
         context.pipeline.syncOperations.removeHandler(self.collector, promise: nil)
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
-        self.onVerdict(verdict, self.received)
+        self.onDecision(decision, self.received)
     }
 
     /// Returns nil while the request is incomplete.
-    private func decode(_ context: ChannelHandlerContext) -> WebSocketRequest.Verdict? {
-        let tooLarge: WebSocketRequest.Verdict = .refuse(status: 431, reason: "the request's header is too large")
+    private func decode(_ context: ChannelHandlerContext) -> WebSocketRequest.Decision? {
+        let tooLarge: WebSocketRequest.Decision = .refuse(status: 431, reason: "the request's header is too large")
         do {
             _ = try self.decoder.decode(context: context, buffer: &self.received)
         } catch HTTPParserError.headerOverflow {
             return tooLarge
         } catch {
             // A fault in a complete request is more informative than one in the bytes after it.
-            if let verdict = self.requestVerdict, case .refuse = verdict { return verdict }
+            if let decision = self.requestDecision, case .refuse = decision { return decision }
             return .refuse(status: 400, reason: self.syntaxErrorReason)
         }
-        if let verdict = self.requestVerdict { return verdict }
+        if let decision = self.requestDecision { return decision }
         guard self.received.writerIndex < WebSocketRequest.lengthMax else { return tooLarge }
         if self.mayBuffer(self.received.writerIndex) { return nil }
         return .refuse(status: 503, reason: "the broker is low on memory")
     }
 
-    private var requestVerdict: WebSocketRequest.Verdict? {
+    private var requestDecision: WebSocketRequest.Decision? {
         guard let head = self.collector.head else { return nil }
-        return WebSocketRequest(head: head).verdict(path: self.path, origins: self.origins)
+        return WebSocketRequest(head: head).decision(path: self.path, origins: self.origins)
     }
 
     /// Names the protocol that the client appears to use instead of HTTP.

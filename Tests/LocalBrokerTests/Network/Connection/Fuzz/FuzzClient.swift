@@ -229,12 +229,12 @@ final class FuzzClient {
         if let limit = self.connect?.properties.maximumPacketSize, size > limit {
             self.breaks("\(packet.type) of \(size) bytes for a client that takes \(limit) [MQTT-3.1.2-24]")
         }
-        if case .connAck(let answer) = packet {
-            self.observe(received: answer)
+        if case .connAck(let response) = packet {
+            self.observe(received: response)
             return
         }
         if !self.isAccepted { self.breaks("\(packet.type) before CONNACK [MQTT-3.2.0-1]") }
-        self.tally.answers += 1
+        self.tally.responses += 1
         switch packet {
         case .publish(let publish): self.observe(received: publish)
         case .ack(let ack): self.observe(received: ack)
@@ -257,7 +257,7 @@ final class FuzzClient {
 
     private static func brief(_ packet: Packet) -> String {
         switch packet {
-        case .connAck(let answer): "connAck \(answer.reason), session \(answer.sessionPresent)"
+        case .connAck(let response): "connAck \(response.reason), session \(response.sessionPresent)"
         case .publish(let it): "publish \(it.topic) QoS \(it.qos) id \(it.packetID)\(it.dup ? " again" : "")"
         case .ack(let ack): "\(ack.kind) \(ack.packetID) \(ack.reason)"
         case .disconnect(let disconnect): "disconnect \(disconnect.reason)"
@@ -265,9 +265,9 @@ final class FuzzClient {
         }
     }
 
-    private func observe(received answer: ConnAck) {
+    private func observe(received response: ConnAck) {
         if self.isAccepted { self.breaks("a second CONNACK [MQTT-3.2.0-2]") }
-        guard answer.reason == .success else {
+        guard response.reason == .success else {
             self.isOver = true
             self.expected = [:]
             return
@@ -276,15 +276,15 @@ final class FuzzClient {
             self.breaks("CONNACK of success without CONNECT")
             return
         }
-        if connect.cleanStart, answer.sessionPresent { self.breaks("a session after a clean start [MQTT-3.2.2-2]") }
-        if connect.version == .v5, connect.clientIdentifier.isEmpty, answer.properties.assignedClientIdentifier == nil {
+        if connect.cleanStart, response.sessionPresent { self.breaks("a session after a clean start [MQTT-3.2.2-2]") }
+        if connect.version == .v5, connect.clientIdentifier.isEmpty, response.properties.assignedClientIdentifier == nil {
             self.breaks("no assigned client identifier [MQTT-3.2.2-16]")
         }
         self.isAccepted = true
         // MQTT 3.1 has no Session Present flag.
-        self.isResumed = answer.sessionPresent || (connect.version == .v31 && !connect.cleanStart)
+        self.isResumed = response.sessionPresent || (connect.version == .v31 && !connect.cleanStart)
         self.tally.connectionsAccepted += 1
-        if answer.sessionPresent { self.tally.sessionsResumed += 1 }
+        if response.sessionPresent { self.tally.sessionsResumed += 1 }
     }
 
     private func observe(received publish: Publish) {

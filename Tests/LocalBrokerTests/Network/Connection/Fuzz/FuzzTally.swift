@@ -8,7 +8,7 @@ struct FuzzTally: CustomStringConvertible {
     var sessionsResumed = 0
     var messagesReceived = 0
     var messagesResent = 0
-    var answers = 0
+    var responses = 0
     var brokenOff = 0
     /// Messages that could be compared with an earlier one of their stream.
     var ordered = 0
@@ -17,13 +17,13 @@ struct FuzzTally: CustomStringConvertible {
 
     var isVaried: Bool {
         self.connectionsAccepted * 100 > self.inputs && self.sessionsResumed > 0 && self.messagesReceived > 0
-            && self.messagesResent > 0 && self.answers * 10 > self.inputs && self.refused > 0 && self.brokenOff > 0
+            && self.messagesResent > 0 && self.responses * 10 > self.inputs && self.refused > 0 && self.brokenOff > 0
             && self.ordered > 0
     }
 
     var description: String {
         "inputs \(self.inputs), connections \(self.connectionsAccepted), resumed \(self.sessionsResumed), messages "
-            + "\(self.messagesReceived), resent \(self.messagesResent), answers \(self.answers), refused "
+            + "\(self.messagesReceived), resent \(self.messagesResent), answers \(self.responses), refused "
             + "\(self.refused), broken off \(self.brokenOff), in order \(self.ordered)"
     }
 
@@ -33,7 +33,7 @@ struct FuzzTally: CustomStringConvertible {
         sum.sessionsResumed += part.sessionsResumed
         sum.messagesReceived += part.messagesReceived
         sum.messagesResent += part.messagesResent
-        sum.answers += part.answers
+        sum.responses += part.responses
         sum.brokenOff += part.brokenOff
         sum.ordered += part.ordered
         sum.refused += part.refused

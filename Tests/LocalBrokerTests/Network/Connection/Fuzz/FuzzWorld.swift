@@ -195,7 +195,7 @@ final class FuzzWorld {
 
     private func check() {
         let configuration = Self.configuration
-        let backlogMax = configuration.maximumQueuedBytes + Connection.maximumAnswerBytes + Connection.flushThreshold
+        let backlogMax = configuration.maximumQueuedBytes + Connection.maximumResponseBytes + Connection.flushThreshold
         for client in self.clients {
             client.check(backlogMax: backlogMax)
             self.note(client)

@@ -48,7 +48,7 @@ private final class ClientOpening: ChannelDuplexHandler, RemovableChannelHandler
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    private var answer = ByteBuffer()
+    private var response = ByteBuffer()
     private var waiting: [(NIOAny, EventLoopPromise<Void>?)] = []
 
     func channelActive(context: ChannelHandlerContext) {
@@ -64,11 +64,11 @@ private final class ClientOpening: ChannelDuplexHandler, RemovableChannelHandler
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        self.answer.writeImmutableBuffer(self.unwrapInboundIn(data))
-        guard String(buffer: self.answer).hasSuffix("\r\n\r\n") else { return }
+        self.response.writeImmutableBuffer(self.unwrapInboundIn(data))
+        guard String(buffer: self.response).hasSuffix("\r\n\r\n") else { return }
         let pipeline = context.pipeline.syncOperations
         do {
-            guard String(buffer: self.answer).hasPrefix("HTTP/1.1 101 ") else { throw ChannelError.inputClosed }
+            guard String(buffer: self.response).hasPrefix("HTTP/1.1 101 ") else { throw ChannelError.inputClosed }
             let decoder = ByteToMessageHandler(WebSocketFrameDecoder(maxFrameSize: 1 << 24))
             try pipeline.addHandlers(
                 [WebSocketFrameEncoder(), decoder, ClientFrames()] as [any ChannelHandler],
@@ -123,7 +123,7 @@ extension TestBroker {
     ) async throws -> TestClient {
         let client = try await TestClient(to: self.address, version: version, prepare: prepare)
         try await client.send(.connect(.test(id, version, keeps: keeps, will: will, configure)))
-        guard case .connAck(let answer) = try await client.next(), answer.reason == .success else {
+        guard case .connAck(let response) = try await client.next(), response.reason == .success else {
             throw TestClient.Failure.closed
         }
         return client

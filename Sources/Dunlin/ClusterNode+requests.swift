@@ -1,0 +1,249 @@
+import Cluster
+package import DunlinControl
+import Gossip
+import LocalBroker
+import NIOCore
+import Synchronization
+
+extension ClusterNode {
+    /// The handlers for requests from commands and the HTTP API.
+    package var router: ControlRouter {
+        var router = self.reports
+        self.addActions(to: &router)
+        let directory: DirectoryService = self.directoryService
+        router.add(DirectoryChangeRequest.self) { [broker] in await $0.respond(by: directory, of: broker) }
+        router.add(DirectoryListRequest.self) { directory.respond($0) }
+        router.add(DeadLettersRequest.self) { [status = self.statusCollector, handler = self.deadLetterHandler] in
+            try await $0.respond(on: status, respondLocally: handler)
+        }
+        router.add(QueueRequest.self) { [status = self.statusCollector] in try await $0.respond(on: status) }
+        router.add(DeleteSessionRequest.self) { [status = self.statusCollector] in try await $0.respond(on: status) }
+        router.add(UserSessionsRequest.self) { [status = self.statusCollector] in try await $0.respond(on: status) }
+        router.add(DismissRequest.self, self.dismissHandler)
+        router.add(HandoverRequest.self) { [broker, handover, configuration] _ in
+            var response = await handover.report(of: broker)
+            response.plannedSeconds = configuration.drainNoticeSeconds + configuration.drainSeconds
+            return response
+        }
+        self.addVirtualAddressCommands(to: &router)
+        let handler: ForgetRequestHandler? = self.forgetHandler
+        router.add(BacklogRequest.self) { request in
+            guard let handler else { throw ControlFailure.isAlone }
+            return try await handler.respond(request)
+        }
+        router.add(ForgetRequest.self) { request in
+            guard let handler else { throw ControlFailure.isAlone }
+            return try await handler.respond(request)
+        }
+        return router
+    }
+
+    /// Nil if clustering is disabled.
+    private var forgetHandler: ForgetRequestHandler? {
+        guard let ring: GossipNode = self.ring else { return nil }
+        return ForgetRequestHandler(
+            node: self.name,
+            broker: self.broker,
+            ring: ring,
+            cluster: self.cluster,
+            logger: self.logger
+        )
+    }
+
+    /// The handlers for read-only requests.
+    private var reports: ControlRouter {
+        let status = self.statusCollector
+        let (identity, broker) = (status.identity, status.broker)
+        var router = ControlRouter(release: identity.release)
+        router.add(IdentityRequest.self) { _ in identity }
+        router.add(StatusRequest.self) { [address = self.virtualAddress] request in
+            if request.readiness == true { address?.onReadinessCheck() }
+            return try await status.respond()
+        }
+        router.add(ClientsRequest.self) { try await $0.respond(by: broker) }
+        router.add(ClientRequest.self) { ClientRequest.Response(await broker.details(of: $0.id)) }
+        router.add(SubscriptionsRequest.self) { try await $0.respond(by: broker) }
+        router.add(HistoryRequest.self) { try await $0.respond(by: broker) }
+        router.add(ProtectionRequest.self) { _ in await broker.protectionSummary() }
+        router.add(GroupsRequest.self) { await $0.respond(by: broker) }
+        router.add(ReceiversRequest.self) { await $0.respond(by: broker) }
+        router.add(AccessRequest.self) { request in
+            let access =
+                if let topic = request.publish {
+                    await broker.permission(of: request.id, toPublish: topic)
+                } else {
+                    await broker.permission(of: request.id, toSubscribe: request.subscribe ?? "")
+                }
+            return AccessRequest.Response(access: access?.rawValue)
+        }
+        router.add(MembersRequest.self) { _ in
+            guard let ring = status.ring else { throw ControlFailure.isAlone }
+            let score = await ring.statistics().healthScore
+            var response = MembersRequest.Response(node: identity.name, healthScore: score, members: await ring.members())
+            let durable = await status.cluster?.absentDurableMembers() ?? []
+            response.add(await AbsentMembers(ring: ring, cluster: status.cluster), durable: durable)
+            return response
+        }
+        router.add(BridgesRequest.self) { _ in BridgesRequest.Response(items: await status.bridges()) }
+        router.add(BridgeListRequest.self) { _ in await BridgeSurvey.take(from: status).list }
+        router.add(DeadMembers.self) { _ in
+            DeadMembers.Response(await AbsentMembers(ring: status.ring, cluster: status.cluster))
+        }
+        router.add(AccessFilesRequest.self) { _ in broker.accessFileReport() }
+        let monitor: AlertMonitor = self.alertMonitor
+        let check: (@Sendable () async throws -> CheckRequest.Response)? = self.consistencyCheck
+        router.add(AlertsRequest.self) { try await monitor.respond($0, on: status, check: check) }
+        router.add(CheckRequest.self) { [weak self] request in
+            if status.ring == nil, request.standalone == true {
+                let alerts: [Alert] = try await monitor.respond(AlertsRequest(), on: status, check: nil).items
+                var response = CheckRequest.Response(standalone: try await status.respond(), alerts: alerts)
+                response.warnings = try await MediumRequest.warnings(of: status)
+                return response
+            }
+            guard status.ring != nil else { throw ControlFailure.isAlone }
+            guard let check else { throw ControlFailure("cluster links are disabled on this node (--link-port off)") }
+            let node: ClusterNode? = self
+            async let differences: [String]? = node?.differingSettings()
+            async let warnings = MediumRequest.warnings(of: status)
+            var response: CheckRequest.Response = try await check()
+            response.settings = try await differences
+            response.warnings = try await warnings
+            monitor.invalidateCheck()
+            response.alerts = try await monitor.respond(AlertsRequest(), on: status) { [response] in response }.items
+            return response
+        }
+        router.add(MediumRequest.self) { _ in MediumRequest.Response(of: identity) }
+        router.add(TraceRequest.self) { try await $0.respond(on: status) }
+        router.add(QueueSizeRequest.self) { await $0.respond(by: broker) }
+        router.add(SessionsRequest.self) { [bridges = self.importableBridges] in
+            $0.respond(by: broker, bridges: await bridges())
+        }
+        router.add(SampleRequest.self) { $0.respond(by: broker) }
+        let settings = self.state.withLock(\.settings)
+        router.add(SettingsRequest.self) { _ in SettingsRequest.Response(node: identity.name, settings: settings) }
+        if let history = self.history {
+            router.add(EventsRequest.self) { $0.respond(from: history.events) }
+            router.add(LogRequest.self) { $0.respond(from: history.lines) }
+        }
+        return router
+    }
+
+    /// Compares the nodes for `node check`. Nil without clustering or links.
+    var consistencyCheck: (@Sendable () async throws -> CheckRequest.Response)? {
+        guard let ring: GossipNode = self.ring, let cluster: ClusterService = self.cluster else { return nil }
+        return { [status = self.statusCollector, directory = self.directoryService] in
+            async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
+            async let files: [CheckRequest.Difference] = AccessFilesRequest.differences(
+                of: status.identity.name,
+                broker: status.broker,
+                cluster: cluster
+            )
+            async let directories: [CheckRequest.Difference] = directory.differences()
+            let check: ClusterCheck = await cluster.check()
+            let absent = await AbsentMembers(ring: ring, cluster: cluster)
+            var response: CheckRequest.Response = CheckRequest.Response(
+                node: status.identity.name,
+                check,
+                members: await ring.members(),
+                dead: absent.dead,
+                isRejected: await ring.isRejected()
+            )
+            response.add(absent.differences)
+            response.add(await bridges.differences)
+            response.add(await directories)
+            response.add(try await files)
+            return response
+        }
+    }
+
+    /// The settings that differ between nodes; nil if there are none.
+    private func differingSettings() async throws -> [String]? {
+        guard let cluster: ClusterService = self.cluster else { return nil }
+        let own = SettingsRequest.Response(node: self.name, settings: self.state.withLock(\.settings))
+        let differences: [String] = try await SettingsComparison.differences(from: own, in: cluster)
+        return differences.isEmpty ? nil : differences
+    }
+
+    private func addActions(to router: inout ControlRouter) {
+        let broker = self.broker
+        router.add(DisconnectRequest.self) { try await $0.respond(by: broker) }
+        guard let stop = self.state.withLock(\.requestStop) else { return }
+        router.add(DrainRequest.self) { [name = self.name, ring = self.ring, weak self] _ in
+            let servers = self?.servers(await ring?.members() ?? []) ?? [:]
+            let clients = try await broker.status().clientsConnected
+            stop()
+            return DrainRequest.Response(
+                node: name,
+                clients: clients,
+                servers: servers.values.map(\.count).max() ?? 0
+            )
+        }
+    }
+
+    /// Sets the handler for a request to stop. The process decides how to stop, not the node.
+    package func onStopRequest(_ stop: @escaping @Sendable () -> Void) {
+        self.state.withLock { $0.requestStop = stop }
+        self.servePeerRequests()
+    }
+
+    /// Records the settings with which the node was started, for responses to `SettingsRequest`.
+    package func show(_ settings: [SettingsRequest.Item]) {
+        self.state.withLock { $0.settings = settings }
+        self.servePeerRequests()
+    }
+
+    private static func refusal(by name: String) -> ControlFailure {
+        ControlFailure(
+            """
+            \(name) does not accept commands from other nodes because the cluster has no --cluster-key-file or \
+            --cluster-secret; send the command directly to \(name)
+            """
+        )
+    }
+
+    private static func refuseActions(in router: inout ControlRouter, of name: String) {
+        let refusal: ControlFailure = Self.refusal(by: name)
+        router.add(DisconnectRequest.self) { _ in throw refusal }
+        router.add(DrainRequest.self) { _ in throw refusal }
+    }
+
+    /// Installs the handlers for requests from other nodes. Most requests that change state are accepted only over
+    /// authenticated links.
+    func servePeerRequests() {
+        let isProven = self.configuration.authenticatesLinks
+        var router = self.reports
+        if isProven { self.addActions(to: &router) } else { Self.refuseActions(in: &router, of: self.name) }
+        // Responses contain password hashes, so this is not among the actions that commands and the API can reach.
+        if isProven {
+            router.add(DirectorySyncRequest.self) { [directory = self.directoryService] in try await directory.respond($0)
+            }
+        }
+        // This request needs no cluster key. It affects only members that this node already considers gone, and without
+        // a key any peer can announce by gossip that a member has left.
+        if let handler: ForgetRequestHandler = self.forgetHandler {
+            router.add(ForgetLocallyRequest.self) { await handler.respondLocally($0) }
+        }
+        router.add(LocalDeadLettersRequest.self) { [name = self.name, handler = self.deadLetterHandler] request in
+            guard isProven || request.request.action == .list else { throw Self.refusal(by: name) }
+            return await handler(request)
+        }
+        router.add(LocalQueueRequest.self) { [status = self.statusCollector] request in
+            guard isProven || !request.request.purges else { throw Self.refusal(by: status.identity.name) }
+            return try await request.respond(on: status)
+        }
+        if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.addConsoleHandlers }) { add(&router) }
+        self.addBridgePlacement(to: &router)
+        self.addVirtualAddressRequests(to: &router)
+        self.replayService?.addRequests(to: &router)
+        self.addHealthRequests(to: &router, refusal: isProven ? nil : Self.refusal(by: self.name))
+        self.cluster?.handleRequests { [router] request in
+            ByteBuffer(
+                bytes: await router.respond(Array(buffer: request), bytesMax: ControlMessage.peerResponseBytesMax)
+            )
+        }
+    }
+}
+
+extension ControlFailure {
+    package static let isAlone = ControlFailure("clustering is disabled on this node (--gossip-port off)")
+}

@@ -1,0 +1,45 @@
+import DunlinControl
+import Support
+
+/// Whether a node may be stopped now, and what would happen to its clients. A value without IO.
+struct DrainAssessment: Encodable, Equatable, Sendable {
+    var node: String
+    var possible: Bool
+    /// The reasons against stopping the node; empty if there are none.
+    var reasons: [String] = []
+    /// The number of connected clients. `away` is the number of offline clients with a session on this node.
+    var clients: Int
+    var away: Int
+    /// The other nodes that accept clients.
+    var servers: [String]
+
+    private enum CodingKeys: String, CodingKey {
+        case node, possible, reasons, clients
+        case away = "away"
+        case servers
+    }
+
+    /// - Parameters:
+    ///   - others: the nodes that have answered.
+    ///   - missing: the names of those that have not.
+    init(of status: StatusRequest.Response, others: [StatusRequest.Response], missing: [String]) {
+        let name = status.node.name
+        self.node = name
+        self.clients = status.broker.clientsConnected
+        self.away = status.broker.clientsDisconnected
+        self.servers = others.filter { $0.node.acceptsClients == true }.map(\.node.name)
+        if self.servers.isEmpty { self.reasons.append("no other node is accepting clients") }
+        for other in missing { self.reasons.append("\(other.nodeDisplayName) is not responding") }
+        for other in others where other.node.acceptsClients != true {
+            self.reasons.append("\(other.node.name) is starting or stopping and does not accept clients")
+        }
+        for peer in status.links?.peers ?? [] where !missing.contains(peer.name) {
+            if peer.state != .connected {
+                self.reasons.append("there is no link between \(name) and \(peer.name.nodeDisplayName)")
+            } else if !peer.inSync {
+                self.reasons.append("\(peer.name.nodeDisplayName) and \(name) are not yet in sync")
+            }
+        }
+        self.possible = self.reasons.isEmpty
+    }
+}

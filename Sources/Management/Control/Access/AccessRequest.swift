@@ -1,0 +1,24 @@
+/// Asks whether a client may publish to a topic or subscribe to a filter.
+package struct AccessRequest: ControlRequest {
+    package static let command = "access"
+
+    package var id: String
+    /// Exactly one of `publish` and `subscribe` is set.
+    package var publish: String?
+    package var subscribe: String?
+
+    package init(id: String, publish: String? = nil, subscribe: String? = nil) {
+        self.id = id
+        self.publish = publish
+        self.subscribe = subscribe
+    }
+
+    package struct Response: Codable, Equatable, Sendable {
+        /// `allowed`, `denied`, or `undecided`: the application decides each time. nil if the client is not connected here.
+        package var access: String?
+
+        package init(access: String?) {
+            self.access = access
+        }
+    }
+}

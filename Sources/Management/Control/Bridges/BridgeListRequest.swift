@@ -1,0 +1,35 @@
+import Support
+
+/// Asks for the bridges of the whole cluster. `node bridges --json` and `GET /api/v1/bridges` return the answer.
+package struct BridgeListRequest: ControlRequest {
+    package static let command: String = "bridges"
+
+    /// A node whose bridges are unknown, in the HTTP API's format for partial results.
+    package struct MissingNode: Codable, Equatable, Sendable {
+        package var name: String
+        /// `silent`, `unlinked` or `failed`.
+        package var reason: String
+
+        private enum CodingKeys: String, CodingKey {
+            case name
+            case reason = "answer"
+        }
+    }
+
+    package struct Response: Codable, Equatable, Sendable {
+        /// The node that was asked.
+        package var node: String
+        package var items: [BridgesRequest.Item]
+        package var nodes: [MissingNode]
+
+        package var text: String {
+            let table: String = self.items.isEmpty ? "No bridges.\n" : TextTable.render(BridgeText.rows(self.items))
+            let notes: [String] =
+                BridgeText.notes(self.items)
+                + self.nodes.map { "\($0.name.escaped) did not respond, so this list may be incomplete." }
+            return notes.isEmpty ? table : "\(table)\n\(notes.joined(separator: "\n"))\n"
+        }
+    }
+
+    package init() {}
+}

@@ -1,0 +1,123 @@
+package import Cluster
+import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Asks one node about its bridges. `BridgeListRequest` combines the answers for operators.
+package struct BridgesRequest: ControlRequest {
+    package static let command: String = "local-bridges"
+
+    package enum State: String, Codable, CaseIterable, Sendable {
+        /// The node runs the bridge.
+        case connected, connecting
+        /// The node has the bridge's session but not its settings.
+        case orphaned
+        /// The node has the bridge's settings but does not run it.
+        case standby
+    }
+
+    /// One bridge on one node.
+    package struct Item: Codable, Equatable, Sendable {
+        package typealias State = BridgesRequest.State
+
+        package var name: String
+        package var node: String
+        package var state: State
+        package var address: String?
+        /// May contain text from the remote broker.
+        package var error: String?
+        package var queuedMessages: Int
+        package var queuedBytes: Int
+        package var sent: UInt64
+        package var received: UInt64
+        package var rejected: UInt64
+        package var dropped: UInt64
+        /// Nil from a release without dead letters.
+        package var deadLetters: Int?
+        /// Identifies the settings; nil for an orphan. This field and the next are only sent between nodes.
+        package var fingerprint: String?
+        package var holdsSession: Bool?
+
+        package init(
+            name: String,
+            node: String,
+            state: State,
+            address: String? = nil,
+            error: String? = nil,
+            queuedMessages: Int = 0,
+            queuedBytes: Int = 0,
+            sent: UInt64 = 0,
+            received: UInt64 = 0,
+            rejected: UInt64 = 0,
+            dropped: UInt64 = 0,
+            deadLetters: Int? = nil,
+            fingerprint: String? = nil,
+            holdsSession: Bool? = nil
+        ) {
+            self.name = name
+            self.node = node
+            self.state = state
+            self.address = address
+            self.error = error
+            self.queuedMessages = queuedMessages
+            self.queuedBytes = queuedBytes
+            self.sent = sent
+            self.received = received
+            self.rejected = rejected
+            self.dropped = dropped
+            self.deadLetters = deadLetters
+            self.fingerprint = fingerprint
+            self.holdsSession = holdsSession
+        }
+
+        package enum CodingKeys: String, CodingKey {
+            case name, node, state, address, error, sent, received, rejected, dropped, fingerprint
+            case queuedMessages = "queued_messages"
+            case queuedBytes = "queued_bytes"
+            case deadLetters = "dead_letters"
+            case holdsSession = "holds_session"
+        }
+
+        /// The item without the fields that only nodes exchange.
+        package var published: Item {
+            var item: Item = self
+            (item.fingerprint, item.holdsSession) = (nil, nil)
+            return item
+        }
+    }
+
+    package struct Response: Codable, Equatable, Sendable {
+        package var items: [Item]
+
+        package init(items: [Item]) {
+            self.items = items
+        }
+    }
+
+    package init() {}
+
+    /// The question as `ClusterService.query` sends it.
+    package static var request: [UInt8] {
+        // A question without fields can always be encoded.
+        (try? ControlMessage.encode(ControlMessage.Request(command: Self.command, body: Self()))) ?? []
+    }
+
+    /// - Returns: The peer's items, or nil if they are unknown. A release without bridges has no items.
+    package static func items(in peer: PeerResponse) -> [Item]? {
+        switch peer.outcome {
+        case .silent, .unlinked: return nil
+        case .response(let line):
+            // An unreadable response counts as no response.
+            let response: ControlMessage.Response<Response>? = try? JSONDecoder().decode(
+                ControlMessage.Response<Response>.self,
+                from: Data(line.readableBytesView)
+            )
+            if response?.error?.hasSuffix("'\(Self.command)'") == true { return [] }
+            return response?.body?.items
+        }
+    }
+}

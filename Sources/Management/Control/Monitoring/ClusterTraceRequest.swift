@@ -1,0 +1,56 @@
+import LocalBroker
+
+/// A `TraceRequest` to all nodes, so that a trace finds its client wherever it connects.
+package struct ClusterTraceRequest: ControlRequest {
+    package static let command: String = "cluster-trace"
+
+    package struct Response: Codable, Sendable {
+        /// Sorted by time.
+        package var items: [TraceRequest.Item] = []
+        package var next: [String: UInt64]
+        package var missed: UInt64 = 0
+        /// Why nodes are not being traced.
+        package var warnings: [String] = []
+        /// Only in the response to the first request.
+        package var isConnected: Bool?
+    }
+
+    var id: String
+    /// `next` of the previous response; nil to begin a trace.
+    var after: [String: UInt64]?
+
+    package init(id: String, after: [String: UInt64]? = nil) {
+        self.id = id
+        self.after = after
+    }
+
+    package func respond(on status: StatusCollector) async throws -> Response {
+        var own = TraceRequest(id: self.id)
+        own.afterByNode = self.after
+        // Earlier releases have no `afterByNode`, and return all that they have kept.
+        let (peers, missing) = try await status.queryPeers(own)
+        var response = Response(next: self.after ?? [:], warnings: missing.map(\.explanation))
+        for (node, part) in peers + [(status.identity.name, try await own.respond(on: status))] {
+            let known: UInt64 = response.next.updateValue(part.next, forKey: node) ?? 0
+            let items: ArraySlice<TraceRequest.Item> = part.items.suffix(
+                Int(clamping: part.next >= known ? part.next - known : .max)
+            )
+            response.items += items.map { item in
+                var item: TraceRequest.Item = item
+                item.node = node
+                return item
+            }
+            if items.count == part.items.count { response.missed &+= part.missed }
+        }
+        // The packets of one node stay in their order.
+        response.items = response.items.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }
+            .map(\.element)
+        guard self.after == nil else { return response }
+        let others: [(node: String, body: ClientRequest.Response)] = try await status.queryPeers(
+            ClientRequest(id: self.id)
+        ).responses
+        let isHere: Bool = await status.broker.details(of: self.id)?.client.connected != nil
+        response.isConnected = isHere || others.contains { $0.body.client?.state == .connected }
+        return response
+    }
+}

@@ -1,0 +1,30 @@
+/// Requests a node's name, release, addresses and data directory.
+package struct IdentityRequest: ControlRequest {
+    package static let command = "identity"
+
+    package init() {}
+
+    package struct Response: Codable, Equatable, Sendable {
+        package var name: String
+        package var release: String
+        /// Address and port of each active listener, as in the `ready` line.
+        package var addresses: [String: String]
+        /// The path of the data directory without symbolic links; nil if there is none, or from earlier releases.
+        package var data: String?
+
+        package init(name: String, release: String, addresses: [String: String], data: String? = nil) {
+            self.name = name
+            self.release = release
+            self.addresses = addresses
+            self.data = data
+        }
+
+        /// Whether this node must exit before a node with these settings starts, as in a restart. A different node on
+        /// the same host need not exit, even if both are named after the host.
+        package func precedes(name: String, isNameGiven: Bool, data: String?) -> Bool {
+            if data != nil, self.data == data { return true }
+            // Earlier releases do not report their data directory. Such a node is probably being upgraded.
+            return self.name == name && (isNameGiven || self.data == nil || self.data == data)
+        }
+    }
+}

@@ -1,0 +1,88 @@
+package import LocalBroker
+
+/// Tells a partner whether the sender holds the virtual address, and how its connections to that address have changed.
+package struct AddressUpdate: ControlRequest, Equatable {
+    package static let command: String = "address-update"
+
+    package struct Response: Codable, Sendable {
+        package init() {}
+    }
+
+    package var node: String
+    package var isHeld: Bool
+    /// The update begins a new list of connections.
+    package var isFirst: Bool
+    /// Connections are identified by their numbers.
+    package var opened: [UInt64: VirtualClient.Endpoint] = [:]
+    package var closed: [UInt64] = []
+}
+
+/// Asks for the connections that another host has had to the virtual address, for `node wake`.
+package struct StaleConnectionsRequest: ControlRequest {
+    package static let command: String = "stale-connections"
+
+    package struct Response: Codable, Sendable {
+        package var items: [VirtualClient.Endpoint]
+
+        package init(items: [VirtualClient.Endpoint]) {
+            self.items = items
+        }
+    }
+
+    package init() {}
+}
+
+/// Asks for one page of the clients that are connected to the virtual address.
+package struct VirtualClientsRequest: ControlRequest {
+    package static let command: String = "virtual-clients"
+    /// A response with this many clients fits the limit for peers.
+    package static let pageSize: Int = 500
+
+    package struct Response: Codable, Sendable {
+        package var items: [VirtualClient]
+
+        package init(items: [VirtualClient]) {
+            self.items = items
+        }
+    }
+
+    /// The number of the previous page's last connection.
+    package var after: UInt64?
+
+    package init(after: UInt64?) {
+        self.after = after
+    }
+}
+
+/// One step of `node switchover`.
+package struct SwitchoverRequest: ControlRequest {
+    package static let command: String = "switchover"
+
+    package enum Step: String, Codable, Sendable {
+        /// Fails unless a switchover is possible. Lists this node's clients.
+        case plan
+        /// Returns when the partner holds the address. Lists the clients that were disconnected.
+        case move
+        /// Lists the clients of the node that holds the address now.
+        case observe
+    }
+
+    package struct Response: Codable, Sendable {
+        package var node: String
+        package var partner: String
+        package var address: String
+        package var clients: [VirtualClient]
+        /// After `move`, the time since the clients' interruption began.
+        package var elapsedMilliseconds: Int = 0
+
+        package init(node: String, partner: String, address: String, clients: [VirtualClient]) {
+            (self.node, self.partner, self.address, self.clients) = (node, partner, address, clients)
+        }
+    }
+
+    package var step: Step
+
+    package init(_ step: Step) {
+        self.step = step
+    }
+}

@@ -1,0 +1,77 @@
+import NIOCore
+import TestSupport
+import Testing
+
+@testable import Cluster
+@testable import DunlinClusterCore
+
+@Suite("Requests over real links", .serialized)
+struct LinkRequestTests {
+    private func send(
+        _ node: RunningNode,
+        _ text: String = "how are you?",
+        within timeout: TimeAmount = .seconds(60)
+    ) async throws -> [PeerResponse] {
+        try await node.send(ByteBuffer(string: text), within: timeout)
+    }
+
+    private func pair() async throws -> [RunningNode] {
+        let nodes = [
+            try await RunningNode.start("a"), try await RunningNode.start("b"),
+        ]
+        try await nodes[0].meet("b", at: nodes[1].address)
+        try await nodes[1].meet("a", at: nodes[0].address)
+        for node in nodes {
+            #expect(try await node.wait { _, links in links.allSatisfy(\.isInSync) && !links.isEmpty })
+        }
+        return nodes
+    }
+
+    @Test("a response arrives intact, even in many parts", arguments: [0, 5, 32_767, 32_768, 1_048_575])
+    func responses(count: Int) async throws {
+        let nodes = try await self.pair()
+        try await nodes[1].run { _, hub in
+            hub.requests.answerer = { request in
+                var response = request
+                response.writeRepeatingByte(7, count: count)
+                return response
+            }
+        }
+        var expected = ByteBuffer(string: "?")
+        expected.writeRepeatingByte(7, count: count)
+        #expect(try await self.send(nodes[0], "?") == [PeerResponse(name: "b", outcome: .response(expected))])
+        for node in nodes { try await node.stop() }
+    }
+
+    @Test("after one timeout, requests wait only briefly for an unresponsive node until it responds again")
+    func silent() async throws {
+        let nodes = try await self.pair()
+        let silent = [PeerResponse(name: "b", outcome: .silent)]
+        #expect(try await self.send(nodes[0], within: .milliseconds(100)) == silent)
+        // If this request waited for its full timeout, the test would hang.
+        #expect(try await self.send(nodes[0], within: .hours(1)) == silent)
+        try await nodes[1].run { _, hub in hub.requests.answerer = { $0 } }
+        let response = [PeerResponse(name: "b", outcome: .response(ByteBuffer(string: "how are you?")))]
+        #expect(try await eventually { try await self.send(nodes[0], within: .hours(1)) == response })
+        for node in nodes { try await node.stop() }
+    }
+
+    @Test("a request does not wait for a node without a link")
+    func unanswerable() async throws {
+        let nodes = try await self.pair()
+        try await nodes[1].stop()
+        #expect(try await nodes[0].wait { _, links in links.allSatisfy { !$0.isUp } })
+        #expect(try await self.send(nodes[0], within: .hours(1)) == [PeerResponse(name: "b", outcome: .unlinked)])
+        try await nodes[0].stop()
+    }
+
+    @Test("a pending request completes without a response when the links stop")
+    func stop() async throws {
+        let nodes = try await self.pair()
+        async let responses = self.send(nodes[0], within: .hours(1))
+        #expect(try await nodes[0].waitForHub { !$0.requests.requests.isEmpty })
+        try await nodes[0].stop()
+        #expect(try await responses.allSatisfy { if case .response = $0.outcome { false } else { true } })
+        try await nodes[1].stop()
+    }
+}
