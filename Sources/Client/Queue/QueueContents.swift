@@ -114,13 +114,13 @@ struct QueueContents {
             switch entry {
             case .header:
                 guard batch.readInteger(as: UInt8.self) == QueueLog.version,
-                    let length = batch.readInteger(as: UInt16.self), let owner = batch.readString(length: Int(length))
+                    let length = batch.readInteger(as: UInt16.self), let storedClientID = batch.readString(length: Int(length))
                 else { return false }
-                guard owner.utf8.elementsEqual(clientID.utf8) else {
+                guard storedClientID.utf8.elementsEqual(clientID.utf8) else {
                     throw MQTTError(
                         .invalidConfiguration,
                         """
-                        the queue directory belongs to client \(owner.debugDescription); use a separate directory \
+                        the queue directory belongs to client \(storedClientID.debugDescription); use a separate directory \
                         for each client
                         """
                     )

@@ -198,7 +198,7 @@ package final class ClusterService: Sendable {
         let links = NIOLoopBound(Links(host: host, hub: hub, failover: failover, requests: requests), eventLoop: loop)
         let routes = RouteObserver(loop: loop, links: links)
         var settings = MigrationCore.Settings()
-        settings.ownerTimeout = configuration.failureDetectionTimeout
+        settings.holderTimeout = configuration.failureDetectionTimeout
         settings.paging = configuration.paging
         settings.takesBack = configuration.replicas.withoutReplica == .degrade
         let migrations = MigrationShell(

@@ -53,12 +53,12 @@ extension Broker {
     /// The oldest dead letters of a bridge that this node stores.
     package func deadLetters(ofBridge name: String, limit: Int) async -> [DeadLetter] {
         let clientID: ClientID = Self.deadLetterID(name)
-        guard limit > 0, let owner = self.shared.directory.owner(of: clientID) else { return [] }
+        guard limit > 0, let location = self.shared.directory.location(of: clientID) else { return [] }
         let letters: [DeadLetter]? = await self.shared.requests.request {
             (respond: @escaping @Sendable ([DeadLetter]) -> Void) in
-            self.shared.mailboxes[owner.shard].post(
+            self.shared.mailboxes[location.shard].post(
                 .command { shard in
-                    guard let session: Session = shard.sessions.find(clientID, owner) else { return respond([]) }
+                    guard let session: Session = shard.sessions.find(clientID, location) else { return respond([]) }
                     Self.readDeadLetters(of: session, on: shard, limit: limit, respond)
                 }
             )

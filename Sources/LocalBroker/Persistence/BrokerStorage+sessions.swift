@@ -139,7 +139,7 @@ extension BrokerStorage {
             outbox.add(loading.session.state)
             sessions[number] = nil
         }
-        var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
+        var parts = [[(LoadedSession, SessionDirectory.Location)]](repeating: [], count: shards.count)
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         shared.directory.reserveCapacity(sessions.count)
         var residualQueues: [[LoadedSession]] = Array(repeating: [], count: shards.count)
@@ -148,7 +148,7 @@ extension BrokerStorage {
         let ordered: [(key: UInt64, value: Loading)] = sessions.sorted { $0.key > $1.key }
         for (number, loading) in ordered.filter({ !$0.value.isResidualQueue }) + ordered.filter({ $0.value.isResidualQueue }) {
             var session = loading.session
-            let existing: SessionDirectory.Owner? = shared.directory.owner(of: session.clientID)
+            let existing: SessionDirectory.Location? = shared.directory.location(of: session.clientID)
             if loading.isResidualQueue { Self.noteResidualQueue(session, shared) }
             if loading.isResidualQueue, let existing {
                 residualQueues[existing.shard].append(session)
@@ -183,7 +183,7 @@ extension BrokerStorage {
                     for change in stored.changes { self.submit(change) }
                 }
                 session.state.owedReleases = releases.take(session: number)
-                parts[shard].append((session, claim.owner))
+                parts[shard].append((session, claim.location))
                 if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),
                     marks.removeValue(forKey: mark.name) != mark.value
                 {
@@ -210,7 +210,7 @@ extension BrokerStorage {
                 shard.value.continueMessages(from: last)
                 shard.value.delivery.groupsServedBefore = servedGroups
                 shard.value.sessions.reserveCapacity(part.count)
-                return part.flatMap { shard.value.adopt($0.0, owner: $0.1) }
+                return part.flatMap { shard.value.adopt($0.0, location: $0.1) }
             }.get()
             await withCheckedContinuation { continuation in
                 shared.routes.apply(operations, published: { continuation.resume() })
@@ -327,24 +327,24 @@ extension BrokerStorage {
         var loadedBytes: Int = 0
         // Deliveries are ordered by session.
         var current: (number: UInt64, loading: Loading?)?
-        func owner(of delivery: Stored.Delivery) -> Loading? {
+        func loadingSession(of delivery: Stored.Delivery) -> Loading? {
             if current?.number != delivery.session { current = (delivery.session, sessions[delivery.session]) }
             return current?.loading
         }
         try await self.forEachDelivery { delivery in
             counts.add(delivery.message)
             last = max(last, delivery.message)
-            if owner(of: delivery)?.isOutbox == true { return false }
+            if loadingSession(of: delivery)?.isOutbox == true { return false }
             // A residual queue's messages may have to move to another session.
-            if owner(of: delivery)?.isResidualQueue == true { return true }
+            if loadingSession(of: delivery)?.isResidualQueue == true { return true }
             let hasRoom: Bool = loadedCount < Self.loadedCountMax && loadedBytes < Self.loadedBytesMax
             let memory = hasRoom ? self.queueMemoryBytes : 0
-            guard owner(of: delivery)?.session.takes(delivery, memory: memory) == true else { return false }
+            guard loadingSession(of: delivery)?.session.takes(delivery, memory: memory) == true else { return false }
             loadedCount += 1
             loadedBytes += Int(delivery.size)
             return true
         } _: { delivery, record in
-            guard let loading = owner(of: delivery) else {
+            guard let loading = loadingSession(of: delivery) else {
                 orphans.insert(delivery.session)
                 return
             }

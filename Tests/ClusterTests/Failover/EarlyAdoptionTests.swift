@@ -13,11 +13,11 @@ struct EarlyAdoptionTests {
 
     private func notice(at host: String, batch: UInt64, isDead: Bool = false) -> PromotionNotice {
         PromotionNotice(
-            owner: self.primary,
+            primary: self.primary,
             node: NodeID(name: "a~\(host)", epoch: 8),
             port: 1,
             batch: batch,
-            isOwnerDead: isDead
+            isPrimaryDead: isDead
         )
     }
 
@@ -105,7 +105,7 @@ struct EarlyAdoptionTests {
         let wait: Int64 = isDoubtful ? 2_000 : 250
         core.onPeerLost(self.primary, isDead: isDoubtful, now: self.at(.zero))
         let steps: [[PromotionCore.Instruction]] = [
-            [], [.open(self.primary, isOwnerDead: false)], [.adopt(self.primary)], [],
+            [], [.open(self.primary, isPrimaryDead: false)], [.adopt(self.primary)], [],
         ]
         var now: NIODeadline = self.at(.milliseconds(wait - 1))
         for expected in steps {

@@ -54,7 +54,7 @@ struct InterruptedFailoverTests {
         outlet.pending.writeImmutableBuffer(TestRecord.batch([(1, 1), (2, 2)]).records)
         outlet.pendingCount = 2
         hub.expect(name)
-        hub.absentPeers[name]?.owner = primary
+        hub.absentPeers[name]?.primary = primary
         hub.absentPeers[name]?.outlet = outlet
         hub.collect(forAbsent: name)
         var isRedirecting = false

@@ -10,48 +10,48 @@ struct PromotedReplicaLinkTests {
     private struct Nodes {
         var a: RunningNode
         /// The primary. It has received the first two messages, and `a` considers it gone.
-        var owner: RunningNode
+        var primary: RunningNode
         var promotedReplica: RunningNode
 
         func stop() async throws {
-            for node in [self.a, self.owner, self.promotedReplica] { try await node.stop() }
+            for node in [self.a, self.primary, self.promotedReplica] { try await node.stop() }
         }
     }
 
     /// Starts the nodes. Two more messages are queued for the primary when its promoted replica is announced.
-    private func begin(isOwnerDead: Bool) async throws -> Nodes {
+    private func begin(isPrimaryDead: Bool) async throws -> Nodes {
         let a = try await RunningNode.start("a")
-        let owner = try await RunningNode.start("b")
-        try await a.meet("b", at: owner.address)
-        try await owner.meet("a", at: a.address)
+        let primary = try await RunningNode.start("b")
+        try await a.meet("b", at: primary.address)
+        try await primary.meet("a", at: a.address)
         let kept = TableChange(filter: Array("t".utf8), interest: 1 | TableChange.keptBit)
-        try await owner.run { _, hub in hub.ownTableChanged([kept]) }
+        try await primary.run { _, hub in hub.ownTableChanged([kept]) }
         #expect(try await a.wait { seen, _ in seen.routes["b"]?.isEmpty == false })
         try await a.publish(TestRecord.batch([(1, 1), (2, 2)]).records, count: 2, to: "b")
-        #expect(try await owner.wait { seen, _ in seen.messages == 2 })
-        let position = try #require(try await owner.seen().position)
+        #expect(try await primary.wait { seen, _ in seen.messages == 2 })
+        let position = try #require(try await primary.seen().position)
         try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         try await a.publish(TestRecord.batch([(3, 2), (4, 1)]).records, count: 2, to: "b")
         let promotedReplica = try await RunningNode.start("b~1", epoch: 5)
         try await promotedReplica.run { _, hub in hub.restore(position) }
         try await promotedReplica.meet("a", at: a.address)
         let notice = PromotionNotice(
-            owner: NodeID(name: "b", epoch: 1),
+            primary: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~1", epoch: 5),
             port: UInt16(try #require(promotedReplica.address.port)),
             batch: 1,
-            isOwnerDead: isOwnerDead
+            isPrimaryDead: isPrimaryDead
         )
         try await a.run { _, hub in hub.failover.onPromotion(notice, at: "a") }
-        return Nodes(a: a, owner: owner, promotedReplica: promotedReplica)
+        return Nodes(a: a, primary: primary, promotedReplica: promotedReplica)
     }
 
     @Test(
         "a promoted replica gets the messages that the primary had not received, and later ones",
         arguments: [true, false]
     )
-    func inherits(isOwnerDead: Bool) async throws {
-        let nodes = try await self.begin(isOwnerDead: isOwnerDead)
+    func inherits(isPrimaryDead: Bool) async throws {
+        let nodes = try await self.begin(isPrimaryDead: isPrimaryDead)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
         try await nodes.a.publish(TestRecord.batch([(5, 1)]).records, count: 1, to: "b")
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.numbers.map(\.number) == [3, 4, 5] })
@@ -60,16 +60,16 @@ struct PromotedReplicaLinkTests {
 
     @Test("a primary that returns gets the promoted replica's messages once, and all later ones")
     func returns() async throws {
-        let nodes = try await self.begin(isOwnerDead: false)
+        let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
-        try await nodes.a.meet("b", at: nodes.owner.address)
+        try await nodes.a.meet("b", at: nodes.primary.address)
         try await nodes.a.publish(TestRecord.batch([(5, 2)]).records, count: 1, to: "b")
-        #expect(try await nodes.owner.wait { seen, _ in seen.numbers.map(\.number) == [1, 2, 3, 4, 5] })
+        #expect(try await nodes.primary.wait { seen, _ in seen.numbers.map(\.number) == [1, 2, 3, 4, 5] })
         #expect(try await nodes.promotedReplica.seen().messages == 2)
         // Nothing changes when the host announces that the promoted replica has ended.
         try await nodes.a.run { _, hub in hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: false) }
         try await nodes.a.publish(TestRecord.batch([(6, 1)]).records, count: 1, to: "b")
-        #expect(try await nodes.owner.wait { seen, _ in seen.messages == 6 })
+        #expect(try await nodes.primary.wait { seen, _ in seen.messages == 6 })
         try await nodes.stop()
     }
 
@@ -78,18 +78,18 @@ struct PromotedReplicaLinkTests {
         arguments: [true, false]
     )
     func hostHearsFirst(isDone: Bool) async throws {
-        let nodes = try await self.begin(isOwnerDead: false)
+        let nodes = try await self.begin(isPrimaryDead: false)
         try await nodes.a.run { _, hub in hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
         #expect(try await nodes.a.seen().dismissed == (isDone ? [] : ["b~1"]))
         try await nodes.stop()
     }
 
     @Test("routes that the promoted replica lacks are kept while the primary may be alive", arguments: [true, false])
-    func ownerRoutes(isOwnerDead: Bool) async throws {
-        let nodes = try await self.begin(isOwnerDead: isOwnerDead)
+    func primaryRoutes(isPrimaryDead: Bool) async throws {
+        let nodes = try await self.begin(isPrimaryDead: isPrimaryDead)
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
         try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([kept]) }
-        let routes = isOwnerDead ? ["u"] : ["t", "u"]
+        let routes = isPrimaryDead ? ["u"] : ["t", "u"]
         // The primary's routes apply until a heartbeat has confirmed the replica's table.
         #expect(try await nodes.a.waitForHub { $0.peers["b~1"]?.oldRoutes.isEmpty == true })
         #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == routes })
@@ -100,7 +100,7 @@ struct PromotedReplicaLinkTests {
 
     @Test("a promoted replica that has handed over all its sessions loses its routes")
     func done() async throws {
-        let nodes = try await self.begin(isOwnerDead: true)
+        let nodes = try await self.begin(isPrimaryDead: true)
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
         try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([kept]) }
         #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == ["u"] })
@@ -111,29 +111,29 @@ struct PromotedReplicaLinkTests {
 
     @Test("no messages are collected for a promoted replica that a newer one has replaced", arguments: [true, false])
     func replaced(isOver: Bool) async throws {
-        let nodes = try await self.begin(isOwnerDead: false)
+        let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
         if isOver { try await nodes.a.run { _, hub in hub.memberDeparted(name: "b~1", epoch: 5) } }
         let better = try await RunningNode.start("b~2", epoch: 6)
-        try await better.run { [position = try await nodes.owner.seen().position] _, hub in
+        try await better.run { [position = try await nodes.primary.seen().position] _, hub in
             if let position { hub.restore(position) }
         }
         try await better.meet("a", at: nodes.a.address)
         let notice = PromotionNotice(
-            owner: NodeID(name: "b", epoch: 1),
+            primary: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~2", epoch: 6),
             port: UInt16(try #require(better.address.port)),
             batch: 2,
-            isOwnerDead: false
+            isPrimaryDead: false
         )
         try await nodes.a.run { _, hub in hub.failover.onPromotion(notice, at: "a") }
         #expect(try await better.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
         try await nodes.a.publishToAll(TestRecord.batch([(5, 2)]).records, count: 1)
         #expect(try await better.wait { seen, _ in seen.numbers.map(\.number) == [3, 4, 5] })
-        try await nodes.a.meet("b", at: nodes.owner.address)
+        try await nodes.a.meet("b", at: nodes.primary.address)
         try await nodes.a.publishToAll(TestRecord.batch([(6, 2)]).records, count: 1)
-        #expect(try await nodes.owner.wait { seen, _ in seen.numbers.last?.number == 6 })
-        #expect(try await nodes.owner.seen().numbers.map(\.number) == [1, 2, 3, 4, 5, 6])
+        #expect(try await nodes.primary.wait { seen, _ in seen.numbers.last?.number == 6 })
+        #expect(try await nodes.primary.seen().numbers.map(\.number) == [1, 2, 3, 4, 5, 6])
         try await better.stop()
         try await nodes.stop()
     }
@@ -142,18 +142,18 @@ struct PromotedReplicaLinkTests {
         "an unreachable promoted replica counts as lost once it is replaced, even if the primary restarted"
     )
     func replacedWhileAbsent() async throws {
-        let nodes = try await self.begin(isOwnerDead: true)
+        let nodes = try await self.begin(isPrimaryDead: true)
         let notice = PromotionNotice(
-            owner: NodeID(name: "b", epoch: 1),
+            primary: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~2", epoch: 6),
             port: UInt16(try #require(nodes.promotedReplica.address.port)),
             batch: 2,
-            isOwnerDead: true
+            isPrimaryDead: true
         )
         try await nodes.a.run { _, hub in
             hub.memberDeparted(name: "b~1", epoch: 5)
-            hub.failover.core.promotedReplicas[notice.owner]?.isOver = true
-            hub.memberAlive(name: "b", epoch: 2, address: nodes.owner.address)
+            hub.failover.core.promotedReplicas[notice.primary]?.isOver = true
+            hub.memberAlive(name: "b", epoch: 2, address: nodes.primary.address)
         }
         #expect(try await nodes.a.seen().lost.contains("b~1") == false)
         try await nodes.a.run { _, hub in hub.failover.onPromotion(notice, at: "a") }
@@ -162,10 +162,10 @@ struct PromotedReplicaLinkTests {
     }
 
     @Test("a promoted replica is a peer only while its primary is gone")
-    func waitsForTheOwner() async throws {
-        let nodes = try await self.begin(isOwnerDead: false)
+    func waitsForPrimary() async throws {
+        let nodes = try await self.begin(isPrimaryDead: false)
         #expect(try await nodes.promotedReplica.wait { seen, _ in seen.messages == 2 })
-        try await nodes.a.meet("b", at: nodes.owner.address)
+        try await nodes.a.meet("b", at: nodes.primary.address)
         #expect(try await nodes.a.waitForHub { $0.peers.keys.sorted() == ["b"] })
         try await nodes.a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
         #expect(try await nodes.a.waitForHub { $0.peers.keys.sorted() == ["b~1"] })
@@ -174,19 +174,19 @@ struct PromotedReplicaLinkTests {
 
     @Test("an older replica that is promoted after all sessions have migrated is ignored")
     func outdated() async throws {
-        let nodes = try await self.begin(isOwnerDead: true)
+        let nodes = try await self.begin(isPrimaryDead: true)
         let notice = PromotionNotice(
-            owner: NodeID(name: "b", epoch: 1),
+            primary: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~2", epoch: 6),
             port: UInt16(try #require(nodes.promotedReplica.address.port)),
             batch: 0,
-            isOwnerDead: true
+            isPrimaryDead: true
         )
         try await nodes.a.run { _, hub in
             hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: true)
             hub.failover.onPromotion(notice, at: "a")
         }
-        #expect(try await nodes.a.waitForHub { $0.failover.core.promotedReplicas[notice.owner]?.notice.node != notice.node })
+        #expect(try await nodes.a.waitForHub { $0.failover.core.promotedReplicas[notice.primary]?.notice.node != notice.node })
         #expect(try await nodes.a.waitForHub { $0.peers.isEmpty })
         try await nodes.stop()
     }
@@ -197,11 +197,11 @@ struct PromotedReplicaLinkTests {
         let host = try await RunningNode.start("c")
         try await host.meet("b", epoch: 3, at: node.address)
         let notice = PromotionNotice(
-            owner: NodeID(name: "b", epoch: 1),
+            primary: NodeID(name: "b", epoch: 1),
             node: NodeID(name: "b~1", epoch: 5),
             port: 1,
             batch: 1,
-            isOwnerDead: true
+            isPrimaryDead: true
         )
         try await node.run { _, hub in
             hub.failover.onFailoverRecords(["b": LinkHello.FailoverRecord(epoch: 2, batch: 7)], from: "d")
@@ -218,7 +218,7 @@ struct PromotedReplicaLinkTests {
 
     @Test("a restarted node waits for a hello that says whether its sessions were adopted")
     func firstWords() async throws {
-        let nodes = try await self.begin(isOwnerDead: true)
+        let nodes = try await self.begin(isPrimaryDead: true)
         let back = try await RunningNode.start("b", epoch: 7)
         let (a, address) = (nodes.a, nodes.a.address)
         let words = back.loop.flatSubmit {

@@ -6,21 +6,21 @@ import Testing
 
 @Suite("When a replica is promoted")
 struct PromotionCoreTests {
-    private let owner = NodeID(name: "a", epoch: 7)
+    private let primary = NodeID(name: "a", epoch: 7)
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
     private func core() -> PromotionCore {
         var core = PromotionCore()
-        core.onAlive(self.owner, goesOn: true)
+        core.onAlive(self.primary, goesOn: true)
         return core
     }
 
     @Test("a replica is not promoted while its primary lives, and is promoted at once on proof of death")
     func provenDeath() {
         var core = self.core()
-        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
-        core.onPeerLost(self.owner, isDead: true, now: self.start)
-        #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
+        #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
+        core.onPeerLost(self.primary, isDead: true, now: self.start)
+        #expect(core.decide(replicas: [self.primary], now: self.start) == [.open(self.primary, isPrimaryDead: true)])
         #expect(core.decide(replicas: [], now: self.start + .hours(1)).isEmpty)
     }
 
@@ -28,21 +28,21 @@ struct PromotionCoreTests {
     func doubt() {
         for comes in [true, false] {
             var core = self.core()
-            core.onPeerLost(self.owner, isDead: true, now: self.start)
-            #expect(core.dead == [self.owner])
+            core.onPeerLost(self.primary, isDead: true, now: self.start)
+            #expect(core.dead == [self.primary])
             let decide = { (core: inout PromotionCore, replicas: [NodeID], now: NIODeadline) in
-                core.decide(replicas: replicas, doubtful: [self.owner], now: now)
+                core.decide(replicas: replicas, doubtful: [self.primary], now: now)
             }
-            #expect(decide(&core, [self.owner], self.start + .milliseconds(100)).isEmpty)
-            if comes { core.onClient(of: self.owner, now: self.start + .milliseconds(100)) }
+            #expect(decide(&core, [self.primary], self.start + .milliseconds(100)).isEmpty)
+            if comes { core.onClient(of: self.primary, now: self.start + .milliseconds(100)) }
             let now = self.start + (comes ? .milliseconds(100) : .seconds(2))
-            #expect(decide(&core, [self.owner], now) == [.open(self.owner, isOwnerDead: false)])
-            #expect(decide(&core, [], self.start + .minutes(29)) == [.adopt(self.owner)])
+            #expect(decide(&core, [self.primary], now) == [.open(self.primary, isPrimaryDead: false)])
+            #expect(decide(&core, [], self.start + .minutes(29)) == [.adopt(self.primary)])
             if comes {
-                #expect(decide(&core, [], self.start + .minutes(30)) == [.settle(self.owner)])
+                #expect(decide(&core, [], self.start + .minutes(30)) == [.settle(self.primary)])
             } else {
                 // The other nodes have confirmed that they have no newer replica.
-                #expect(core.decide(replicas: [], now: self.start + .minutes(29)) == [.settle(self.owner)])
+                #expect(core.decide(replicas: [], now: self.start + .minutes(29)) == [.settle(self.primary)])
             }
         }
     }
@@ -50,23 +50,23 @@ struct PromotionCoreTests {
     @Test("promotion waits until there is a complete replica")
     func noReplica() {
         var core = self.core()
-        core.onPeerLost(self.owner, isDead: true, now: self.start)
+        core.onPeerLost(self.primary, isDead: true, now: self.start)
         #expect(core.decide(replicas: [], now: self.start).isEmpty)
-        #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
+        #expect(core.decide(replicas: [self.primary], now: self.start) == [.open(self.primary, isPrimaryDead: true)])
     }
 
     @Test("an unresponsive primary's replica is promoted when its client connects, or after a wait for proof")
     func silence() {
         for comes in [true, false] {
             var core = self.core()
-            core.onPeerLost(self.owner, isDead: false, now: self.start)
-            #expect(core.decide(replicas: [self.owner], now: self.start + .milliseconds(100)).isEmpty)
+            core.onPeerLost(self.primary, isDead: false, now: self.start)
+            #expect(core.decide(replicas: [self.primary], now: self.start + .milliseconds(100)).isEmpty)
             let now = self.start + (comes ? .milliseconds(100) : .seconds(2))
-            if comes { core.onClient(of: self.owner, now: now) }
-            #expect(core.decide(replicas: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
+            if comes { core.onClient(of: self.primary, now: now) }
+            #expect(core.decide(replicas: [self.primary], now: now) == [.open(self.primary, isPrimaryDead: false)])
             // After half an hour, no node keeps messages for the primary any more.
-            #expect(core.decide(replicas: [], now: self.start + .minutes(29)) == [.adopt(self.owner)])
-            #expect(core.decide(replicas: [], now: self.start + .minutes(30)) == [.settle(self.owner)])
+            #expect(core.decide(replicas: [], now: self.start + .minutes(29)) == [.adopt(self.primary)])
+            #expect(core.decide(replicas: [], now: self.start + .minutes(30)) == [.settle(self.primary)])
             #expect(core.decide(replicas: [], now: self.start + .minutes(31)).isEmpty)
         }
     }
@@ -74,27 +74,27 @@ struct PromotionCoreTests {
     @Test("a client that connects before its primary is declared gone causes a promotion as soon as it is")
     func earlyClient() {
         var core = self.core()
-        core.onClient(of: self.owner, now: self.start)
-        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
-        core.onPeerLost(self.owner, isDead: false, now: self.start + .seconds(5))
+        core.onClient(of: self.primary, now: self.start)
+        #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
+        core.onPeerLost(self.primary, isDead: false, now: self.start + .seconds(5))
         let now = self.start + .seconds(5)
-        #expect(core.decide(replicas: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
+        #expect(core.decide(replicas: [self.primary], now: now) == [.open(self.primary, isPrimaryDead: false)])
     }
 
     @Test("a promoted replica is closed when its primary returns")
     func returns() {
         var core = self.core()
-        core.onPeerLost(self.owner, isDead: false, now: self.start)
-        core.onClient(of: self.owner, now: self.start)
-        #expect(core.decide(replicas: [self.owner], now: self.start).count == 1)
-        core.onAlive(self.owner, goesOn: true)
-        #expect(core.decide(replicas: [], now: self.start) == [.close(self.owner)])
-        #expect(core.decide(replicas: [self.owner], now: self.start + .hours(1)).isEmpty)
+        core.onPeerLost(self.primary, isDead: false, now: self.start)
+        core.onClient(of: self.primary, now: self.start)
+        #expect(core.decide(replicas: [self.primary], now: self.start).count == 1)
+        core.onAlive(self.primary, goesOn: true)
+        #expect(core.decide(replicas: [], now: self.start) == [.close(self.primary)])
+        #expect(core.decide(replicas: [self.primary], now: self.start + .hours(1)).isEmpty)
         // A new replica is promoted only after the previous one has closed.
-        core.onPeerLost(self.owner, isDead: true, now: self.start)
-        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
-        core.onClosed(self.owner)
-        #expect(core.decide(replicas: [self.owner], now: self.start) == [.open(self.owner, isOwnerDead: true)])
+        core.onPeerLost(self.primary, isDead: true, now: self.start)
+        #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
+        core.onClosed(self.primary)
+        #expect(core.decide(replicas: [self.primary], now: self.start) == [.open(self.primary, isPrimaryDead: true)])
     }
 
     @Test(
@@ -103,18 +103,18 @@ struct PromotionCoreTests {
     )
     func restart(goesOn: Bool) {
         var core = self.core()
-        core.onPeerLost(self.owner, isDead: true, now: self.start)
+        core.onPeerLost(self.primary, isDead: true, now: self.start)
         core.onAlive(NodeID(name: "a", epoch: 8), goesOn: goesOn)
-        let expected: [PromotionCore.Instruction] = goesOn ? [] : [.open(self.owner, isOwnerDead: true)]
-        #expect(core.decide(replicas: [self.owner], now: self.start) == expected)
+        let expected: [PromotionCore.Instruction] = goesOn ? [] : [.open(self.primary, isPrimaryDead: true)]
+        #expect(core.decide(replicas: [self.primary], now: self.start) == expected)
     }
 
     @Test("a replica that is found at startup waits five minutes for its primary")
     func found() {
         var core = PromotionCore()
-        #expect(core.decide(replicas: [self.owner], now: self.start).isEmpty)
+        #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
         #expect(
-            core.decide(replicas: [self.owner], now: self.start + .minutes(5)) == [.open(self.owner, isOwnerDead: false)]
+            core.decide(replicas: [self.primary], now: self.start + .minutes(5)) == [.open(self.primary, isPrimaryDead: false)]
         )
     }
 }

@@ -5,34 +5,34 @@ import Testing
 
 @Suite("Which replica node promotes its replica")
 struct PromotionOrderTests {
-    private let owner = NodeID(name: "owner", epoch: 7)
+    private let primary = NodeID(name: "owner", epoch: 7)
     private let replicaNodes = ["a", "b", "c"].map { NodeID(name: $0, epoch: 1) }
 
     private func order(at own: String) -> PromotionOrder {
         var order = PromotionOrder(own: own)
-        order.onReplicaNodes(self.replicaNodes, of: self.owner)
+        order.onReplicaNodes(self.replicaNodes, of: self.primary)
         return order
     }
 
     @Test("the first live replica node is chosen, and an unlisted one comes last", arguments: 0...3)
     func first(dead: Int) {
         let living = Array(["a", "b", "c", "new"].dropFirst(dead))
-        let opening = living.filter { self.order(at: $0).isNext(for: self.owner) { living.contains($0.name) } }
+        let opening = living.filter { self.order(at: $0).isNext(for: self.primary) { living.contains($0.name) } }
         #expect(opening == [living[0]])
     }
 
     @Test("a node that has lost its replica is skipped")
     func declined() {
         var order = self.order(at: "b")
-        #expect(order.duties == [self.owner])
-        order.onNoReplica(of: self.owner, at: "a")
-        #expect(order.isNext(for: self.owner) { _ in true })
+        #expect(order.duties == [self.primary])
+        order.onNoReplica(of: self.primary, at: "a")
+        #expect(order.isNext(for: self.primary) { _ in true })
     }
 
     @Test("the promotion order survives a restart of the primary")
     func restarted() {
         var order = self.order(at: "b")
         order.onReplicaNodes([], of: NodeID(name: "owner", epoch: 8))
-        #expect(!order.isNext(for: self.owner) { _ in true })
+        #expect(!order.isNext(for: self.primary) { _ in true })
     }
 }

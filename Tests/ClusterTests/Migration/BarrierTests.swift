@@ -22,25 +22,25 @@ struct BarrierTests {
         return self.core.passBarriers()
     }
 
-    private mutating func beginMigration(of clientID: String = "s", from oldOwner: String = "a") -> UInt64 {
+    private mutating func beginMigration(of clientID: String = "s", from source: String = "a") -> UInt64 {
         let number = self.core.onConnect(clientID: clientID, userName: nil, discards: false, epoch: 9, now: self.now)
             .number
         _ = self.receive(
             .subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer()),
-            from: oldOwner
+            from: source
         )
-        _ = self.core.onInstalled(number, oldOwner: oldOwner, tableSequence: 4, now: self.now)
+        _ = self.core.onInstalled(number, source: source, tableSequence: 4, now: self.now)
         return number
     }
 
     private mutating func endMigration(_ number: UInt64, laggingPeers: [NodeID]) -> [MigrationCore.Action] {
-        let key = ClaimKey(newOwner: "b", number: number)
-        _ = self.core.onQuiesced(key, oldOwner: "a", now: self.now)
+        let key = ClaimKey(destination: "b", number: number)
+        _ = self.core.onQuiesced(key, source: "a", now: self.now)
         for peer in laggingPeers.isEmpty ? ["a", "x"] : ["a"] {
-            _ = self.receive(.marker(key, oldOwner: "a"), from: peer)
+            _ = self.receive(.marker(key, source: "a"), from: peer)
         }
         _ = self.receive(.state(claim: number, isLast: true, laggingPeers: laggingPeers, ByteBuffer()), from: "a")
-        _ = self.core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = self.core.onComplete(number, source: "a", isReadable: true, now: self.now)
         return self.core.passBarriers()
     }
 

@@ -11,8 +11,8 @@ struct ClaimQueueTests {
     /// Returns a queue in which claims 1 and 2 for sessions on `a` are in progress, and 3 to 6 are waiting.
     private func queue() -> ClaimQueue<UInt64> {
         var queue = ClaimQueue<UInt64>(runningMax: 2, stallMax: .seconds(10))
-        for number in 1...6 as ClosedRange<UInt64> where !queue.holds(number, of: "c\(number)", owner: "a") {
-            queue.onStarted(number, owner: "a", now: self.now)
+        for number in 1...6 as ClosedRange<UInt64> where !queue.holds(number, of: "c\(number)", source: "a") {
+            queue.onStarted(number, source: "a", now: self.now)
         }
         return queue
     }
@@ -25,10 +25,10 @@ struct ClaimQueueTests {
         after seconds: Int64 = 0
     ) -> [UInt64] {
         let now = self.now + .seconds(seconds)
-        guard let owner = queue.onFinished(number, hasSession: hasSession, now: now) else { return [] }
+        guard let source = queue.onFinished(number, hasSession: hasSession, now: now) else { return [] }
         var started: [UInt64] = []
-        while let next = queue.next(owner: owner, now: now) {
-            queue.onStarted(next, owner: owner, now: now)
+        while let next = queue.next(source: source, now: now) {
+            queue.onStarted(next, source: source, now: now)
             started.append(next)
         }
         return started
@@ -46,7 +46,7 @@ struct ClaimQueueTests {
     func newcomers() {
         var queue = self.queue()
         _ = queue.onFinished(1, hasSession: true, now: self.now)
-        let areHeld = [queue.holds(7, of: "c7", owner: "a"), queue.holds(8, of: "c8", owner: "b")]
+        let areHeld = [queue.holds(7, of: "c7", source: "a"), queue.holds(8, of: "c8", source: "b")]
         #expect(areHeld == [true, false])
     }
 

@@ -22,68 +22,68 @@ struct EarlyResidualTests {
     }
 
     /// Returns the core of `b` once it has the whole session and every marker except that of `x`.
-    private func newOwner(
+    private func destination(
         meeting newPeer: String? = nil
     ) -> (core: MigrationCore, key: ClaimKey) {
         var core = self.core("b", peer: "a")
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
-        let key = ClaimKey(newOwner: "b", number: number)
+        let key = ClaimKey(destination: "b", number: number)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "x", now: self.now)
         let offer = MigrationMessage.subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer())
         _ = core.onMessage(offer, from: "a", now: self.now)
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
-        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
-        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "a", now: self.now)
+        _ = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)
+        _ = core.onQuiesced(key, source: "a", now: self.now)
+        _ = core.onMessage(.marker(key, source: "a"), from: "a", now: self.now)
         if let newPeer { _ = core.onKnown(newPeer, epoch: 8, now: self.now) }
         let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = core.onComplete(number, source: "a", isReadable: true, now: self.now)
         return (core, key)
     }
 
     private func mark(_ core: inout MigrationCore, _ key: ClaimKey) -> [MigrationCore.Action] {
-        core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now)
+        core.onMessage(.marker(key, source: "a"), from: "x", now: self.now)
     }
 
     private func residual(_ key: ClaimKey) -> MigrationMessage {
         .residual(claim: key.number, laggingPeer: self.x, isMarked: true, isLast: true, self.bytes)
     }
 
-    private func finish(_ key: ClaimKey) -> MigrationCore.Action { .finish(key.number, oldOwners: ["a"], nil) }
+    private func finish(_ key: ClaimKey) -> MigrationCore.Action { .finish(key.number, sources: ["a"], nil) }
 
     @Test(
         "the client is connected once both the marker and the backlog have arrived, and no state remains",
         arguments: [false, true]
     )
     func waits(isResidualFirst: Bool) {
-        var (core, key) = self.newOwner()
+        var (core, key) = self.destination()
         var actions = isResidualFirst ? [] : self.mark(&core, key)
         actions += core.onMessage(self.residual(key), from: "a", now: self.now)
         if isResidualFirst { actions += self.mark(&core, key) }
         #expect(actions.count == 3 && actions.last == self.finish(key))
-        #expect(actions.contains(.addResidual(key.number, oldOwner: "a", clientID: "s", self.bytes, isLast: true)))
+        #expect(actions.contains(.addResidual(key.number, source: "a", clientID: "s", self.bytes, isLast: true)))
         #expect(core.onStored(key.number, now: self.now) == [.send(.taken(claim: key.number, laggingPeers: []), to: "a")])
         #expect(core.laggingCount == 0)
     }
 
     @Test("the destination stops waiting when the source or the lagging peer is gone, or after a timeout")
     func givesUp() throws {
-        var (core, key) = self.newOwner()
+        var (core, key) = self.destination()
         for peer in ["a", "x"] {
-            (core, key) = self.newOwner()
+            (core, key) = self.destination()
             _ = self.mark(&core, key)
             #expect(core.onPeerAbsent(peer, now: self.now).contains(self.finish(key)))
         }
-        (core, key) = self.newOwner()
+        (core, key) = self.destination()
         _ = self.mark(&core, key)
         let deadline = try #require(core.nextDeadline)
         #expect(deadline == self.now + core.settings.markerTimeout)
-        #expect(core.onTime(deadline) == [.leaveOut(key.number, oldOwner: "a", ["x"]), .hold("x"), self.finish(key)])
+        #expect(core.onTime(deadline) == [.leaveOut(key.number, source: "a", ["x"]), .hold("x"), self.finish(key)])
     }
 
     @Test("if the lagging peer fails after its marker, no state remains once its backlog has arrived")
     func ended() {
-        var (core, key) = self.newOwner()
+        var (core, key) = self.destination()
         _ = self.mark(&core, key)
         _ = core.onLost("x", now: self.now)
         #expect(core.onPeerAbsent("x", now: self.now).contains(self.finish(key)))
@@ -93,7 +93,7 @@ struct EarlyResidualTests {
 
     @Test("a newly started node that the source does not list as lagging is neither awaited nor excluded")
     func newPeer() {
-        var (core, key) = self.newOwner(meeting: "y")
+        var (core, key) = self.destination(meeting: "y")
         _ = self.mark(&core, key)
         #expect(core.onMessage(self.residual(key), from: "a", now: self.now).last == self.finish(key))
         #expect(core.laggingCount == 0)
@@ -101,7 +101,7 @@ struct EarlyResidualTests {
 
     @Test("after a late marker, the session takes the peer's messages directly and expects no further backlog")
     func lateMarker() throws {
-        var (core, key) = self.newOwner()
+        var (core, key) = self.destination()
         _ = core.onMessage(self.residual(key), from: "a", now: self.now)
         #expect(core.onTime(try #require(core.nextDeadline)).last == self.finish(key))
         #expect(self.mark(&core, key).contains(.takeFrom(key.number, node: "x")))
@@ -111,13 +111,13 @@ struct EarlyResidualTests {
     @Test("the source forwards the backlog once, when the marker arrives")
     func sends() {
         var core = self.core("a", peer: "b")
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
-        _ = core.onMessage(.cut(claim: 5, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
-        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
-        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "b", now: self.now)
+        _ = core.onMessage(.cut(claim: 5, source: "a", tableSequence: 0), from: "b", now: self.now)
+        _ = core.onQuiesced(key, source: "a", now: self.now)
+        _ = core.onMessage(.marker(key, source: "a"), from: "b", now: self.now)
         #expect(core.onTime(self.now + core.settings.markerTimeout) == [.capture(key)])
         _ = core.onCaptured(key, ByteBuffer(), now: self.now)
         #expect(self.mark(&core, key).contains(.takeEarlyResidual(key, node: self.x)))

@@ -24,7 +24,7 @@ struct LaggingPeerTests {
     }
 
     /// Returns the core of `b` after the session has migrated to it from `a`.
-    private func newOwner() -> (core: MigrationCore, number: UInt64, actions: [MigrationCore.Action]) {
+    private func destination() -> (core: MigrationCore, number: UInt64, actions: [MigrationCore.Action]) {
         var core = self.core("b", knowing: ["a", "x"])
         let (number, actions) = self.claim(&core, of: "s")
         return (core, number, actions)
@@ -47,14 +47,14 @@ struct LaggingPeerTests {
             ByteBuffer()
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
-        let key = ClaimKey(newOwner: "b", number: number)
-        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
-        for peer in ["a"] + others { _ = core.onMessage(.marker(key, oldOwner: "a"), from: peer, now: self.now) }
+        _ = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)
+        let key = ClaimKey(destination: "b", number: number)
+        _ = core.onQuiesced(key, source: "a", now: self.now)
+        for peer in ["a"] + others { _ = core.onMessage(.marker(key, source: "a"), from: peer, now: self.now) }
         let laggingPeers = [laggingPeer ?? self.x]
         let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: laggingPeers, ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        let actions = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        let actions = core.onComplete(number, source: "a", isReadable: true, now: self.now)
         return (number, actions + core.onStored(number, now: self.now))
     }
 
@@ -66,7 +66,7 @@ struct LaggingPeerTests {
         "a source that was briefly declared dead still forwards a lagging peer's backlog",
         arguments: [true, false]
     )
-    func oldOwnerIsBack(isInTime: Bool) {
+    func sourceIsBack(isInTime: Bool) {
         var core = self.core("b", knowing: ["a", "x"])
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         let subscriptions = MigrationMessage.subscriptions(
@@ -77,28 +77,28 @@ struct LaggingPeerTests {
             ByteBuffer()
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
+        _ = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)
         let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = core.onComplete(number, source: "a", isReadable: true, now: self.now)
         _ = core.onPeerAbsent("a", now: self.now)
         if isInTime { _ = core.onKnown("a", epoch: 7, now: self.now) }
-        let actions = core.onQuiesced(ClaimKey(newOwner: "b", number: number), oldOwner: "a", now: self.now)
-        #expect(actions.last == .finish(number, oldOwners: ["a"], nil))
+        let actions = core.onQuiesced(ClaimKey(destination: "b", number: number), source: "a", now: self.now)
+        #expect(actions.last == .finish(number, sources: ["a"], nil))
         // While the source is gone, the session must not exclude the lagging peer's messages.
-        #expect(actions.contains(.leaveOut(number, oldOwner: "a", ["x"])) == isInTime)
+        #expect(actions.contains(.leaveOut(number, source: "a", ["x"])) == isInTime)
         let stored = core.onStored(number, now: self.now)
         #expect(stored == [.send(.taken(claim: number, laggingPeers: [self.x]), to: "a")])
         _ = core.onLinkUp("a", now: self.now)
         let residual = core.onMessage(self.residual(number), from: "a", now: self.now)
-        #expect(residual.contains(.addResidual(number, oldOwner: "a", clientID: "s", self.residual, isLast: true)))
+        #expect(residual.contains(.addResidual(number, source: "a", clientID: "s", self.residual, isLast: true)))
     }
 
     /// Returns the core of `a` after the session has migrated from it to `b`.
-    private func oldOwner(earlier: UInt64? = nil) -> (core: MigrationCore, key: ClaimKey, actions: [MigrationCore.Action])
+    private func source(earlier: UInt64? = nil) -> (core: MigrationCore, key: ClaimKey, actions: [MigrationCore.Action])
     {
         var core = self.core("a", knowing: ["b", "x"])
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         let actions = self.give(&core, key, earlier: earlier)
         return (core, key, actions)
     }
@@ -106,23 +106,23 @@ struct LaggingPeerTests {
     @Test("a claim that is queued at the source is told where the session has migrated")
     func tellsWhereItIs() {
         var core = self.core("a", knowing: ["b", "c"])
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         _ = self.send(&core, key)
         let claim = MigrationMessage.Claim(number: 8, epoch: 90, discards: false, clientID: "s", userName: nil)
         #expect(core.onMessage(.claim(claim), from: "c", now: self.now) == [.observe(epoch: 90)])
         let actions = core.onMessage(.taken(claim: key.number, laggingPeers: []), from: "b", now: self.now)
-        let owner = NodeID(name: "b", epoch: 7)
+        let holder = NodeID(name: "b", epoch: 7)
         #expect(
             actions == [
-                .send(.replica(claim: 8, owner: owner), to: "c"), .leave(key, keepsRoutes: false),
-                .fence(ClaimKey(newOwner: "c", number: 8), claim),
+                .send(.replica(claim: 8, primary: holder), to: "c"), .leave(key, keepsRoutes: false),
+                .fence(ClaimKey(destination: "c", number: 8), claim),
             ]
         )
     }
 
     private func give(_ core: inout MigrationCore, _ key: ClaimKey, earlier: UInt64?) -> [MigrationCore.Action] {
         self.send(&core, key, earlier: earlier)
-            + core.onMessage(.taken(claim: key.number, laggingPeers: [self.x]), from: key.newOwner, now: self.now)
+            + core.onMessage(.taken(claim: key.number, laggingPeers: [self.x]), from: key.destination, now: self.now)
     }
 
     private func send(_ core: inout MigrationCore, _ key: ClaimKey, earlier: UInt64? = nil) -> [MigrationCore.Action] {
@@ -133,17 +133,17 @@ struct LaggingPeerTests {
             clientID: "s",
             userName: nil
         )
-        _ = core.onMessage(.claim(claim), from: key.newOwner, now: self.now)
+        _ = core.onMessage(.claim(claim), from: key.destination, now: self.now)
         let actions = core.onFenced(
             key,
             .held(epoch: 3, subscriptions: ByteBuffer(), earlier: earlier),
             now: self.now
         )
-        let cut = MigrationMessage.cut(claim: key.number, oldOwner: core.name, tableSequence: 0)
-        _ = core.onMessage(cut, from: key.newOwner, now: self.now)
-        _ = core.onQuiesced(key, oldOwner: core.name, now: self.now)
+        let cut = MigrationMessage.cut(claim: key.number, source: core.name, tableSequence: 0)
+        _ = core.onMessage(cut, from: key.destination, now: self.now)
+        _ = core.onQuiesced(key, source: core.name, now: self.now)
         for peer in core.peers.linked.sorted() {
-            _ = core.onMessage(.marker(key, oldOwner: core.name), from: peer, now: self.now)
+            _ = core.onMessage(.marker(key, source: core.name), from: peer, now: self.now)
         }
         return actions + core.onCaptured(key, ByteBuffer(), now: self.now)
     }
@@ -152,22 +152,22 @@ struct LaggingPeerTests {
         "the destination excludes a lagging peer, requests its marker, and holds it until the backlog arrives"
     )
     func claims() {
-        var (core, number, actions) = self.newOwner()
+        var (core, number, actions) = self.destination()
         #expect(
             actions == [
-                .leaveOut(number, oldOwner: "a", ["x"]), .finish(number, oldOwners: ["a"], nil),
+                .leaveOut(number, source: "a", ["x"]), .finish(number, sources: ["a"], nil),
                 .send(.taken(claim: number, laggingPeers: [self.x]), to: "a"),
             ]
         )
-        let key = ClaimKey(newOwner: "b", number: number)
-        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        let key = ClaimKey(destination: "b", number: number)
+        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
         #expect(core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now).isEmpty)
         #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
-        #expect(core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now) == [.hold("x")])
+        #expect(core.onMessage(.marker(key, source: "a"), from: "x", now: self.now) == [.hold("x")])
         #expect(
             core.onMessage(self.residual(number), from: "a", now: self.now) == [
-                .addResidual(number, oldOwner: "a", clientID: "s", self.residual, isLast: true),
-                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, oldOwner: "a"),
+                .addResidual(number, source: "a", clientID: "s", self.residual, isLast: true),
+                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
             ]
         )
         #expect(core.laggingCount == 0 && core.nextDeadline == nil)
@@ -175,14 +175,14 @@ struct LaggingPeerTests {
 
     @Test("a lagging peer's backlog may arrive before its marker")
     func residualFirst() {
-        var (core, number, _) = self.newOwner()
+        var (core, number, _) = self.destination()
         _ = core.onLinkUp("x", now: self.now)
-        let add = MigrationCore.Action.addResidual(number, oldOwner: "a", clientID: "s", self.residual, isLast: true)
+        let add = MigrationCore.Action.addResidual(number, source: "a", clientID: "s", self.residual, isLast: true)
         #expect(core.onMessage(self.residual(number), from: "a", now: self.now) == [add])
         #expect(
-            core.onMessage(.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a"), from: "x", now: self.now)
+            core.onMessage(.marker(ClaimKey(destination: "b", number: number), source: "a"), from: "x", now: self.now)
                 == [
-                    .hold("x"), .takeFrom(number, node: "x"), .release("x"), .endMigration(number, oldOwner: "a"),
+                    .hold("x"), .takeFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
                 ]
         )
     }
@@ -194,17 +194,17 @@ struct LaggingPeerTests {
         let (number, early) = self.claim(&core, of: "s", others: ["x"])
         #expect(early.isEmpty, "the session first waits for the backlog")
         let actions = core.onTime(self.now + core.settings.markerTimeout) + core.onStored(number, now: self.now)
-        #expect(actions.prefix(2) == [.leaveOut(number, oldOwner: "a", ["x"]), .hold("x")])
+        #expect(actions.prefix(2) == [.leaveOut(number, source: "a", ["x"]), .hold("x")])
         // The source has not received the marker, or it would not announce that it is ready for one.
-        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
         #expect(
             core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now) == [.send(cut, to: "x")]
         )
-        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        let marker = MigrationMessage.marker(ClaimKey(destination: "b", number: number), source: "a")
         #expect(core.onMessage(marker, from: "x", now: self.now).isEmpty)
         #expect(
             core.onMessage(self.residual(number), from: "a", now: self.now).suffix(3) == [
-                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, oldOwner: "a"),
+                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
             ]
         )
     }
@@ -215,12 +215,12 @@ struct LaggingPeerTests {
         var core = self.core("b", knowing: ["a", "c", "x"])
         let (number, _) = self.claim(&core, of: "s", laggingPeer: x)
         _ = core.onKnown("x", epoch: 8, now: self.now)
-        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        let marker = MigrationMessage.marker(ClaimKey(destination: "b", number: number), source: "a")
         _ = core.onMessage(marker, from: "c", now: self.now)
         let ended = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
-        #expect(ended.contains(.finish(number, oldOwners: ["a"], nil)) && !ended.contains(.hold("x")))
+        #expect(ended.contains(.finish(number, sources: ["a"], nil)) && !ended.contains(.hold("x")))
         _ = core.onLinkUp("x", now: self.now)
-        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
         #expect(core.onMessage(.ready(claim: number, laggingPeer: x), from: "a", now: self.now) == [.send(cut, to: "x")])
     }
 
@@ -229,40 +229,40 @@ struct LaggingPeerTests {
         var core = self.core("b", knowing: ["a", "x"])
         _ = core.onKnown("x", epoch: 8, now: self.now)
         let (number, actions) = self.claim(&core, of: "s")
-        #expect(actions.contains(.markerForArriving(number, oldOwner: "a", origin: "x")))
-        #expect(!actions.contains(.leaveOut(number, oldOwner: "a", ["x"])))
+        #expect(actions.contains(.markerForArriving(number, source: "a", origin: "x")))
+        #expect(!actions.contains(.leaveOut(number, source: "a", ["x"])))
         #expect(actions.last == .send(.taken(claim: number, laggingPeers: [self.x]), to: "a"))
     }
 
     @Test("a marker that reached only the source is requested again on a new link")
     func lostMarker() {
-        var (core, number, _) = self.newOwner()
+        var (core, number, _) = self.destination()
         _ = core.onMessage(self.residual(number), from: "a", now: self.now)
-        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
         #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
     }
 
     @Test("a backlog that is not followed by a marker completes the migration by itself")
     func noMarker() {
-        var (core, number, _) = self.newOwner()
+        var (core, number, _) = self.destination()
         #expect(
             core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).suffix(2) == [
-                .takeFrom(number, node: "x"), .endMigration(number, oldOwner: "a"),
+                .takeFrom(number, node: "x"), .endMigration(number, source: "a"),
             ]
         )
     }
 
     @Test("the destination stops excluding a lagging peer after its restart, a timeout or the source's loss")
     func givesUp() throws {
-        var (core, number, _) = self.newOwner()
+        var (core, number, _) = self.destination()
         #expect(core.onKnown("x", epoch: 8, now: self.now) == [.takeFrom(number, node: "x")])
         #expect(
             core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).contains(
-                .endMigration(number, oldOwner: "a")
+                .endMigration(number, source: "a")
             )
         )
 
-        (core, number, _) = self.newOwner()
+        (core, number, _) = self.destination()
         #expect(core.nextDeadline == nil)
         _ = core.onLinkUp("x", now: self.now)
         let deadline = try #require(core.nextDeadline)
@@ -272,26 +272,26 @@ struct LaggingPeerTests {
         _ = core.onLinkUp("x", now: self.now)
         #expect(core.onTime(deadline) == [.takeFrom(number, node: "x")])
 
-        (core, number, _) = self.newOwner()
-        _ = core.onMessage(.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a"), from: "x", now: self.now)
+        (core, number, _) = self.destination()
+        _ = core.onMessage(.marker(ClaimKey(destination: "b", number: number), source: "a"), from: "x", now: self.now)
         let held = try #require(core.nextDeadline)
         #expect(held == self.now + core.settings.holdTimeout)
         #expect(core.onTime(held) == [.takeFrom(number, node: "x"), .release("x")])
 
-        (core, number, _) = self.newOwner()
-        #expect(core.onLost("a", now: self.now) == [.takeFrom(number, node: "x"), .endMigration(number, oldOwner: "a")])
+        (core, number, _) = self.destination()
+        #expect(core.onLost("a", now: self.now) == [.takeFrom(number, node: "x"), .endMigration(number, source: "a")])
         #expect(core.laggingCount == 0)
     }
 
     @Test("the source keeps the routes, announces the peer's return, and forwards the backlog at its marker")
     func gives() {
-        var (core, key, actions) = self.oldOwner()
+        var (core, key, actions) = self.source()
         #expect(actions.contains(.send(.state(claim: 5, isLast: true, laggingPeers: [self.x], ByteBuffer()), to: "b")))
         #expect(actions.last == .leave(key, keepsRoutes: true))
         #expect(core.migratingCount == 0 && core.laggingCount == 1)
         #expect(core.onLinkUp("x", now: self.now).contains(.send(.ready(claim: 5, laggingPeer: self.x), to: "b")))
         #expect(
-            core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now) == [
+            core.onMessage(.marker(key, source: "a"), from: "x", now: self.now) == [
                 .markerForDeparting(key, origin: "x"), .takeResidual(key, node: self.x),
             ]
         )
@@ -305,9 +305,9 @@ struct LaggingPeerTests {
         "the source waits for a returning destination to name the lagging peers, unless it has restarted",
         arguments: [true, false]
     )
-    func newOwnerIsBack(isSameProcess: Bool) {
+    func destinationIsBack(isSameProcess: Bool) {
         var core = self.core("a", knowing: ["b", "x"])
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         _ = self.send(&core, key)
         _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
         _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
@@ -325,7 +325,7 @@ struct LaggingPeerTests {
     )
     func waitsForReplicaNode(isSameProcess: Bool) throws {
         var core = self.core("a", knowing: ["b"], takesBack: false)
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         _ = self.send(&core, key)
         // In the second round the process is the same as in the first, but still not the one that claimed.
         for _ in 0..<2 {
@@ -340,13 +340,13 @@ struct LaggingPeerTests {
     func markerWhileCapturing() {
         var core = self.core("a", knowing: ["b", "x"])
         _ = core.onLinkUp("x", now: self.now)
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer(), earlier: nil), now: self.now)
-        _ = core.onMessage(.cut(claim: 5, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
-        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
-        let marker = MigrationMessage.marker(key, oldOwner: "a")
+        _ = core.onMessage(.cut(claim: 5, source: "a", tableSequence: 0), from: "b", now: self.now)
+        _ = core.onQuiesced(key, source: "a", now: self.now)
+        let marker = MigrationMessage.marker(key, source: "a")
         _ = core.onMessage(marker, from: "b", now: self.now)
         // x is briefly declared dead.
         #expect(core.onPeerAbsent("x", now: self.now).contains(.capture(key)))
@@ -362,7 +362,7 @@ struct LaggingPeerTests {
 
     @Test("the source ends the backlog without a marker if the lagging peer is dead or it has no routes left")
     func givesNothing() {
-        var (core, key, _) = self.oldOwner()
+        var (core, key, _) = self.source()
         #expect(core.onLost("x", now: self.now) == [.takeResidual(key, node: self.x)])
         #expect(
             core.onResidualTaken(key, node: self.x, ByteBuffer()) == [
@@ -379,8 +379,8 @@ struct LaggingPeerTests {
     }
 
     @Test("if the destination fails, the source requests the marker itself and redirects the backlog")
-    func newOwnerLost() throws {
-        var (core, key, _) = self.oldOwner()
+    func destinationLost() throws {
+        var (core, key, _) = self.source()
         #expect(core.onLost("b", now: self.now) == [])
         #expect(!core.onLinkUp("x", now: self.now).contains(.send(.ready(claim: 5, laggingPeer: self.x), to: "b")))
         let number = try #require(core.residualRoutes.orphans.keys.first)
@@ -388,11 +388,11 @@ struct LaggingPeerTests {
         #expect(core.onTime(self.now + interval) == [])
         #expect(
             core.onTime(self.now + interval * 2) == [
-                .send(.cut(claim: number, oldOwner: "a", tableSequence: 0), to: "x")
+                .send(.cut(claim: number, source: "a", tableSequence: 0), to: "x")
             ]
         )
         #expect(
-            core.onMessage(.marker(ClaimKey(newOwner: "a", number: number), oldOwner: "a"), from: "x", now: self.now)
+            core.onMessage(.marker(ClaimKey(destination: "a", number: number), source: "a"), from: "x", now: self.now)
                 == [
                     .markerForDeparting(key, origin: "x"), .redirectResidual(key, node: self.x),
                 ]
@@ -406,9 +406,9 @@ struct LaggingPeerTests {
         "a destination that was wrongly declared dead does not wait for redirected backlogs",
         arguments: [false, true]
     )
-    func newOwnerDeclaredDead(isProven: Bool) {
+    func destinationDeclaredDead(isProven: Bool) {
         var core = self.core("a", knowing: ["b", "x"])
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
         _ = core.onPeerAbsent("x", now: self.now)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
@@ -425,10 +425,10 @@ struct LaggingPeerTests {
 
     @Test("a session that migrates again before its backlog arrives keeps the lagging peer's markers in order")
     func migratesAgain() {
-        var (core, number, _) = self.newOwner()
+        var (core, number, _) = self.destination()
         _ = core.onKnown("c", epoch: 7, now: self.now)
         _ = core.onLinkUp("c", now: self.now)
-        let key = ClaimKey(newOwner: "c", number: 8)
+        let key = ClaimKey(destination: "c", number: 8)
         let actions = self.give(&core, key, earlier: number)
         let offer = MigrationMessage.subscriptions(
             claim: 8,
@@ -442,7 +442,7 @@ struct LaggingPeerTests {
         let ready = MigrationCore.Action.send(.ready(claim: 8, laggingPeer: self.x), to: "c")
         #expect(!core.onLinkUp("x", now: self.now).contains(ready))
         _ = core.onMessage(self.residual(number), from: "a", now: self.now)
-        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        let marker = MigrationMessage.marker(ClaimKey(destination: "b", number: number), source: "a")
         #expect(core.onMessage(marker, from: "x", now: self.now).contains(ready))
     }
 
@@ -460,42 +460,42 @@ struct LaggingPeerTests {
             ByteBuffer()
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
-        let cut = MigrationMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
-        let key = ClaimKey(newOwner: "b", number: number)
+        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
+        let key = ClaimKey(destination: "b", number: number)
         #expect(
-            core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now) == [
-                .send(cut, to: "a"), .quiesce(key, oldOwner: "a", tableSequence: 0),
+            core.onInstalled(number, source: "a", tableSequence: 4, now: self.now) == [
+                .send(cut, to: "a"), .quiesce(key, source: "a", tableSequence: 0),
             ]
         )
     }
 
     @Test("a lagging peer's own claim waits until its backlog has reached the session")
     func laggingPeerClaims() {
-        var (core, number, _) = self.newOwner()
+        var (core, number, _) = self.destination()
         _ = core.onLinkUp("x", now: self.now)
         let claim = MigrationMessage.Claim(number: 1, epoch: 99, discards: false, clientID: "s", userName: nil)
         #expect(core.onMessage(.claim(claim), from: "x", now: self.now) == [.observe(epoch: 99)])
         let actions = core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now)
-        #expect(actions.last == .fence(ClaimKey(newOwner: "x", number: 1), claim))
+        #expect(actions.last == .fence(ClaimKey(destination: "x", number: 1), claim))
 
-        (core, number, _) = self.newOwner()
+        (core, number, _) = self.destination()
         _ = core.onLinkUp("x", now: self.now)
         _ = core.onMessage(.claim(claim), from: "x", now: self.now)
         _ = core.onPeerAbsent("x", now: self.now)
         #expect(
             core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).last
-                == .endMigration(number, oldOwner: "a")
+                == .endMigration(number, source: "a")
         )
     }
 
     @Test("a lagging peer is not held if the source is gone, and only once if the source does not respond")
     func waitsOnce() throws {
-        var (core, number, _) = self.newOwner()
+        var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)
-        let marker = MigrationMessage.marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a")
+        let marker = MigrationMessage.marker(ClaimKey(destination: "b", number: number), source: "a")
         #expect(core.onMessage(marker, from: "x", now: self.now) == [.takeFrom(number, node: "x")])
 
-        (core, number, _) = self.newOwner()
+        (core, number, _) = self.destination()
         let second = self.claim(&core, of: "t").number
         _ = core.onLinkUp("x", now: self.now)
         #expect(core.onMessage(marker, from: "x", now: self.now) == [.hold("x")])
@@ -512,7 +512,7 @@ struct LaggingPeerTests {
         var core = self.core("a", knowing: ["b", "x"])
         var kept = 0
         for number in 1...20 as ClosedRange<UInt64> {
-            let key = ClaimKey(newOwner: "b", number: number)
+            let key = ClaimKey(destination: "b", number: number)
             let actions = self.give(&core, key, earlier: nil)
             if actions.contains(.leave(key, keepsRoutes: true)) {
                 kept += 1
@@ -535,8 +535,8 @@ struct LaggingPeerTests {
         }
         #expect(core.laggingCount == 0)
         #expect(
-            self.give(&core, ClaimKey(newOwner: "b", number: 21), earlier: nil).contains {
-                $0 == .leave(ClaimKey(newOwner: "b", number: 21), keepsRoutes: true)
+            self.give(&core, ClaimKey(destination: "b", number: 21), earlier: nil).contains {
+                $0 == .leave(ClaimKey(destination: "b", number: 21), keepsRoutes: true)
             }
         )
     }
@@ -544,11 +544,11 @@ struct LaggingPeerTests {
     @Test("a marker that has arrived is applied again when its peer is attached to the broker again")
     func markersAgain() {
         var core = self.core("a", knowing: ["b", "x"])
-        let key = ClaimKey(newOwner: "b", number: 5)
+        let key = ClaimKey(destination: "b", number: 5)
         let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
-        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now)
+        _ = core.onMessage(.marker(key, source: "a"), from: "x", now: self.now)
         _ = core.onPeerAbsent("x", now: self.now)
         #expect(core.onKnown("x", epoch: 7, now: self.now) == [.markerForDeparting(key, origin: "x")])
     }
@@ -560,7 +560,7 @@ struct LaggingPeerTests {
     func unmet(epoch: UInt64) {
         var core = self.core("b", knowing: ["a"])
         let (number, actions) = self.claim(&core, of: "s")
-        #expect(actions.contains(.leaveOut(number, oldOwner: "a", ["x"])))
+        #expect(actions.contains(.leaveOut(number, source: "a", ["x"])))
         let met = core.onKnown("x", epoch: epoch, now: self.now)
         #expect(met == (epoch == self.x.epoch ? [] : [.takeFrom(number, node: "x")]))
     }

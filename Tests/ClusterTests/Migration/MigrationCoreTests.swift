@@ -8,14 +8,14 @@ import Testing
 @Suite("Decisions of the migration core")
 struct MigrationCoreTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
-    private let key = ClaimKey(newOwner: "b", number: 1)
+    private let key = ClaimKey(destination: "b", number: 1)
 
     private func claim(_ number: UInt64, epoch: UInt64) -> MigrationMessage {
         .claim(.init(number: number, epoch: epoch, discards: false, clientID: "s", userName: nil))
     }
 
     /// A node whose session is about to migrate to `b`.
-    private func oldOwner(_ settings: MigrationCore.Settings = MigrationCore.Settings()) -> MigrationCore {
+    private func source(_ settings: MigrationCore.Settings = MigrationCore.Settings()) -> MigrationCore {
         var core = MigrationCore(name: "a", epoch: 0, settings: settings)
         _ = core.onLinkUp("b", now: self.now)
         _ = core.onMessage(self.claim(1, epoch: 8), from: "b", now: self.now)
@@ -45,10 +45,10 @@ struct MigrationCoreTests {
         if !isStopping { _ = core.onPromotedReplica("b", of: NodeID(name: "c", epoch: 1), now: self.now) }
         let offer = MigrationMessage.subscriptions(claim: number, epoch: 5, isLast: true, laggingPeers: [], ByteBuffer())
         _ = core.onMessage(offer, from: "b", now: self.now)
-        _ = core.onInstalled(number, oldOwner: "b", tableSequence: 1, now: self.now)
+        _ = core.onInstalled(number, source: "b", tableSequence: 1, now: self.now)
         #expect(core.claims[number]?.incoming["b"]?.transfer != nil)
         let actions = core.onPeerAbsent("b", isStopping: isStopping, now: self.now)
-        #expect(actions == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
+        #expect(actions == [.abandon(number, source: "b"), .finish(number, sources: [], nil)])
     }
 
     @Test("a merge waits for a slow peer instead of starting again")
@@ -56,8 +56,8 @@ struct MigrationCoreTests {
         var (core, number) = self.merging()
         _ = core.onTime(self.now + .seconds(5))
         #expect(core.migratingCount == 1)
-        let actions = core.onTime(self.now + core.settings.ownerTimeout)
-        #expect(actions.last == .finish(number, oldOwners: [], nil) && !core.claims.contains(client: "s"))
+        let actions = core.onTime(self.now + core.settings.holderTimeout)
+        #expect(actions.last == .finish(number, sources: [], nil) && !core.claims.contains(client: "s"))
     }
 
     @Test("of two nodes that fetch each other's session, the lower claim is refused", arguments: [7, 9] as [UInt64])
@@ -79,7 +79,7 @@ struct MigrationCoreTests {
 
     @Test("a cancelled claim makes the source announce that it keeps the session, in case a second one exists")
     func tellsOfWhatStays() {
-        var core = self.oldOwner()
+        var core = self.source()
         let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
         #expect(
             actions == [
@@ -91,7 +91,7 @@ struct MigrationCoreTests {
 
     @Test("a session that stays after a cancelled claim is also announced to third nodes")
     func tellsAllOfWhatStays() {
-        var core = self.oldOwner()
+        var core = self.source()
         _ = core.onLinkUp("c", now: self.now)
         let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
         let owned = MigrationMessage.owned([HeldSession(clientID: "s", epoch: 5)])
@@ -123,13 +123,13 @@ struct MigrationCoreTests {
         )
         _ = core.onMessage(subscriptions, from: "b", now: self.now)
         let afterLoss = core.onPeerAbsent("b", now: self.now)
-        #expect(afterLoss == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
+        #expect(afterLoss == [.abandon(number, source: "b"), .finish(number, sources: [], nil)])
         #expect(core.onLinkUp("b", now: self.now) == [.send(.cancelled(claim: number), to: "b"), .tell("b")])
     }
 
     @Test("when a destination is gone, its queued claims are dropped and the session stays")
     func forgetsClaimsOfAbsentPeers() {
-        var core = self.oldOwner()
+        var core = self.source()
         _ = core.onMessage(self.claim(2, epoch: 9), from: "b", now: self.now)
         #expect(core.onPeerAbsent("b", now: self.now) == [.takeBack(self.key)])
         #expect(core.migratingCount == 0)
@@ -143,7 +143,7 @@ struct MigrationCoreTests {
         _ = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
         _ = core.onMessage(.barrier(1), from: "b", now: self.now)
         core.onLinkDown("b", now: self.now)
-        let later = self.now + core.settings.ownerTimeout
+        let later = self.now + core.settings.holderTimeout
         _ = core.onMessage(.owned([HeldSession(clientID: "t", epoch: 1)]), from: "b", now: later)
         _ = core.onPeerAbsent("b", hasReplicas: true, now: later)
         _ = core.onLost("b", now: later)
@@ -153,8 +153,8 @@ struct MigrationCoreTests {
 
     @Test("a sent session is taken back only after a destination with a failing disk would have left")
     func unconfirmedSession() {
-        var core = self.oldOwner()
-        _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        var core = self.source()
+        _ = core.onMessage(.cut(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
         let sentAt = self.now + core.settings.markerTimeout
         #expect(core.onTime(sentAt) == [.capture(self.key)])
         _ = core.onCaptured(self.key, ByteBuffer(string: "state"), now: sentAt)
@@ -164,8 +164,8 @@ struct MigrationCoreTests {
 
     @Test("no deadline stays due after a stall that outlasts both deadlines of an outgoing migration")
     func longStall() {
-        var core = self.oldOwner()
-        _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        var core = self.source()
+        _ = core.onMessage(.cut(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
         let later = self.now + core.settings.giveTimeout
         #expect(core.violatedInvariant(now: later) == nil)
         #expect(core.onTime(later) == [.capture(self.key)])

@@ -25,8 +25,8 @@ struct MigrationMessageTests {
             .subscriptions(claim: 3, epoch: 9, isLast: true, laggingPeers: [Self.laggingPeer], ByteBuffer(bytes: [7, 8])),
             "03 03 00 00 00 00 00 00 00 09 01 01 00 00 00 00 00 00 00 05 01 78 07 08"
         ),
-        (.cut(claim: 3, oldOwner: "g", tableSequence: 300), "04 03 ac 02 01 67"),
-        (.marker(ClaimKey(newOwner: "c", number: 3), oldOwner: "g"), "05 03 01 63 01 67"),
+        (.cut(claim: 3, source: "g", tableSequence: 300), "04 03 ac 02 01 67"),
+        (.marker(ClaimKey(destination: "c", number: 3), source: "g"), "05 03 01 63 01 67"),
         (.state(claim: 3, isLast: false, laggingPeers: [], ByteBuffer(bytes: [7])), "06 03 00 00 07"),
         (
             .state(claim: 3, isLast: true, laggingPeers: [Self.laggingPeer, NodeID(name: "yz", epoch: 1)], ByteBuffer()),
@@ -51,15 +51,15 @@ struct MigrationMessageTests {
             .residual(claim: 3, laggingPeer: Self.laggingPeer, isMarked: true, isLast: false, ByteBuffer(bytes: [7])),
             "0c 03 00 00 00 00 00 00 00 05 01 78 02 07"
         ),
-        (.replica(claim: 3, owner: Self.laggingPeer), "0d 03 00 00 00 00 00 00 00 05 01 78"),
+        (.replica(claim: 3, primary: Self.laggingPeer), "0d 03 00 00 00 00 00 00 00 05 01 78"),
         (
             .promotedReplica(
                 PromotionNotice(
-                    owner: Self.laggingPeer,
+                    primary: Self.laggingPeer,
                     node: NodeID(name: "y", epoch: 6),
                     port: 7_947,
                     batch: 300,
-                    isOwnerDead: true
+                    isPrimaryDead: true
                 )
             ),
             "0e 00 00 00 00 00 00 00 00 05 01 78 00 00 00 00 00 00 00 06 01 79 1f 0b ac 02 00 01"
@@ -70,7 +70,7 @@ struct MigrationMessageTests {
         (.barrierPassed(3, wasLaggingPeer: true), "16 03 01"),
         (.flush(3), "1b 03"),
         (.flushed(3), "1c 03"),
-        (.givenAway(claim: 3, owner: Self.laggingPeer), "17 03 00 00 00 00 00 00 00 05 01 78"),
+        (.givenAway(claim: 3, holder: Self.laggingPeer), "17 03 00 00 00 00 00 00 00 05 01 78"),
         (.failoverRecords([:]), "12 00"),
         (
             .failoverRecords(["x": LinkHello.FailoverRecord(epoch: 5, batch: 300, isOld: true)]),

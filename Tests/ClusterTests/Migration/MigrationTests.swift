@@ -235,7 +235,7 @@ struct MigrationTests {
     }
 
     @Test("a client whose session was on a dead node gets a new session")
-    func ownerDead() async throws {
+    func holderDead() async throws {
         let nodes = try await self.cluster(2)
         let first = try await nodes[0].connect("s", isClean: false)
         #expect(try await first.subscribe("t", qos: 1))

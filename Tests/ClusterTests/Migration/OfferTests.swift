@@ -45,14 +45,14 @@ struct OfferTests {
         to peer: String,
         from core: inout MigrationCore
     ) -> [MigrationCore.Action] {
-        let key = ClaimKey(newOwner: peer, number: number)
+        let key = ClaimKey(destination: peer, number: number)
         let claim = MigrationMessage.Claim(number: number, epoch: 1, discards: false, clientID: client, userName: nil)
         var actions = core.onMessage(.claim(claim), from: peer, now: self.now)
         actions += core.onFenced(key, .held(epoch: 1, subscriptions: ByteBuffer()), now: self.now)
-        actions += core.onMessage(.cut(claim: number, oldOwner: "a", tableSequence: 0), from: peer, now: self.now)
-        actions += core.onQuiesced(key, oldOwner: "a", now: self.now)
+        actions += core.onMessage(.cut(claim: number, source: "a", tableSequence: 0), from: peer, now: self.now)
+        actions += core.onQuiesced(key, source: "a", now: self.now)
         for origin in core.peers.linked.sorted() {
-            actions += core.onMessage(.marker(key, oldOwner: "a"), from: origin, now: self.now)
+            actions += core.onMessage(.marker(key, source: "a"), from: origin, now: self.now)
         }
         return actions + core.onCaptured(key, ByteBuffer(integer: 1 as UInt8), now: self.now)
     }
@@ -66,7 +66,7 @@ struct OfferTests {
     ) -> [MigrationCore.Action] {
         let claim = MigrationMessage.Claim(number: 999, epoch: 999, discards: false, clientID: client, userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
-        return core.onFenced(ClaimKey(newOwner: "b", number: 999), fenced, now: self.now)
+        return core.onFenced(ClaimKey(destination: "b", number: 999), fenced, now: self.now)
     }
 
     @Test("each peer is offered a limited share of the sessions, and another one for each that migrates")
@@ -78,7 +78,7 @@ struct OfferTests {
         #expect(first["b"]?.count == 32 && first["c"]?.count == 32)
         let client = first["b"]?.first ?? ""
         let next = self.take(client, number: 1, by: "b", from: &core)
-        #expect(next.contains(.leave(ClaimKey(newOwner: "b", number: 1), keepsRoutes: false)))
+        #expect(next.contains(.leave(ClaimKey(destination: "b", number: 1), keepsRoutes: false)))
         #expect(self.offered(next).values.flatMap(\.self) == ["s64"])
         #expect(!next.contains(.offersOver))
     }
@@ -123,7 +123,7 @@ struct OfferTests {
         _ = core.onKnown("c", epoch: 7, now: self.now)
         _ = core.offer(self.sessions(1), to: ["c"], now: self.now)
         _ = self.take("s0", number: 1, by: "c", from: &core)
-        let hint = MigrationCore.Action.send(.givenAway(claim: 999, owner: NodeID(name: "c", epoch: 7)), to: "b")
+        let hint = MigrationCore.Action.send(.givenAway(claim: 999, holder: NodeID(name: "c", epoch: 7)), to: "b")
         #expect(self.connect("s0", finding: .none, at: &core).first == hint)
         // The hint is given only once. Otherwise b would retry forever if the session has ended at c.
         #expect(!self.connect("s0", finding: .none, at: &core).contains(hint))
@@ -134,9 +134,9 @@ struct OfferTests {
         arguments: [true, false]
     )
     func handedOffAfterResponse(sourceResponds: Bool) {
-        var oldOwner = self.core(linked: ["b", "c"])
-        _ = oldOwner.onKnown("c", epoch: 7, now: self.now)
-        _ = oldOwner.offer(self.sessions(1), to: ["c"], now: self.now)
+        var source = self.core(linked: ["b", "c"])
+        _ = source.onKnown("c", epoch: 7, now: self.now)
+        _ = source.offer(self.sessions(1), to: ["c"], now: self.now)
 
         var claimant = MigrationCore(name: "b", epoch: 0)
         for peer in ["a", "c"] { _ = claimant.onLinkUp(peer, now: self.now) }
@@ -144,17 +144,17 @@ struct OfferTests {
         let claim = claimant.onConnect(clientID: "s0", userName: nil, discards: false, epoch: 9, now: self.now)
         _ = claimant.onMessage(.response(claim: claim.number, .none, epoch: 0), from: "c", now: self.now)
 
-        _ = self.send("s0", number: 1, to: "c", from: &oldOwner)
-        for case .send(let message, "a") in claim.actions { _ = oldOwner.onMessage(message, from: "b", now: self.now) }
-        var replies = oldOwner.onMessage(.taken(claim: 1, laggingPeers: []), from: "c", now: self.now)
+        _ = self.send("s0", number: 1, to: "c", from: &source)
+        for case .send(let message, "a") in claim.actions { _ = source.onMessage(message, from: "b", now: self.now) }
+        var replies = source.onMessage(.taken(claim: 1, laggingPeers: []), from: "c", now: self.now)
         if sourceResponds {
-            replies += oldOwner.onFenced(ClaimKey(newOwner: "b", number: claim.number), .none, now: self.now)
+            replies += source.onFenced(ClaimKey(destination: "b", number: claim.number), .none, now: self.now)
         }
 
         var actions: [MigrationCore.Action] = []
         for case .send(let message, "b") in replies { actions += claimant.onMessage(message, from: "a", now: self.now) }
         actions += claimant.onPeerAbsent("a", now: self.now)
-        #expect(actions.contains(.finish(claim.number, oldOwners: [], .interrupted)))
+        #expect(actions.contains(.finish(claim.number, sources: [], .interrupted)))
     }
 
     @Test("a session that is already migrating is not offered")
@@ -226,7 +226,7 @@ struct OfferTests {
         let claim = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s0", userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(
-            ClaimKey(newOwner: "b", number: 1),
+            ClaimKey(destination: "b", number: 1),
             .held(epoch: 1, subscriptions: ByteBuffer()),
             now: self.now
         )

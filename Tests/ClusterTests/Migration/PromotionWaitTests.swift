@@ -8,7 +8,7 @@ import Testing
 @Suite("Waiting for the promoted replica of a dead node")
 struct PromotionWaitTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
-    private let owner = NodeID(name: "a", epoch: 7)
+    private let primary = NodeID(name: "a", epoch: 7)
 
     /// A node that is linked to `a`, which has the session, and to `b`, which has a replica of it.
     private func core() -> MigrationCore {
@@ -25,7 +25,7 @@ struct PromotionWaitTests {
     }
 
     private func finishes(_ actions: [MigrationCore.Action], _ number: UInt64) -> Bool {
-        actions.contains(.finish(number, oldOwners: [], nil))
+        actions.contains(.finish(number, sources: [], nil))
     }
 
     /// A node that has just declared both the session's primary and its replica node dead.
@@ -60,16 +60,16 @@ struct PromotionWaitTests {
             userName: nil,
             discards: false,
             epoch: 9,
-            replicas: [self.owner],
+            replicas: [self.primary],
             now: start
         )
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: start)
         // The wait for the node has ended, and only the wait for its replica remains.
-        let later = self.now + core.settings.ownerTimeout
+        let later = self.now + core.settings.holderTimeout
         #expect(!self.finishes(core.onTime(later), number))
         #expect(!self.finishes(core.onLinkUp("a", now: later), number))
         #expect(core.violatedInvariant(now: later) == nil)
-        #expect(self.finishes(core.onTime(later + core.settings.ownerTimeout), number))
+        #expect(self.finishes(core.onTime(later + core.settings.holderTimeout), number))
     }
 
     @Test("only a bridge waits for as long as a promotion takes", arguments: ["$bridge/hq", "s"], [false, true])
@@ -80,15 +80,15 @@ struct PromotionWaitTests {
             userName: nil,
             discards: false,
             epoch: 9,
-            replicas: [self.owner],
+            replicas: [self.primary],
             now: self.now
         )
         if isLinked {
-            _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
+            _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
             _ = core.onLinkUp("a~7", now: self.now)
         }
         let later = self.now + .minutes(10)
-        core.prolongBridgeClaims(promoting: [self.owner], now: later)
+        core.prolongBridgeClaims(promoting: [self.primary], now: later)
         let during = self.finishes(core.onTime(later), number)
         #expect(during == (client == "s"))
         let end = later + core.settings.promotedReplicaTimeout
@@ -101,13 +101,13 @@ struct PromotionWaitTests {
     func givenMeanwhile() {
         var core = self.core()
         _ = core.onPeerAbsent("a", now: self.now)
-        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         let number = self.connect(&core)
         let none = MigrationMessage.response(claim: number, .none, epoch: 0)
         _ = core.onMessage(none, from: "b", now: self.now)
-        _ = core.onMessage(.replica(claim: number, owner: NodeID(name: "b", epoch: 7)), from: "a~7", now: self.now)
-        #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, oldOwners: [], .interrupted))
+        _ = core.onMessage(.replica(claim: number, primary: NodeID(name: "b", epoch: 7)), from: "a~7", now: self.now)
+        #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, sources: [], .interrupted))
     }
 
     @Test("a client of a dead primary waits for an unresponsive node, which may hold the replica")
@@ -124,7 +124,7 @@ struct PromotionWaitTests {
     @Test("a client does not wait for a dead node whose promoted replica has already ended")
     func succeeded() {
         var core = self.cutOff()
-        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
         _ = core.onPeerAbsent("a~7", now: self.now)
         let late = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         #expect(self.finishes(late.actions, late.number))
@@ -145,12 +145,12 @@ struct PromotionWaitTests {
     func waits() {
         var core = self.core()
         let number = self.connect(&core)
-        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, primary: self.primary), from: "b", now: self.now)
         #expect(
             !self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
         #expect(!self.finishes(core.onPeerAbsent("a", now: self.now), number))
-        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
         let requested = core.onLinkUp("a~7", now: self.now).compactMap { action -> String? in
             if case .send(.claim, let peer) = action { peer } else { nil }
         }
@@ -164,9 +164,9 @@ struct PromotionWaitTests {
     @Test("a client that connects to the replica node also waits for the promoted replica")
     func local() {
         var core = MigrationCore(name: "b", epoch: 0)
-        let number = self.connect(&core, replicas: [self.owner])
+        let number = self.connect(&core, replicas: [self.primary])
         #expect(core.migratingCount == 1)
-        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         #expect(
             self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "a~7", now: self.now), number)
@@ -177,10 +177,10 @@ struct PromotionWaitTests {
     func dismissed() {
         var core = self.core()
         let number = self.connect(&core)
-        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, primary: self.primary), from: "b", now: self.now)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now)
         _ = core.onPeerAbsent("a", now: self.now)
-        _ = core.onPromotedReplica("a~7", of: self.owner, now: self.now)
+        _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
         _ = core.onLinkUp("a~7", now: self.now)
         #expect(!self.finishes(core.onPromotedReplicaDismissed("a~7", now: self.now), number))
         #expect(!self.finishes(core.onLost("a~7", now: self.now), number))
@@ -206,13 +206,13 @@ struct PromotionWaitTests {
             .init()
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 3, now: self.now)
+        _ = core.onInstalled(number, source: "a", tableSequence: 3, now: self.now)
         _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onLinkUp("a", now: self.now)
         let actions = core.onMessage(subscriptions, from: "a", now: self.now)
-        let abandoned = actions.firstIndex(of: .abandon(number, oldOwner: "a"))
-        let installed = actions.firstIndex(of: .install(number, oldOwner: "a", .init()))
+        let abandoned = actions.firstIndex(of: .abandon(number, source: "a"))
+        let installed = actions.firstIndex(of: .install(number, source: "a", .init()))
         #expect(abandoned != nil && installed != nil)
         #expect((abandoned ?? 0) < (installed ?? 0))
     }
@@ -223,18 +223,18 @@ struct PromotionWaitTests {
         _ = core.onKnown("b", epoch: 7, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let number = self.connect(&core)
-        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, primary: self.primary), from: "b", now: self.now)
         #expect(
             self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
     }
 
     @Test("a client does not wait for a replica if its primary has responded")
-    func owners() {
+    func holders() {
         var core = self.core()
         let number = self.connect(&core)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.now)
-        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, primary: self.primary), from: "b", now: self.now)
         #expect(
             self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now), number)
         )
@@ -244,7 +244,7 @@ struct PromotionWaitTests {
     func givesUp() {
         var core = self.core()
         let number = self.connect(&core)
-        _ = core.onMessage(.replica(claim: number, owner: self.owner), from: "b", now: self.now)
+        _ = core.onMessage(.replica(claim: number, primary: self.primary), from: "b", now: self.now)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "b", now: self.now)
         let died = self.now + .seconds(1)
         _ = core.onPeerAbsent("a", now: died)
@@ -256,9 +256,9 @@ struct PromotionWaitTests {
     @Test("a session that has migrated back to a node is not ended in that node's replica")
     func migratedBack() {
         var core = self.core()
-        core.recentMigrations.note(OfferedSession(clientID: "s", userName: nil, epoch: 3), from: self.owner, now: self.now)
+        core.recentMigrations.note(OfferedSession(clientID: "s", userName: nil, epoch: 3), from: self.primary, now: self.now)
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 4)]), from: "a", now: self.now)
-        #expect(core.recentMigrations.sessions(from: self.owner).isEmpty)
+        #expect(core.recentMigrations.sessions(from: self.primary).isEmpty)
     }
 
     @Test("a claim restarts if the promoted replica hands over its sessions before the claim reaches it")
@@ -266,7 +266,7 @@ struct PromotionWaitTests {
         var core = self.cutOff()
         let number = self.connect(&core)
         #expect(
-            core.onSessionsMigrated(from: self.owner, now: self.now).last == .finish(number, oldOwners: [], .interrupted)
+            core.onSessionsMigrated(from: self.primary, now: self.now).last == .finish(number, sources: [], .interrupted)
         )
     }
 }

@@ -44,8 +44,8 @@ struct ResidualDeliveryTests {
     @Test("an installation counts once, and only after all subscriptions have arrived", arguments: [false, true])
     func staleInstallation(isComplete: Bool) {
         var (core, number) = self.destination(hasAllSubscriptions: isComplete)
-        let first = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
-        let second = core.onInstalled(number, oldOwner: "a", tableSequence: 5, now: self.now)
+        let first = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)
+        let second = core.onInstalled(number, source: "a", tableSequence: 5, now: self.now)
         #expect(first.isEmpty != isComplete)
         #expect(second.isEmpty)
     }
@@ -53,13 +53,13 @@ struct ResidualDeliveryTests {
     @Test("a session is reported as moved only once its backlog has arrived", arguments: [false, true])
     func migrated(arrives: Bool) {
         var (core, number) = self.destination(hasAllSubscriptions: true)
-        let key = ClaimKey(newOwner: "b", number: number)
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
-        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
-        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "a", now: self.now)
+        let key = ClaimKey(destination: "b", number: number)
+        _ = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)
+        _ = core.onQuiesced(key, source: "a", now: self.now)
+        _ = core.onMessage(.marker(key, source: "a"), from: "a", now: self.now)
         let state = MigrationMessage.state(claim: number, isLast: true, laggingPeers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
-        _ = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.now)
+        _ = core.onComplete(number, source: "a", isReadable: true, now: self.now)
         #expect(core.recentMigrations.sessions(from: self.a).isEmpty)
         let residual = MigrationMessage.residual(claim: number, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer())
         if arrives { _ = core.onMessage(residual, from: "a", now: self.now) }

@@ -16,9 +16,9 @@ struct ReplicaPlacementTests {
     }
 
     /// The replica nodes of a primary, in order of preference.
-    private static func ranking(_ owner: String) -> [String] {
-        var choice = ReplicaPlacement(owner: Member(name: owner), count: 4)
-        choice.onMembers(self.members(without: owner), now: self.start)
+    private static func ranking(_ primary: String) -> [String] {
+        var choice = ReplicaPlacement(primary: Member(name: primary), count: 4)
+        choice.onMembers(self.members(without: primary), now: self.start)
         return choice.chosen
     }
 
@@ -26,16 +26,16 @@ struct ReplicaPlacementTests {
     func ring() {
         let ring = ["a"] + Self.ranking("a")
         #expect(Set(ring) == Set(Self.names))
-        for (index, owner) in ring.enumerated() {
-            var choice = ReplicaPlacement(owner: Member(name: owner), count: 2)
-            choice.onMembers(Self.members(without: owner).reversed(), now: Self.start)
+        for (index, primary) in ring.enumerated() {
+            var choice = ReplicaPlacement(primary: Member(name: primary), count: 2)
+            choice.onMembers(Self.members(without: primary).reversed(), now: Self.start)
             #expect(choice.chosen == [ring[(index + 1) % 5], ring[(index + 2) % 5]])
         }
     }
 
     @Test("a member that refused replicas while stopping is chosen as soon as it has restarted")
     func quickRestart() {
-        var (choice, partner) = (ReplicaPlacement(owner: Member(name: "a"), count: 1), Member(name: "b"))
+        var (choice, partner) = (ReplicaPlacement(primary: Member(name: "a"), count: 1), Member(name: "b"))
         choice.onMembers([partner], now: Self.start)
         choice.onGivenUp("b", .refused(.unwilling), now: Self.start)
         choice.onMembers([partner], now: Self.start)
@@ -48,7 +48,7 @@ struct ReplicaPlacementTests {
     @Test("members in another zone are preferred")
     func zones() {
         let ranking = Self.ranking("a")
-        var choice = ReplicaPlacement(owner: Member(name: "a", zone: "x"), count: 2)
+        var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 2)
         choice.onMembers(
             ranking.map { Member(name: $0, zone: $0 == ranking[3] ? "y" : "x") },
             now: Self.start
@@ -65,14 +65,14 @@ struct ReplicaPlacementTests {
         ]
     )
     func unfit(member: Member) {
-        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([member], now: Self.start)
         #expect(choice.chosen == [])
     }
 
     @Test("a primary without a disk accepts members without one")
     func memoryOnly() {
-        var choice = ReplicaPlacement(owner: Member(name: "a", hasStorage: false), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a", hasStorage: false), count: 1)
         choice.onMembers([Member(name: "b", hasStorage: false)], now: Self.start)
         #expect(choice.chosen == ["b"])
     }
@@ -82,7 +82,7 @@ struct ReplicaPlacementTests {
         let ranking = Self.ranking("a")
         let worse = [Member(name: ranking[1])]
         let all = worse + [Member(name: ranking[0])]
-        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers(worse, now: Self.start)
         choice.onMembers(all, now: Self.start)
         choice.onTime(Self.start + .seconds(29))
@@ -101,7 +101,7 @@ struct ReplicaPlacementTests {
     @Test("a replica node stays chosen while its link is briefly down")
     func brokenLink() {
         let ranking = Self.ranking("a")
-        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers(ranking.map { Member(name: $0) }, now: Self.start)
         choice.onMembers(ranking.map { Member(name: $0, isLinked: $0 != ranking[0]) }, now: Self.start)
         #expect(choice.chosen == [ranking[0]])
@@ -115,7 +115,7 @@ struct ReplicaPlacementTests {
         ] as [(Bool, Int64, [Int64])]
     )
     func refusing(hadData: Bool, transferMilliseconds: Int64, pauses: [Int64]) {
-        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         var now = Self.start
         choice.onMembers([Member(name: "b")], now: now)
         for seconds in pauses {
@@ -131,7 +131,7 @@ struct ReplicaPlacementTests {
 
     @Test("an unresponsive member is ranked last, and one that refuses is skipped for a while")
     func failed() {
-        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
         choice.onGivenUp("b", .silent, now: Self.start)
         #expect(choice.chosen == ["b"])
@@ -150,7 +150,7 @@ struct ReplicaPlacementTests {
 
     @Test("a member that refuses and then leaves is chosen again when it returns")
     func restarted() {
-        var choice = ReplicaPlacement(owner: Member(name: "a"), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
         choice.onGivenUp("b", .refused(.unwilling), now: Self.start)
         choice.onMembers([Member(name: "b")], now: Self.start)
@@ -163,7 +163,7 @@ struct ReplicaPlacementTests {
     @Test("another zone is used as soon as its node is back, and is reported as unused until then")
     func zoneReturns() {
         let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
-        var choice = ReplicaPlacement(owner: Member(name: "a", zone: "x"), count: 1)
+        var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 1)
         choice.onMembers([near, far], now: Self.start)
         choice.onGivenUp("far", .silent, now: Self.start)
         #expect(choice.chosen == ["near"] && choice.couldSpanMoreZones(than: ["near"]))
@@ -175,7 +175,7 @@ struct ReplicaPlacementTests {
 
     @Test("several replica nodes are placed in different zones")
     func spread() {
-        var choice = ReplicaPlacement(owner: .init(name: "owner", zone: "a"), count: 2)
+        var choice = ReplicaPlacement(primary: .init(name: "owner", zone: "a"), count: 2)
         let members = ["a1", "b1", "b2", "b3", "b4", "b5", "b6", "c1"].map {
             ReplicaPlacement.Member(name: $0, zone: String($0.prefix(1)))
         }
@@ -198,9 +198,9 @@ struct ReplicaPlacementTests {
     func balancedZones(zones: Int, replicas: Int) {
         let all = (0..<4 * zones).map { Member(name: "node\($0)", zone: "zone\($0 % zones)") }
         var held: [String: Int] = [:]
-        for owner in all {
-            var choice = ReplicaPlacement(owner: owner, count: replicas)
-            choice.onMembers(all.filter { $0 != owner }, now: Self.start)
+        for primary in all {
+            var choice = ReplicaPlacement(primary: primary, count: replicas)
+            choice.onMembers(all.filter { $0 != primary }, now: Self.start)
             #expect(!choice.couldSpanMoreZones(than: choice.chosen))
             for name in choice.chosen { held[name, default: 0] += 1 }
         }

@@ -10,7 +10,7 @@ struct ReplicaSetTests {
     private static let start = NIODeadline.uptimeNanoseconds(0)
 
     /// A primary that has written four batches.
-    private var replicaNodes = ReplicaSet(owner: .init(name: "a"), count: 1, stored: 4)
+    private var replicaNodes = ReplicaSet(primary: .init(name: "a"), count: 1, stored: 4)
 
     /// Fills a member's replica with empty tables.
     @discardableResult
@@ -38,8 +38,8 @@ struct ReplicaSetTests {
         let now = Self.start
         #expect(test.replicaNodes.onMembers([.init(name: "b")], now: now) == [.connect("b")])
         #expect(test.replicaNodes.isAlone)
-        var owner = test.replicaNodes
-        #expect(owner.onStored(batch: 5, changes: ByteBuffer(), now: now) == [.replicated(through: 5)])
+        var primary = test.replicaNodes
+        #expect(primary.onStored(batch: 5, changes: ByteBuffer(), now: now) == [.replicated(through: 5)])
         try test.fill("b", generation: 1)
         #expect(!test.replicaNodes.isAlone)
         let message = ReplicationMessage(generation: 1, batch: 5)
@@ -98,9 +98,9 @@ struct ReplicaSetTests {
     func waitingAlone() throws {
         var test = self
         let now = Self.start
-        test.replicaNodes = ReplicaSet(owner: .init(name: "a"), count: 1, mayBeAlone: false, stored: 4)
+        test.replicaNodes = ReplicaSet(primary: .init(name: "a"), count: 1, mayBeAlone: false, stored: 4)
         #expect(test.replicaNodes.onStored(batch: 5, changes: ByteBuffer(), now: now) == [])
-        test.replicaNodes = ReplicaSet(owner: .init(name: "a"), count: 1, mayBeAlone: false, stored: 4)
+        test.replicaNodes = ReplicaSet(primary: .init(name: "a"), count: 1, mayBeAlone: false, stored: 4)
         _ = test.replicaNodes.onMembers([.init(name: "b")], now: now)
         try test.fill("b", generation: 1)
         _ = test.replicaNodes.onStored(batch: 5, changes: ByteBuffer(), now: now)

@@ -28,7 +28,7 @@ struct ReplicaSimulation {
         /// Whether the member has no replica. The primary may not know that yet.
         var isEmpty = true
         var toNode: [ByteBuffer] = []
-        var toOwner: [ByteBuffer] = []
+        var toPrimary: [ByteBuffer] = []
     }
 
     /// An item that the storage writer has submitted and the primary's loop has not yet taken.
@@ -40,7 +40,7 @@ struct ReplicaSimulation {
     private var random: RandomChanges
     private var hasFaults = true
     private var now = NIODeadline.uptimeNanoseconds(0)
-    private var owner: ReplicaSet
+    private var primary: ReplicaSet
     private var nodes = ["b": Node(), "c": Node()]
     private var store = ModelStore()
     private var batch: UInt64 = 7
@@ -64,7 +64,7 @@ struct ReplicaSimulation {
         limits.pageCountMax = 20
         limits.comparisonDistance = .milliseconds(20)
         limits.comparisonPause = .milliseconds(20)
-        self.owner = ReplicaSet(owner: .init(name: "a"), count: 1, stored: self.batch, limits: limits)
+        self.primary = ReplicaSet(primary: .init(name: "a"), count: 1, stored: self.batch, limits: limits)
         for _ in 0..<100 { self.store.apply([self.random.change()]) }
         self.history[self.batch] = self.store.replicated
     }
@@ -85,7 +85,7 @@ struct ReplicaSimulation {
 
     /// Deletes a row from an in-sync replica, and runs until there is a correct replica again.
     mutating func loseValue() throws {
-        let names = self.owner.phases.filter { $0.phase == .inSync }.map(\.name)
+        let names = self.primary.phases.filter { $0.phase == .inSync }.map(\.name)
         let name = try #require(names.first)
         let keys = try #require(self.nodes[name]).replica.values.keys.filter { $0.table != .settings }
         let key = try #require(keys.min { "\($0)" < "\($1)" })
@@ -108,8 +108,8 @@ struct ReplicaSimulation {
 
     /// Whether a replica is in sync and has applied the last batch.
     private var isSettled: Bool {
-        !self.owner.isAlone && self.released == self.batch && self.handed.isEmpty
-            && self.owner.phases.allSatisfy { name, phase in
+        !self.primary.isAlone && self.released == self.batch && self.handed.isEmpty
+            && self.primary.phases.allSatisfy { name, phase in
                 phase == .inSync && self.nodes[name]?.receiver.applied?.batch == self.batch
                     && self.nodes[name]?.replica == self.store.replicated
             }
@@ -121,17 +121,17 @@ struct ReplicaSimulation {
         let name = self.names[self.random.number(0...1)]
         let count = self.random.number(1...8)
         switch self.random.number(0...11) {
-        case 0...1: if writes, self.owner.mayStore { self.write() }
+        case 0...1: if writes, self.primary.mayStore { self.write() }
         case 2: self.read()
         case 3...4: try self.submit()
         case 5...6: for _ in 0..<count { try self.deliverToNode(name) }
-        case 7...8: for _ in 0..<count { try self.deliverToOwner(name) }
+        case 7...8: for _ in 0..<count { try self.deliverToPrimary(name) }
         case 9...10: for _ in 0..<count { self.apply(name) }
         default:
             self.connect(name)
-            try self.carryOut(self.owner.onTime(self.now))
+            try self.carryOut(self.primary.onTime(self.now))
         }
-        #expect(self.owner.violatedInvariant == nil)
+        #expect(self.primary.violatedInvariant == nil)
     }
 
     private mutating func write() {
@@ -157,9 +157,9 @@ struct ReplicaSimulation {
         guard !self.handed.isEmpty else { return }
         switch self.handed.removeFirst() {
         case .stored(let batch, let changes):
-            try self.carryOut(self.owner.onStored(batch: batch, changes: changes, now: self.now))
+            try self.carryOut(self.primary.onStored(batch: batch, changes: changes, now: self.now))
         case .page(let page, let generation):
-            try self.carryOut(self.owner.onRead(page, generation: generation, now: self.now))
+            try self.carryOut(self.primary.onRead(page, generation: generation, now: self.now))
         }
     }
 
@@ -189,7 +189,7 @@ struct ReplicaSimulation {
     private mutating func check(_ through: UInt64) {
         #expect(through > self.released && through <= self.batch)
         self.released = through
-        for (name, phase) in self.owner.phases where phase == .inSync {
+        for (name, phase) in self.primary.phases where phase == .inSync {
             guard let node = self.nodes[name], !node.isEmpty else { continue }
             guard let applied = node.receiver.applied else {
                 // The member has refused the replica since, and the primary is about to learn that.
@@ -205,7 +205,7 @@ struct ReplicaSimulation {
     private mutating func connect(_ name: String) {
         guard var node = self.nodes[name], node.isWanted, !node.isConnected else { return }
         node.isConnected = true
-        node.toOwner = [Self.bytes(.replicated(node.receiver.onConnected(epoch: 1)))]
+        node.toPrimary = [Self.bytes(.replicated(node.receiver.onConnected(epoch: 1)))]
         self.nodes[name] = node
     }
 
@@ -213,7 +213,7 @@ struct ReplicaSimulation {
     private mutating func disconnect(_ name: String) {
         self.nodes[name]?.isConnected = false
         self.nodes[name]?.toNode = []
-        self.nodes[name]?.toOwner = []
+        self.nodes[name]?.toPrimary = []
     }
 
     private mutating func deliverToNode(_ name: String) throws {
@@ -222,23 +222,23 @@ struct ReplicaSimulation {
         let shortage: ReplicaRefusal? = self.hasFaults && self.random.number(0...9_999) == 0 ? .diskShort : nil
         switch try node.receiver.onMessage(message, shortage: shortage) {
         case .nothing: break
-        case .response(let response): node.toOwner.append(Self.bytes(.replicated(response)))
+        case .response(let response): node.toPrimary.append(Self.bytes(.replicated(response)))
         case .apply(let batch): node.pending.append(.apply(batch))
         case .compare(let page): node.pending.append(.compare(page))
         case .delete(let response):
             node.pending = []
             node.replica = ModelStore()
             node.position = nil
-            if let response { node.toOwner.append(Self.bytes(.replicated(response))) }
+            if let response { node.toPrimary.append(Self.bytes(.replicated(response))) }
         }
         self.nodes[name] = node
     }
 
-    private mutating func deliverToOwner(_ name: String) throws {
-        guard let bytes = self.nodes[name]?.toOwner.first else { return }
-        self.nodes[name]?.toOwner.removeFirst()
+    private mutating func deliverToPrimary(_ name: String) throws {
+        guard let bytes = self.nodes[name]?.toPrimary.first else { return }
+        self.nodes[name]?.toPrimary.removeFirst()
         guard case .replicated(let response) = try Self.frame(bytes) else { return }
-        try self.carryOut(self.owner.onResponse(response, from: name, now: self.now))
+        try self.carryOut(self.primary.onResponse(response, from: name, now: self.now))
     }
 
     private mutating func apply(_ name: String) {
@@ -261,7 +261,7 @@ struct ReplicaSimulation {
             self.differentCount += 1
             response = node.receiver.onCompared(page, .different)
         }
-        if let response, node.isConnected { node.toOwner.append(Self.bytes(.replicated(response))) }
+        if let response, node.isConnected { node.toPrimary.append(Self.bytes(.replicated(response))) }
         self.nodes[name] = node
     }
 
@@ -286,7 +286,7 @@ struct ReplicaSimulation {
     private mutating func breakConnection(_ name: String) {
         guard self.nodes[name]?.isConnected == true else { return }
         self.disconnect(name)
-        self.owner.onDisconnected(name, now: self.now)
+        self.primary.onDisconnected(name, now: self.now)
     }
 
     private mutating func restart(_ name: String, keepsReplica: Bool) {
@@ -309,7 +309,7 @@ struct ReplicaSimulation {
         let members = self.names.map {
             ReplicaPlacement.Member(name: $0, isDraining: self.nodes[$0]?.isDraining ?? false)
         }
-        try self.carryOut(self.owner.onMembers(members, now: self.now))
+        try self.carryOut(self.primary.onMembers(members, now: self.now))
     }
 
     // MARK: Frames

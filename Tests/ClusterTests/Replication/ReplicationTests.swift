@@ -24,19 +24,19 @@ struct ReplicationTests {
             await self.node.cluster.status().replicas?.replicaNodes.filter(\.isInSync).map(\.name) ?? []
         }
 
-        func store(of owner: String) async throws -> ReplicaStore? {
+        func store(of primary: String) async throws -> ReplicaStore? {
             let cluster = self.node.cluster
             return try await cluster.loop.submit {
-                cluster.state.value.failover.hostedReplicas?.stores.first { $0.owner == owner }
+                cluster.state.value.failover.hostedReplicas?.stores.first { $0.primary == primary }
             }.get()
         }
 
         /// Whether this node has a complete replica that equals another node's current storage.
-        func hasReplica(of owner: ReplicatingNode) async throws -> Bool {
-            guard let store = try await self.store(of: owner.name) else { return false }
+        func hasReplica(of primary: ReplicatingNode) async throws -> Bool {
+            guard let store = try await self.store(of: primary.name) else { return false }
             let replica = await store.look { replicas in replicas.best?.head.isComplete == true ? replicas.best?.storage : nil }
             guard let replica else { return false }
-            return try await replica.replicatedValues() == owner.storage.replicatedValues()
+            return try await replica.replicatedValues() == primary.storage.replicatedValues()
         }
     }
 
@@ -140,9 +140,9 @@ struct ReplicationTests {
         let nodes = try await self.start(["a", "b"])
         try await self.leaveSession(at: nodes[0].node)
         #expect(try await eventually { try await nodes[1].hasReplica(of: nodes[0]) })
-        let (owner, replicaNode) = (nodes[0].node.cluster, nodes[1].node.cluster)
-        let told = try await owner.loop.submit {
-            ["b", "c"].map { owner.state.value.replication?.replicated(elsewhereThan: $0) }
+        let (primary, replicaNode) = (nodes[0].node.cluster, nodes[1].node.cluster)
+        let told = try await primary.loop.submit {
+            ["b", "c"].map { primary.state.value.replication?.replicated(elsewhereThan: $0) }
         }.get()
         #expect(told[0] == .some(nil))
         let batch = try #require(told[1] ?? nil)
@@ -167,14 +167,14 @@ struct ReplicationTests {
             #expect(
                 try await eventually {
                     // The primary may have stored further batches meanwhile.
-                    let batch = try await owner.loop.submit {
-                        owner.state.value.replication?.replicated(elsewhereThan: "c")
+                    let batch = try await primary.loop.submit {
+                        primary.state.value.replication?.replicated(elsewhereThan: "c")
                     }.get()
                     return try await tell((batch ?? nil) ?? 0, later: 1, goesOn: true).isEmpty
                 }
             )
         } else {
-            try await owner.loop.submit { owner.state.value.replication?.stop() }.get()
+            try await primary.loop.submit { primary.state.value.replication?.stop() }.get()
             let isOutdated = try await eventually {
                 // The replica may have batches whose confirmations had not reached the primary.
                 let held = try await replicaNode.loop.submit { replicaNode.state.value.failover.hostedReplicas?.batch(of: "a") }.get()

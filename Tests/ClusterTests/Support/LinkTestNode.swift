@@ -228,9 +228,9 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         self.seen.withLock { $0.lost.append(peer) }
     }
 
-    func replicaPromoted(_ name: String, of owner: NodeID) {}
+    func replicaPromoted(_ name: String, of primary: NodeID) {}
 
-    func sessionsMigrated(from owner: NodeID) {}
+    func sessionsMigrated(from primary: NodeID) {}
 
     func promotedReplicaDismissed(_ name: String) {
         self.seen.withLock { $0.dismissed.append(name) }

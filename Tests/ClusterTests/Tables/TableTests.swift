@@ -38,15 +38,15 @@ struct TableTests {
     @Test("the change log is bounded by count and by bytes, and a peer that is further behind gets a snapshot")
     func log() {
         for (filterBytes, kept) in [(10, 100), (1_000, 20)] {
-            var owner = OwnTable(logMax: 100, logBytesMax: 20_000)
+            var origin = OwnTable(logMax: 100, logBytesMax: 20_000)
             for number in 0..<1_000 {
                 let name = Array("\(number)".utf8)
                 let filter = name + Array(repeating: UInt8(ascii: "f"), count: filterBytes - name.count)
-                owner.apply([TableChange(filter: filter, interest: 1)])
-                owner.apply([TableChange(filter: filter, interest: nil)])
-                let last = owner.sequence
+                origin.apply([TableChange(filter: filter, interest: 1)])
+                origin.apply([TableChange(filter: filter, interest: nil)])
+                let last = origin.sequence
                 if last > kept {
-                    guard case .changes(_, let changes) = owner.catching(after: last - UInt64(kept), bytesMax: .max)
+                    guard case .changes(_, let changes) = origin.catching(after: last - UInt64(kept), bytesMax: .max)
                     else {
                         Issue.record("\(kept) changes before \(last) are gone")
                         return
@@ -54,27 +54,27 @@ struct TableTests {
                     #expect(changes.count == kept)
                 }
                 if last > 2 * kept + 2 {
-                    #expect(owner.catching(after: last - UInt64(2 * kept + 2), bytesMax: .max) == .snapshot)
+                    #expect(origin.catching(after: last - UInt64(2 * kept + 2), bytesMax: .max) == .snapshot)
                 }
             }
-            #expect(owner.digest == 0 && owner.count == 0)
+            #expect(origin.digest == 0 && origin.count == 0)
         }
     }
 
     @Test("a small table keeps a short log, and a large one a log of its own length", arguments: [10, 5_000])
     func logLength(size: Int) {
-        var owner = OwnTable()
-        owner.apply((0..<size).map { TableChange(filter: Array("f/\($0)".utf8), interest: 1) })
-        for number in 0..<30_000 { owner.apply([TableChange(filter: Array("f/0".utf8), interest: UInt8(number % 2))]) }
+        var origin = OwnTable()
+        origin.apply((0..<size).map { TableChange(filter: Array("f/\($0)".utf8), interest: 1) })
+        for number in 0..<30_000 { origin.apply([TableChange(filter: Array("f/0".utf8), interest: UInt8(number % 2))]) }
         let kept = UInt64(max(size, 1_024))
-        #expect(owner.catching(after: owner.sequence - kept, bytesMax: .max) != .snapshot)
-        #expect(owner.catching(after: owner.sequence - 2 * kept - 1, bytesMax: .max) == .snapshot)
+        #expect(origin.catching(after: origin.sequence - kept, bytesMax: .max) != .snapshot)
+        #expect(origin.catching(after: origin.sequence - 2 * kept - 1, bytesMax: .max) == .snapshot)
     }
 
     /// One table and its replica on a peer, with broken connections, lost frames and heartbeats.
     private struct Run {
         var generator: SplitMix64
-        var owner = OwnTable(logMax: 32)
+        var origin = OwnTable(logMax: 32)
         var replica = PeerTable()
         var routes: [[UInt8]: UInt8] = [:]
         var cursor: UInt64 = 0
@@ -82,7 +82,7 @@ struct TableTests {
 
         mutating func change() {
             let count = Int.random(in: 1...12, using: &self.generator)
-            self.owner.apply(
+            self.origin.apply(
                 (0..<count).map { _ in
                     let filter = Array("f/\(Int.random(in: 0..<40, using: &self.generator))".utf8)
                     let qos: UInt8? =
@@ -96,7 +96,7 @@ struct TableTests {
         /// Sends one frame. With `losing` the frame is lost, which a real connection would not allow.
         mutating func send(losing: Bool) throws {
             if self.snapshot == nil {
-                switch self.owner.catching(after: self.cursor, bytesMax: 60) {
+                switch self.origin.catching(after: self.cursor, bytesMax: 60) {
                 case .upToDate: break
                 case .changes(let first, let changes):
                     self.cursor = first + UInt64(changes.count) - 1
@@ -119,16 +119,16 @@ struct TableTests {
         mutating func startSnapshot() {
             guard self.snapshot == nil else { return }
             self.snapshot = SnapshotCursor(
-                sequence: self.owner.sequence,
-                digest: self.owner.digest,
-                entries: self.owner.all
+                sequence: self.origin.sequence,
+                digest: self.origin.digest,
+                entries: self.origin.all
             )
-            self.cursor = self.owner.sequence
+            self.cursor = self.origin.sequence
         }
 
         mutating func heartbeat() throws {
-            guard self.cursor == self.owner.sequence else { return }
-            try self.carryOut(self.replica.onHeartbeat(sequence: self.owner.sequence, digest: self.owner.digest))
+            guard self.cursor == self.origin.sequence else { return }
+            try self.carryOut(self.replica.onHeartbeat(sequence: self.origin.sequence, digest: self.origin.digest))
         }
 
         mutating func reconnect() {
@@ -165,9 +165,9 @@ struct TableTests {
         for _ in 0..<200 { try run.send(losing: false) }
         try run.heartbeat()
         for _ in 0..<200 { try run.send(losing: false) }
-        #expect(run.replica.digest == run.owner.digest)
-        #expect(run.replica.sequence == run.owner.sequence)
-        let expected = run.owner.all.compactMap { change in change.interest.map { (change.filter, $0) } }
+        #expect(run.replica.digest == run.origin.digest)
+        #expect(run.replica.sequence == run.origin.sequence)
+        let expected = run.origin.all.compactMap { change in change.interest.map { (change.filter, $0) } }
         #expect(run.routes == Dictionary(uniqueKeysWithValues: expected))
     }
 

@@ -201,7 +201,7 @@ extension ClusterSimulation {
                 !client.isKept && !self.ledger.isScripted && waited >= SubscriptionBarrier.shortTimeout.nanoseconds
             self.ledger.subscriptions[number].mayBeUnconfirmed = mayBeUnconfirmed
             if client.isKept, self.isDurable, !self.ledger.isScripted {
-                self.ledger.subscriptions[number].informedNodes = Set(linked.compactMap { self.epochOwners[$0] })
+                self.ledger.subscriptions[number].informedNodes = Set(linked.compactMap { self.epochNodes[$0] })
             }
             self.ledger.subscriptions[number].linked = mayBeUnconfirmed ? [process.epoch] : linked
         }

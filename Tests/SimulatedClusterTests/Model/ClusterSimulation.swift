@@ -82,7 +82,7 @@ final class ClusterSimulation: @unchecked Sendable {
     /// The node that clients must not connect to, because their sessions may not exist on its side of the partition.
     var isolatedHost: VirtualNode?
     /// The index of the node that has used each boot epoch. The ledger identifies processes by their epoch alone.
-    var epochOwners: [UInt64: Int] = [:]
+    var epochNodes: [UInt64: Int] = [:]
     /// Findings never end the run, so that loss is still checked.
     var isSurvey = false
     var findings: [Finding] = []

@@ -376,11 +376,11 @@ final class VirtualNetwork {
     }
 
     /// The nodes that use another address than that of their index, by host number.
-    var addressOwners: [Int: Int] = [:]
+    var addressNodes: [Int: Int] = [:]
 
     private func site(of address: SocketAddress) -> VirtualSite? {
         address.ipAddress?.split(separator: ".").last.flatMap { Int($0) }.map {
-            .node(self.addressOwners[$0 - 1] ?? $0 - 1)
+            .node(self.addressNodes[$0 - 1] ?? $0 - 1)
         }
     }
 }

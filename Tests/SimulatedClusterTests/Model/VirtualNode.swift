@@ -14,7 +14,7 @@ final class VirtualNode: @unchecked Sendable {
     let name: String
     /// The number of its address.
     var host: Int {
-        didSet { self.simulation.network.addressOwners[self.host] = self.index }
+        didSet { self.simulation.network.addressNodes[self.host] = self.index }
     }
     /// The ID of its data directory, which only the `machines` profile announces.
     var directoryID: DataDirectoryID {
@@ -143,8 +143,8 @@ final class VirtualNode: @unchecked Sendable {
 
     /// Returns false if another node has used this boot epoch.
     private func claimEpoch(_ epoch: UInt64) -> Bool {
-        guard self.simulation.epochOwners[epoch, default: self.index] == self.index else { return false }
-        self.simulation.epochOwners[epoch] = self.index
+        guard self.simulation.epochNodes[epoch, default: self.index] == self.index else { return false }
+        self.simulation.epochNodes[epoch] = self.index
         return true
     }
 
@@ -468,6 +468,6 @@ private struct VirtualPromotedReplicaMaker: PromotedReplicaFactory, @unchecked S
             generator: SplitMix64(seed: replica.head.epoch)
         )
         self.node.simulation.checkInvariants(of: cluster.state.value, on: loop)
-        return PromotedReplica(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
+        return PromotedReplica(replica, broker: broker, cluster: cluster, isPrimaryDead: willsHeldSeconds == 0)
     }
 }

@@ -33,8 +33,8 @@ extension ClusterSimulation {
     }
 
     func replaceWorkers(_ roles: Roles) {
-        let mixed = self.join(roles.owner, subscribing: [Self.jobs, "t/0"])
-        let restarted = self.join(roles.owner, subscribing: [Self.jobs])
+        let mixed = self.join(roles.primary, subscribing: [Self.jobs, "t/0"])
+        let restarted = self.join(roles.primary, subscribing: [Self.jobs])
         self.leaveForGood([mixed, restarted])
         let jobs = self.queueJobs(120, beside: "t/0", at: roles.third)
         restarted.startsClean = true
@@ -44,47 +44,47 @@ extension ClusterSimulation {
         if self.seed % 2 == 0 {
             self.run(milliseconds: Double(self.random(0...60)) / 1e6)
             // CONNACK does not promise that a session without subscriptions is replicated.
-            if restarted.node === roles.owner { (restarted.startsClean, restarted.expectsNewSession) = (true, true) }
-            self.end(roles.owner, isTold: true)
+            if restarted.node === roles.primary { (restarted.startsClean, restarted.expectsNewSession) = (true, true) }
+            self.end(roles.primary, isTold: true)
         }
         self.waitForJobs(jobs, at: [roles.replicaNode, roles.third].map { self.join($0, subscribing: [Self.jobs]) })
     }
 
     func dieAfterResumption(_ roles: Roles) {
-        let worker = self.join(roles.owner, subscribing: [Self.jobs])
+        let worker = self.join(roles.primary, subscribing: [Self.jobs])
         self.leaveForGood([worker])
         let publisher = self.join(roles.third, isKept: false)
         self.send(5, on: "s/0", by: publisher)
         self.wait("the jobs are acknowledged") { !publisher.hasUnacknowledged }
-        self.connect(worker, to: roles.owner, closingFirst: true)
+        self.connect(worker, to: roles.primary, closingFirst: true)
         self.wait("the worker has a job", stepMilliseconds: 0.01) { !worker.unreleased.isEmpty }
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         let other = self.join(roles.third, subscribing: [Self.jobs])
         self.runWhileSound(milliseconds: 6_000)
         if !self.ledger.received(by: other.index).isEmpty { self.breaks("a second worker receives a QoS 2 job") }
     }
 
     func dieDuringJobTransfer(_ roles: Roles) {
-        self.leaveForGood([self.join(roles.owner, subscribing: [Self.jobs])])
+        self.leaveForGood([self.join(roles.primary, subscribing: [Self.jobs])])
         let publisher = self.join(roles.third, isKept: false)
         let first = self.ledger.messages.count
         self.send(40, on: "s/0", by: publisher)
         self.wait("the jobs are acknowledged") { !publisher.hasUnacknowledged }
         let workers = [roles.replicaNode, roles.third].map { self.join($0, subscribing: [Self.jobs]) }
         self.wait("a worker has a job", stepMilliseconds: 0.05) { workers.contains { !$0.unreleased.isEmpty } }
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.run(milliseconds: Double(self.random(0...20)) / 1e6)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.waitForJobs(Array(first..<(first + 40)), at: workers)
     }
 
     func outlastWills(_ roles: Roles) {
         let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])
-        let devices = [true, false].map { self.join(roles.owner, isKept: $0, hasWill: true, reportsPresence: true) }
+        let devices = [true, false].map { self.join(roles.primary, isKept: $0, hasWill: true, reportsPresence: true) }
         self.wait("the birth messages are acknowledged") { devices.allSatisfy { !$0.hasUnacknowledged } }
         let wills = devices.compactMap { self.latestWill(of: $0) }
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.wait("the wills are published", stepMilliseconds: 50) {
             self.ledger.received(by: watcher.index).isSuperset(of: wills)
         }
@@ -110,12 +110,12 @@ extension ClusterSimulation {
 
     /// The general rule checks that each subscriber ends on the retained value.
     func writeOnBothSides(_ roles: Roles) {
-        for node in [roles.owner, roles.third] {
+        for node in [roles.primary, roles.third] {
             for isKept in [true, false] { self.join(node, isKept: isKept, subscribing: ["r/#"]) }
         }
-        var writers = [roles.owner, roles.third].map { self.join($0, isKept: false) }
+        var writers = [roles.primary, roles.third].map { self.join($0, isKept: false) }
         if self.seed % 2 == 0 { writers.reverse() }
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         for writer in writers {
             self.runWhileSound(milliseconds: 3_000)
             self.publish(writer, topic: Self.sharedTopic, qos: .atLeastOnce, retain: true)

@@ -123,13 +123,13 @@ extension ClusterSimulation {
             let replicaNodes = node.process?.links.replication?.inSync, replicaNodes.count == 2,
             let replicaNode = self.nodes.first(where: { $0.name == replicaNodes[0].name })
         else { return self.breaks("a node has no two backups") }
-        let owner = NodeID(name: node.name, epoch: node.epoch)
+        let primary = NodeID(name: node.name, epoch: node.epoch)
         self.ledger.hasSecondDeath = true
         self.end(node, isTold: true)
         var left = packets
         self.network.onPacketBetweenNodes = { [unowned self] in
             left -= 1
-            self.wasFailoverOver = !self.isBusy || replicaNode.process?.failover.hasFailedOver(owner) == true
+            self.wasFailoverOver = !self.isBusy || replicaNode.process?.failover.hasFailedOver(primary) == true
             guard left <= 0 || self.wasFailoverOver else { return }
             self.network.onPacketBetweenNodes = nil
             self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(replicaNode, isTold: true) } }

@@ -8,11 +8,11 @@ extension ClusterSimulation {
     func subscribeOnLossyLink(_ roles: Roles) {
         let publisher = self.join(roles.third, isKept: false)
         for (topic, isReset) in [("t/0", false), ("t/1", true)] {
-            let subscriber = self.join(roles.owner)
+            let subscriber = self.join(roles.primary)
             self.ledger.owedByAllNodes.insert(subscriber.index)
-            self.network.cut(roles.owner.site, roles.third.site)
+            self.network.cut(roles.primary.site, roles.third.site)
             for link in self.network.live
-            where isReset && link.opener == roles.owner.site && link.called == roles.third.site {
+            where isReset && link.opener == roles.primary.site && link.called == roles.third.site {
                 link.reset(opener: true, called: true)
             }
             self.plan(in: 600...600) { [unowned self] in self.network.healAll() }
@@ -28,9 +28,9 @@ extension ClusterSimulation {
 
     func outpaceSubscriber(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let slow = self.join(roles.owner, subscribing: ["w/#"])
+        let slow = self.join(roles.primary, subscribing: ["w/#"])
         slow.pubAckDelayMilliseconds = 150
-        let other = self.join(roles.owner, subscribing: ["t/0"])
+        let other = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.third, isKept: false)
         let bystander = self.join(roles.third, isKept: false)
         func burst(_ count: Int, on topic: String, by client: VirtualClient) {

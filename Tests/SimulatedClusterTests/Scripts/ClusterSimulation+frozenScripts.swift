@@ -9,8 +9,8 @@ extension ClusterSimulation {
     /// A node that has no sessions freezes repeatedly, each time too briefly to be declared dead.
     func freezeUnrelatedNode(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let publisher = self.join(roles.owner, isKept: false)
-        let returning = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.primary, isKept: false)
+        let returning = self.join(roles.primary, subscribing: ["t/0"])
         let visitor = self.join(roles.replicaNode, isKept: false)
 
         self.freeze(roles.third) {
@@ -27,12 +27,12 @@ extension ClusterSimulation {
         newClient.awayUntil = returning.awayUntil
         let clients = [newClient, returning, visitor]
         self.freeze(roles.third) {
-            for client in clients { self.connect(client, to: roles.owner, closingFirst: true) }
+            for client in clients { self.connect(client, to: roles.primary, closingFirst: true) }
             self.expectDuringFreeze("all clients are connected") { clients.allSatisfy(\.isOnline) }
             // The frozen node finds this CONNECT and the claim that bypassed it at the same time.
             self.move(newClient, to: roles.third)
         }
-        self.move(newClient, to: roles.owner)
+        self.move(newClient, to: roles.primary)
 
         // A migration needs the frozen node's marker.
         self.freeze(roles.third) {
@@ -46,9 +46,9 @@ extension ClusterSimulation {
 
     /// The stalled node has no session of the client in the first two rounds, and its original session in the third.
     func abandonConnects(_ roles: Roles) {
-        let client = self.join(roles.owner, subscribing: ["t/0"])
+        let client = self.join(roles.primary, subscribing: ["t/0"])
         let rounds: [(stalled: VirtualNode, next: VirtualNode, seconds: UInt64)] = [
-            (roles.third, roles.owner, 1), (roles.third, roles.owner, 6), (roles.owner, roles.replicaNode, 10),
+            (roles.third, roles.primary, 1), (roles.third, roles.primary, 6), (roles.primary, roles.replicaNode, 10),
         ]
         for (stalled, next, seconds) in rounds {
             self.waitForRecovery()

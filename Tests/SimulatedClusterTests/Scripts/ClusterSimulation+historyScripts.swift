@@ -10,11 +10,11 @@ extension ClusterSimulation {
 
     func acknowledgeBeforeDetection(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         // The backlog for this second subscriber also reaches the provisional copy of the first.
         self.join(roles.replicaNode, subscribing: ["t/0"])
-        let publisher = self.join(roles.owner, isKept: false)
-        self.isolate(roles.owner)
+        let publisher = self.join(roles.primary, isKept: false)
+        self.isolate(roles.primary)
         // Unlike QoS 2, QoS 1 is delivered without waiting for the replica.
         for _ in 0..<3 { self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false) }
         self.send(3, by: publisher)
@@ -24,8 +24,8 @@ extension ClusterSimulation {
     }
 
     func drainDuringStall(_ roles: Roles) {
-        let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.third)
-        self.stall(roles.owner, nanoseconds: 10 * FaultHistory.second)
+        let subscriber = self.addOfflineSubscriber(at: roles.primary, publishingAt: roles.third)
+        self.stall(roles.primary, nanoseconds: 10 * FaultHistory.second)
         self.waitForProvisionalSessions(of: [subscriber])
         self.drainQueue(of: subscriber, at: roles.replicaNode)
         self.waitForRecovery()
@@ -53,18 +53,18 @@ extension ClusterSimulation {
         let delay: Double = isSlow ? Self.longWaitMilliseconds : 500
         self.stopGracefully(roles.third)
         self.waitForReplicas()
-        let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.owner)
+        let subscriber = self.addOfflineSubscriber(at: roles.primary, publishingAt: roles.primary)
         self.stopGracefully(roles.replicaNode)
         self.runWhileSound(milliseconds: delay)
-        self.drainQueue(of: subscriber, at: roles.owner)
+        self.drainQueue(of: subscriber, at: roles.primary)
         subscriber.drop()
         self.runWhileSound(milliseconds: delay)
-        self.stopGracefully(roles.owner)
-        self.startAndWait(roles.owner)
-        self.stopGracefully(roles.owner)
+        self.stopGracefully(roles.primary)
+        self.startAndWait(roles.primary)
+        self.stopGracefully(roles.primary)
         self.startAndWait(roles.replicaNode)
         self.runWhileSound(milliseconds: 7_000)
-        self.startAndWait(roles.owner)
+        self.startAndWait(roles.primary)
         self.startAndWait(roles.third)
         self.waitForRecovery()
     }
@@ -97,10 +97,10 @@ extension ClusterSimulation {
 
     /// The client receives messages that are also in its isolated original session, or in a backlog for it.
     private func drainBehindPartition(_ roles: Roles) -> VirtualClient {
-        let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.third)
+        let subscriber = self.addOfflineSubscriber(at: roles.primary, publishingAt: roles.third)
         let publisher = self.join(roles.third, isKept: false)
-        self.isolatedHost = roles.owner
-        self.isolate(roles.owner)
+        self.isolatedHost = roles.primary
+        self.isolate(roles.primary)
         self.waitForProvisionalSessions(of: [subscriber])
         self.send(3, by: publisher)
         self.drainQueue(of: subscriber, at: roles.replicaNode)

@@ -105,9 +105,9 @@ extension ClusterSimulation {
                     // An empty promoted replica stays open while an unreachable node may still send it messages.
                     guard let failover = node.process?.failover else { return false }
                     return failover.core.pendingPromotions == Set(failover.core.promotedReplicaRecords.keys)
-                        && failover.core.promotedReplicaRecords.keys.allSatisfy { owner in
-                            failover.members.register.entries[owner.name].map {
-                                $0.epoch != owner.epoch || $0.isAdopted
+                        && failover.core.promotedReplicaRecords.keys.allSatisfy { primary in
+                            failover.members.register.entries[primary.name].map {
+                                $0.epoch != primary.epoch || $0.isAdopted
                             } != false
                         }
                         && failover.promotions?.opened.values.allSatisfy {

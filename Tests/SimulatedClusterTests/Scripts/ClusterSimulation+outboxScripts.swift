@@ -44,10 +44,10 @@ extension ClusterSimulation {
     func healAfterExpiredBacklog(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
-        self.join(roles.owner, subscribing: ["t/0"])
+        self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
         self.waitForReplicas()
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.runWhileSound(milliseconds: 8_000)
         self.time.skip(nanoseconds: 3_600 * FaultHistory.second)
         self.runWhileSound(milliseconds: 2_000)
@@ -95,7 +95,7 @@ extension ClusterSimulation {
     }
 
     func restartBesideUnseenPromotion(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
         self.join(roles.replicaNode, subscribing: ["t/1"])
         let publisher = self.join(roles.third, isKept: false)
@@ -103,10 +103,10 @@ extension ClusterSimulation {
         self.membership.delayedNews = [roles.third.index, roles.replicaNode.index]
         self.membership.misjudge(roles.replicaNode, by: roles.third)
         self.runWhileSound(milliseconds: 10)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.runWhileSound(milliseconds: 500)
         self.send(3, by: publisher)
-        self.switchOn(roles.owner)
+        self.switchOn(roles.primary)
         self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
         self.membership.delayedNews = []
         self.healWhilePublishing(publisher)
@@ -114,25 +114,25 @@ extension ClusterSimulation {
 
     /// The subscriber's node and its replica node lose power. A new node replicates the outbox, whose own disk is lost.
     func loseDiskWithOutbox(_ roles: Roles) {
-        self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"]).drop()
+        self.join(roles.primary, subscribing: ["t/0", "$share/g/s/#"]).drop()
         self.hasSilentLinks = true
-        for node in [roles.owner, roles.replicaNode] { self.switchOff(node, gracefully: false) }
+        for node in [roles.primary, roles.replicaNode] { self.switchOff(node, gracefully: false) }
         self.joinNewNode()
         self.waitForReplicas()
         self.sendAndWait(3, on: "s/0", by: self.fillOutbox(of: roles.third))
         self.end(roles.third, isTold: true)
         roles.third.replaceDisk(with: VirtualDisk())
         self.wait("the replica node has the outbox") { self.outboxCount(of: self.nodes[3]) >= 6 }
-        for node in [roles.owner, roles.replicaNode, roles.third] { self.switchOn(node) }
+        for node in [roles.primary, roles.replicaNode, roles.third] { self.switchOn(node) }
         self.waitForRecovery()
     }
 
     /// The replica is promoted a second time, and merged into the original session.
     func dieBeforeAdoption(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
         let publisher = self.join(roles.third, isKept: false)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false)
         self.wait("the promotion is known", stepMilliseconds: 0.02) {
             roles.third.process?.failover.core.promotedReplicas.isEmpty == false
@@ -144,7 +144,7 @@ extension ClusterSimulation {
             self.breaks("the session is adopted already")
         }
         for node in [roles.replicaNode, roles.third] { self.end(node, isTold: true) }
-        for node in [roles.owner, roles.replicaNode, roles.third] { self.switchOn(node) }
+        for node in [roles.primary, roles.replicaNode, roles.third] { self.switchOn(node) }
         self.waitForRecovery()
     }
 
@@ -152,26 +152,26 @@ extension ClusterSimulation {
     func loseHostDuringAdoption(_ roles: Roles) {
         let (host, isKilled) = (roles.replicaNode, self.seed % 4 == 0)
         self.stopGracefully(roles.third)
-        let subscriber = self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0", "$share/g/s/#"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
         if self.seed % 3 != 0 { self.join(host, subscribing: ["t/1"]) }
         for client in self.clients { self.keepOffline(client) }
         self.waitForReplicas()
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         var promotions: PromotionShell? { host.process?.failover.promotions }
         self.wait("the promotion begins", stepMilliseconds: 0.005) { promotions?.opened.isEmpty == false }
         guard let primary = promotions?.opened.keys.first else { return }
         // A task that does nothing takes the place of a slow adoption.
         promotions?.opened[primary]?.giving = Task {}
         self.wait("the replica is promoted") { host.process?.failover.promotedReplicas.isEmpty == false }
-        self.startAndWait(roles.owner)
-        self.wait("the host has a replica") { self.replicaNode(of: host) === roles.owner }
+        self.startAndWait(roles.primary)
+        self.wait("the host has a replica") { self.replicaNode(of: host) === roles.primary }
         self.runWhileSound(milliseconds: 1_000)
-        if [host, roles.owner].contains(where: { $0.process?.session(of: subscriber.clientID) != nil }) {
+        if [host, roles.primary].contains(where: { $0.process?.session(of: subscriber.clientID) != nil }) {
             return self.breaks("the session is not only in the promoted replica")
         }
-        if isKilled { self.switchOff(host, gracefully: false) } else { self.isolate(roles.owner) }
-        let publisher = self.join(roles.owner, isKept: false)
+        if isKilled { self.switchOff(host, gracefully: false) } else { self.isolate(roles.primary) }
+        let publisher = self.join(roles.primary, isKept: false)
         // The links' backlogs for a promoted replica and for a member last 10 and 30 minutes.
         for minutes: UInt64 in [0, 15, 25] {
             self.time.skip(nanoseconds: minutes * 60 * FaultHistory.second)
@@ -189,24 +189,24 @@ extension ClusterSimulation {
     }
 
     func joinBeforeDetection(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
         self.hasSilentLinks = true
         self.membership.delayedNews = Set(self.nodes.map(\.index))
-        self.switchOff(roles.owner, gracefully: false)
+        self.switchOff(roles.primary, gracefully: false)
         self.joinNewNode()
         self.sendAndWait(3, by: self.join(self.nodes[3], isKept: false))
         self.membership.delayedNews = []
         self.membership.lookAtAll()
         self.runFor(0...8_000)
-        self.switchOn(roles.owner)
+        self.switchOn(roles.primary)
         self.waitForRecovery()
     }
 
     @discardableResult
     private func subscribeAndIsolate(_ roles: Roles) -> VirtualClient {
         self.ledger.reportsAllAnomalies = true
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
         self.isolate(roles.third)
         return subscriber

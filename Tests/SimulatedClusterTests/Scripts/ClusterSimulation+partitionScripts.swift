@@ -9,10 +9,10 @@ import Protocol
 extension ClusterSimulation {
     func stayConnectedBehindPartition(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let subscriber = self.join(roles.owner, hasWill: true, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, hasWill: true, subscribing: ["t/0"])
         let publishers = self.nodes.map { self.join($0, subscribing: ["\(Self.willTopic)#"]) }
         self.publishSteadily(by: publishers, seconds: 1)
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.publishSteadily(by: publishers, seconds: 10)
         self.waitForProvisionalSessions(of: [subscriber])
         self.healPartition()
@@ -32,12 +32,12 @@ extension ClusterSimulation {
 
     func repeatPartitions(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
         let publishers = self.nodes.map { self.join($0, isKept: false) }
         for _ in 0..<3 where self.broken == nil {
             self.publishSteadily(by: publishers, seconds: 1)
-            self.isolate(roles.owner)
+            self.isolate(roles.primary)
             self.publishSteadily(by: publishers, seconds: 6)
             self.healPartition()
             self.waitForRecovery()
@@ -47,9 +47,9 @@ extension ClusterSimulation {
     /// One subscriber stays connected, and the other is offline when the partition heals.
     func unsubscribeBehindPartition(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let subscribers = (0..<2).map { _ in self.join(roles.owner, subscribing: ["t/0", "t/1"]) }
+        let subscribers = (0..<2).map { _ in self.join(roles.primary, subscribing: ["t/0", "t/1"]) }
         let publisher = self.join(roles.third, isKept: false)
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.waitForProvisionalSessions(of: subscribers)
         for subscriber in subscribers { subscriber.unsubscribe(from: "t/1") }
         self.wait("UNSUBACK arrives") { subscribers.allSatisfy { !$0.isUnsubscribing } }
@@ -70,11 +70,11 @@ extension ClusterSimulation {
     /// session, and the third has no session at all.
     func cleanStartBehindPartition(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let subscribers = (0..<3).map { _ in self.join(roles.owner, subscribing: ["t/0"]) }
+        let subscribers = (0..<3).map { _ in self.join(roles.primary, subscribing: ["t/0"]) }
         for subscriber in subscribers { subscriber.drop() }
         let publisher = self.join(roles.third, isKept: false)
         self.publishSteadily(by: [publisher], seconds: 1)
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.publishSteadily(by: [publisher], seconds: 5)
         self.waitForProvisionalSessions(of: subscribers)
         let ended = subscribers[2]
@@ -83,7 +83,7 @@ extension ClusterSimulation {
             self.wishes[subscriber.index] = [(filter: "t/1", qos: .exactlyOnce)]
             subscriber.startsClean = true
             subscriber.expectsNewSession = true
-            self.move(subscriber, to: roles.owner)
+            self.move(subscriber, to: roles.primary)
         }
         self.wait("the new sessions are subscribed") {
             self.ledger.subscriptions.allSatisfy { $0.acknowledgedAt != nil }
@@ -101,24 +101,24 @@ extension ClusterSimulation {
     }
 
     func dieDuringMerge(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
         let publisher = self.join(roles.replicaNode, isKept: false)
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.waitForProvisionalSessions(of: [subscriber])
         self.publishSteadily(by: [publisher], seconds: 2)
         self.wait("all messages are acknowledged") { !publisher.hasUnacknowledged }
         // Without the backlog, only the provisional session has the messages.
         if let process = roles.replicaNode.process {
-            self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(roles.owner.name) }
+            self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(roles.primary.name) }
         }
         self.runWhileSound(milliseconds: 2_000)
         self.healPartition()
         self.wait("the provisional session is sent", stepMilliseconds: 0.02) {
             roles.replicaNode.process?.links.migrations?.core.outgoing.values.contains { $0.isSent } == true
         }
-        self.end(roles.owner, isTold: true)
-        self.start(roles.owner)
+        self.end(roles.primary, isTold: true)
+        self.start(roles.primary)
         self.runWhileSound(milliseconds: 8_000)
     }
 

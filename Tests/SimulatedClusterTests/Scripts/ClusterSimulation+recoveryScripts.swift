@@ -8,32 +8,32 @@ import Protocol
 extension ClusterSimulation {
     func arriveBetweenRestarts(_ roles: Roles) {
         let subscriber = self.join(roles.replicaNode, subscribing: ["t/0"])
-        let publisher = self.join(roles.owner)
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        let publisher = self.join(roles.primary)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 100)
         for _ in 0..<2 {
-            self.end(roles.owner, isTold: true)
+            self.end(roles.primary, isTold: true)
             self.network.healAll()
-            self.switchOn(roles.owner)
-            self.move(subscriber, to: roles.owner)
+            self.switchOn(roles.primary)
+            self.move(subscriber, to: roles.primary)
             self.runWhileSound(milliseconds: 1_500)
         }
         if !subscriber.lastValues.isEmpty { self.breaks("the message has arrived without its retransmission") }
-        self.move(publisher, to: roles.owner)
+        self.move(publisher, to: roles.primary)
         self.wait("the message arrives") { !subscriber.lastValues.isEmpty }
     }
 
     func migrateWithUnstoredReceipt(_ roles: Roles) {
-        self.join(roles.owner, subscribing: ["t/0"]).drop()
-        let publisher = self.join(roles.owner)
-        roles.owner.drive.inject(.writeErrors)
+        self.join(roles.primary, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.primary)
+        roles.primary.drive.inject(.writeErrors)
         self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 200)
         self.move(publisher, to: roles.third)
         self.waitForAcknowledgements(publisher)
-        self.end(roles.owner, isTold: true)
-        roles.owner.drive.repair()
+        self.end(roles.primary, isTold: true)
+        roles.primary.drive.repair()
     }
 
     func restartWithDelayedWill(_ roles: Roles) {
@@ -41,7 +41,7 @@ extension ClusterSimulation {
         let device = self.addClient(isKept: true)
         device.neverReturns = true
         device.willDelaySeconds = 1
-        self.move(device, to: roles.owner)
+        self.move(device, to: roles.primary)
         self.runWhileSound(milliseconds: 1_500)
         self.ledger.owedByAllNodes = [0]
         for node in self.nodes { self.end(node, isTold: true) }
@@ -50,48 +50,48 @@ extension ClusterSimulation {
     }
 
     func promoteOnFailingDisk(_ roles: Roles) {
-        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        self.join(roles.primary, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.third, isKept: false)
         self.send(3, by: publisher)
         self.runWhileSound(milliseconds: 2_000)
         roles.replicaNode.drive.inject(.writeErrors)
-        self.end(roles.owner, isTold: true)
-        roles.owner.replaceDisk(with: VirtualDisk())
+        self.end(roles.primary, isTold: true)
+        roles.primary.replaceDisk(with: VirtualDisk())
         self.send(3, by: publisher)
         self.runWhileSound(milliseconds: 3_000)
         roles.replicaNode.drive.repair()
     }
 
     func returnToFailingDisk(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
         self.runWhileSound(milliseconds: 1_000)
-        roles.owner.drive.inject(.writeErrors)
+        roles.primary.drive.inject(.writeErrors)
         self.move(subscriber, to: roles.replicaNode)
         subscriber.drop()
         self.runWhileSound(milliseconds: 3_000)
         self.send(3, by: publisher)
         self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
         // A queue that is transferred in pages waits for the disk, so the client may not get CONNACK.
-        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.connect(subscriber, to: roles.primary, closingFirst: true)
         self.runWhileSound(milliseconds: 2_000)
         subscriber.drop()
-        self.end(roles.owner, isTold: true)
-        roles.owner.drive.repair()
+        self.end(roles.primary, isTold: true)
+        roles.primary.drive.repair()
         self.runWhileSound(milliseconds: 5_000)
     }
 
     func restartDuringPromotion(_ roles: Roles) {
-        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        self.join(roles.primary, subscribing: ["t/0"]).drop()
         self.ledger.owedByAllNodes = [0]
         let publisher = self.join(roles.third, isKept: false)
         self.send(3, by: publisher)
         self.runWhileSound(milliseconds: 2_000)
         roles.replicaNode.drive.inject(.hung)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.wait("the promotion begins") { roles.replicaNode.process?.failover.core.opening.isEmpty == false }
-        self.startAndWait(roles.owner)
-        for client in [publisher, self.join(roles.owner, isKept: false)] { self.send(3, by: client) }
+        self.startAndWait(roles.primary)
+        for client in [publisher, self.join(roles.primary, isKept: false)] { self.send(3, by: client) }
         self.runWhileSound(milliseconds: 1_000)
         roles.replicaNode.drive.repair()
         self.waitForRecovery()
@@ -99,7 +99,7 @@ extension ClusterSimulation {
 
     func missDeparture(_ roles: Roles) {
         self.holdJobsInIsolation(roles)
-        self.stopGracefully(roles.owner)
+        self.stopGracefully(roles.primary)
         self.runWhileSound(milliseconds: 2_000)
         self.stopGracefully(roles.replicaNode)
         // Release 0.4.0 stores no member records, and a repaired database discards them.
@@ -115,19 +115,19 @@ extension ClusterSimulation {
 
     func missFailover(_ roles: Roles) {
         self.holdJobsInIsolation(roles)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.runWhileSound(milliseconds: 8_000)
-        roles.owner.replaceDisk(with: VirtualDisk())
-        self.startAndWait(roles.owner)
+        roles.primary.replaceDisk(with: VirtualDisk())
+        self.startAndWait(roles.primary)
         self.healPartition()
         self.waitForJobs()
     }
 
     func sendJobsToUnreachablePromotion(_ roles: Roles) {
-        self.join(roles.owner, subscribing: ["$share/g/s/#"]).drop()
+        self.join(roles.primary, subscribing: ["$share/g/s/#"]).drop()
         let publisher = self.join(roles.third, isKept: false)
         self.runWhileSound(milliseconds: 1_000)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.wait("the session is adopted", stepMilliseconds: 0.02) {
             roles.replicaNode.process?.session(of: self.clients[0].clientID)?.phase == .present
         }
@@ -143,13 +143,13 @@ extension ClusterSimulation {
 
     func forwardJobsWithoutMember(_ roles: Roles) {
         let member = self.holdJobsInIsolation(roles)
-        for node in [roles.owner, roles.third] { node.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort) }
+        for node in [roles.primary, roles.third] { node.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort) }
         self.move(member, to: roles.replicaNode)
         self.runWhileSound(milliseconds: 1_000)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.end(roles.replicaNode, isTold: true)
         self.healPartition()
-        self.startAndWait(roles.owner)
+        self.startAndWait(roles.primary)
         self.runWhileSound(milliseconds: 3_000)
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
         self.startAndWait(roles.replicaNode)
@@ -157,32 +157,32 @@ extension ClusterSimulation {
     }
 
     func sendJobsToRestartedNode(_ roles: Roles) {
-        self.join(roles.owner, subscribing: ["$share/g/s/#"]).neverReturns = true
+        self.join(roles.primary, subscribing: ["$share/g/s/#"]).neverReturns = true
         self.join(roles.third, subscribing: ["$share/g/s/#"]).drop()
         let publisher = self.join(roles.replicaNode, isKept: false)
-        self.switchOff(roles.owner, gracefully: false)
+        self.switchOff(roles.primary, gracefully: false)
         self.send(3, on: "s/0", by: publisher)
         self.runWhileSound(milliseconds: 100)
-        self.network.cut(roles.third.site, roles.owner.site)
+        self.network.cut(roles.third.site, roles.primary.site)
         self.time.plan(inMilliseconds: 700) { [unowned self] in self.network.healAll() }
-        self.switchOn(roles.owner)
+        self.switchOn(roles.primary)
         self.runWhileSound(milliseconds: 5_000)
     }
 
     func keepRetainedValueInQueue(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["r/#"])
-        let publisher = self.join(roles.owner, isKept: false)
+        let subscriber = self.join(roles.primary, subscribing: ["r/#"])
+        let publisher = self.join(roles.primary, isKept: false)
         self.publish(publisher, topic: "r/0", qos: .atLeastOnce, retain: true)
         self.runWhileSound(milliseconds: 1_000)
         subscriber.drop()
         // Replication has its own connection, which is opened after the links.
-        let connections = self.network.live.filter { $0.opener == roles.owner.site }
+        let connections = self.network.live.filter { $0.opener == roles.primary.site }
         let replication = connections.last { $0.called == roles.replicaNode.site }
         for link in connections where link !== replication { link.reset(opener: false, called: false) }
         self.publish(publisher, topic: "r/0", qos: .atLeastOnce, retain: true)
         self.runWhileSound(milliseconds: 500)
-        self.end(roles.owner, isTold: true)
-        roles.owner.replaceDisk(with: VirtualDisk())
+        self.end(roles.primary, isTold: true)
+        roles.primary.replaceDisk(with: VirtualDisk())
         self.hasSilentLinks = true
         self.runWhileSound(milliseconds: 6_000)
         self.move(subscriber, to: roles.replicaNode)
@@ -196,17 +196,17 @@ extension ClusterSimulation {
 
     func promoteTwice(_ roles: Roles) {
         self.waitForReplicas()
-        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        self.join(roles.primary, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.third, isKept: false)
         self.send(3, by: publisher)
         self.waitForAcknowledgements(publisher)
         self.isolate(roles.third)
-        self.end(roles.owner, isTold: false)
+        self.end(roles.primary, isTold: false)
         self.wait("both replicas are promoted", stepMilliseconds: 0.05) {
             // Neither node can finish its adoption before the partition heals.
             for node in self.living
             where node.drive.fault == nil
-                && node.process?.failover.promotedReplicas.keys.contains(where: { $0.name == roles.owner.name }) == true
+                && node.process?.failover.promotedReplicas.keys.contains(where: { $0.name == roles.primary.name }) == true
             {
                 node.drive.inject(.hung)
             }
@@ -221,7 +221,7 @@ extension ClusterSimulation {
 
     func replayAheadOfWill(_ roles: Roles) {
         guard let shard = roles.third.process?.shards[1], let loop = shard.eventLoop as? VirtualLoop else { return }
-        let device = self.join(roles.owner, hasWill: true, reportsPresence: true)
+        let device = self.join(roles.primary, hasWill: true, reportsPresence: true)
         let subscriber = self.join(roles.third, isKept: false)
         while self.broken == nil, shard.sessions[subscriber.clientID]?.connection == nil {
             self.move(subscriber, to: roles.third)
@@ -233,13 +233,13 @@ extension ClusterSimulation {
         }
         loop.pausedUntil = self.time.now + 3 * FaultHistory.second
         self.runWhileSound(milliseconds: 200)
-        self.move(device, to: roles.owner)
+        self.move(device, to: roles.primary)
     }
 
     /// The third node is isolated, and takes jobs for a group whose only member is offline at the first node.
     @discardableResult
     private func holdJobsInIsolation(_ roles: Roles) -> VirtualClient {
-        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        let member = self.join(roles.primary, subscribing: ["$share/g/s/#"])
         let publisher = self.join(roles.third, isKept: false)
         member.drop()
         self.isolate(roles.third)

@@ -7,9 +7,9 @@ import Protocol
 /// its session and receives every acknowledged message exactly once.
 extension ClusterSimulation {
     func dieBeforeDelivery(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.third, isKept: false)
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 500)
         if !self.ledger.received(by: subscriber.index).isEmpty {
@@ -19,10 +19,10 @@ extension ClusterSimulation {
     }
 
     func dieBeforeRelease(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.send(1, by: self.join(roles.third, isKept: false))
         self.wait("the message arrives", stepMilliseconds: 0.005) { !subscriber.unreleased.isEmpty }
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.run(milliseconds: 500)
         if subscriber.unreleased.isEmpty { self.breaks("PUBREL was sent before PUBREC was replicated") }
         self.failOver(subscriber, roles)
@@ -33,11 +33,11 @@ extension ClusterSimulation {
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
         self.queueMessages(for: subscriber, by: publisher)
-        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.connect(subscriber, to: roles.primary, closingFirst: true)
         self.wait("the session arrives", stepMilliseconds: 0.005) {
-            roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
+            roles.primary.process?.session(of: subscriber.clientID)?.connection != nil
         }
-        self.network.cut(roles.owner.site, peer.site)
+        self.network.cut(roles.primary.site, peer.site)
         self.run(milliseconds: 500)
         self.failOver(subscriber, roles)
     }
@@ -45,16 +45,16 @@ extension ClusterSimulation {
     /// The client still holds the packet identifier that the source would use next.
     func rollBackAfterDelivery(_ roles: Roles) {
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
-        let near = self.join(roles.owner, isKept: false)
+        let near = self.join(roles.primary, isKept: false)
         let far = self.join(roles.third, isKept: false)
-        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.connect(subscriber, to: roles.primary, closingFirst: true)
         self.wait("the session arrives", stepMilliseconds: 0.005) {
-            roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
+            roles.primary.process?.session(of: subscriber.clientID)?.connection != nil
         }
-        self.network.cut(roles.owner.site, roles.third.site)
+        self.network.cut(roles.primary.site, roles.third.site)
         self.send(1, by: near)
         self.wait("the message arrives", stepMilliseconds: 0.005) { !subscriber.unreleased.isEmpty }
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.runWhileSound(milliseconds: 5_000)
         self.move(subscriber, to: roles.third)
         self.send(3, by: far)
@@ -64,15 +64,15 @@ extension ClusterSimulation {
     /// The publisher's node holds messages for a dead node, and learns late that its replica was promoted.
     func promoteOutOfSight(_ roles: Roles, _ script: Script) {
         self.membership.ignoresPartitions = script != .deathInPartition
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.third, isKept: false)
         self.queueMessages(for: subscriber, by: publisher)
         self.network.cut(roles.replicaNode.site, roles.third.site)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.send(3, by: publisher)
         self.wait("the replica is promoted") { roles.replicaNode.process?.failover.promotedReplicas.isEmpty == false }
         if script == .restartBeforeLink {
-            self.start(roles.owner)
+            self.start(roles.primary)
         } else {
             self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         }
@@ -81,16 +81,16 @@ extension ClusterSimulation {
     }
 
     func returnDuringClaim(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.queueMessages(for: subscriber, by: self.join(roles.third, isKept: false))
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.runWhileSound(milliseconds: 5_000)
         // The promoted replica cannot serve the session until it is linked with the third node.
         self.network.cut(roles.third.site, roles.replicaNode.site)
         self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
-        self.wait("the replica is promoted") { self.ledger.opened.contains(roles.owner.epoch) }
-        self.network.heal(roles.owner.site, roles.replicaNode.site)
-        self.network.heal(roles.replicaNode.site, roles.owner.site)
+        self.wait("the replica is promoted") { self.ledger.opened.contains(roles.primary.epoch) }
+        self.network.heal(roles.primary.site, roles.replicaNode.site)
+        self.network.heal(roles.replicaNode.site, roles.primary.site)
         self.membership.lookAtAll()
         self.wait("the client is connected") { subscriber.isOnline }
         self.network.healAll()
@@ -99,20 +99,20 @@ extension ClusterSimulation {
 
     /// QoS 1 messages may be repeated here. The QoS 2 messages on the same link may not.
     func dieDuringDeferral(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.pubAckDelayMilliseconds = self.pick([0, 5, 15, 50])
         let publisher = self.join(roles.third, isKept: false)
         self.stream(200, by: publisher)
         self.send(self.pick([0, 1]), by: publisher)
         self.stream(self.pick([0, 5, 20]), by: publisher)
-        self.network.cut(roles.owner.site, .client(subscriber.index))
+        self.network.cut(roles.primary.site, .client(subscriber.index))
         self.stream(self.pick([2, 10, 50]), by: publisher)
         self.failOver(subscriber, roles)
     }
 
     func dieAfterLazyWrite(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         // Longer than any deferral, so every delivery is stored and must be deleted.
         subscriber.pubAckDelayMilliseconds = 50
         self.stream(5, by: self.join(roles.third, isKept: false))
@@ -137,7 +137,7 @@ extension ClusterSimulation {
     }
 
     private func failOver(_ client: VirtualClient, _ roles: Roles) {
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.move(client, to: roles.third)
     }

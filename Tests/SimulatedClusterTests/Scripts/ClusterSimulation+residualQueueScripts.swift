@@ -2,13 +2,13 @@
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
-/// Scripts in which a session migrates from `owner` to `replicaNode` while `third` is isolated with a backlog for it. Nothing
+/// Scripts in which a session migrates from `primary` to `replicaNode` while `third` is isolated with a backlog for it. Nothing
 /// excuses loss or duplicates, and only a further fault excuses reordering.
 extension ClusterSimulation {
     func migrateBothWays(_ roles: Roles) {
         let other = self.join(roles.replicaNode, subscribing: ["t/0"])
         let (_, publisher) = self.buildBacklog(roles, path: [roles.replicaNode], allowsReordering: false)
-        self.move(other, to: roles.owner)
+        self.move(other, to: roles.primary)
         self.reunite()
         self.publishSteadily(by: [publisher], seconds: 3)
         self.waitForRecovery()
@@ -40,7 +40,7 @@ extension ClusterSimulation {
     }
 
     func migrateBeyondResidualQueueLimit(_ roles: Roles) {
-        let path: [VirtualNode] = (0..<20).flatMap { _ in [roles.replicaNode, roles.owner] }
+        let path: [VirtualNode] = (0..<20).flatMap { _ in [roles.replicaNode, roles.primary] }
         self.buildBacklog(roles, path: path)
         self.reunite()
         self.waitForRecovery()
@@ -58,7 +58,7 @@ extension ClusterSimulation {
                 return migration.nodes.values.contains { $0.isReady }
             }
         }
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.publishSteadily(by: [publisher], seconds: 14)
         self.healPartition()
         self.waitForRecovery()
@@ -79,7 +79,7 @@ extension ClusterSimulation {
     func stopWithResidualQueue(_ roles: Roles) {
         self.buildBacklog(roles, path: [roles.replicaNode])
         self.passBacklogToSource(roles)
-        self.stopGracefully(roles.owner)
+        self.stopGracefully(roles.primary)
         self.reunite()
         self.wait("the backlog arrives without its source", milliseconds: 30_000) {
             self.ledger.received(by: 0).count == self.ledger.messages.count
@@ -95,7 +95,7 @@ extension ClusterSimulation {
     ) -> (subscriber: VirtualClient, publisher: VirtualClient) {
         self.ledger.reportsAllAnomalies = true
         self.ledger.allowsReordering = allowsReordering
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.third, isKept: false)
         self.isolatedHost = roles.third
         self.isolate(roles.third)
@@ -109,19 +109,19 @@ extension ClusterSimulation {
 
     /// The destination stays unable to request a marker, so the source cannot forward the backlog.
     private func passBacklogToSource(_ roles: Roles) {
-        self.network.heal(roles.owner.site, roles.third.site)
-        self.network.heal(roles.third.site, roles.owner.site)
+        self.network.heal(roles.primary.site, roles.third.site)
+        self.network.heal(roles.third.site, roles.primary.site)
         self.membership.lookAtAll()
         self.wait("the source has the backlog") {
-            roles.owner.process?.links.migrations?.departing.values.contains { $0.hasResidual } == true
+            roles.primary.process?.links.migrations?.departing.values.contains { $0.hasResidual } == true
         }
         self.time.run(until: self.time.now + self.random(0...500))
     }
 
     private func killSourceWithBacklog(_ roles: Roles, restarts: Bool) {
         self.passBacklogToSource(roles)
-        self.end(roles.owner, isTold: true)
-        if restarts { self.start(roles.owner) }
+        self.end(roles.primary, isTold: true)
+        if restarts { self.start(roles.primary) }
         self.reunite()
         self.runWhileSound(milliseconds: 8_000)
     }

@@ -7,20 +7,20 @@ import Synchronization
 /// Scripts in which a node returns after its sessions were adopted while it was running.
 extension ClusterSimulation {
     func dieAfterFalsePromotion(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.owner)
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
+        let publisher = self.join(roles.primary)
         self.runWhileSound(milliseconds: 1_500)
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.runWhileSound(milliseconds: 8_000)
         self.move(subscriber, to: roles.third)
         self.healPartition()
         self.waitForRecovery()
         self.runWhileSound(milliseconds: 3_000)
-        self.network.cut(roles.owner.site, roles.third.site)
+        self.network.cut(roles.primary.site, roles.third.site)
         let number = self.ledger.messages.count
         self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 300)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.runWhileSound(milliseconds: 5_000)
         self.move(publisher, to: roles.replicaNode)
@@ -29,10 +29,10 @@ extension ClusterSimulation {
 
     func publishWillAfterFalseOne(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let watchers = [roles.third, roles.owner].map { self.join($0, subscribing: ["\(Self.willTopic)#"]) }
-        let device = self.join(roles.owner, hasWill: true)
+        let watchers = [roles.third, roles.primary].map { self.join($0, subscribing: ["\(Self.willTopic)#"]) }
+        let device = self.join(roles.primary, hasWill: true)
         device.neverReturns = true
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.wait("the will is presumed", stepMilliseconds: 50) { !watchers[0].lastValues.isEmpty }
         self.runWhileSound(milliseconds: 500)
         self.healPartition()
@@ -44,12 +44,12 @@ extension ClusterSimulation {
 
     func returnAfterEndedCopy(_ roles: Roles) {
         self.stopGracefully(roles.third)
-        self.join(roles.owner, subscribing: ["\(Self.willTopic)#"])
+        self.join(roles.primary, subscribing: ["\(Self.willTopic)#"])
         let device = self.addClient(isKept: true)
         device.neverReturns = true
-        self.move(device, to: roles.owner)
+        self.move(device, to: roles.primary)
         self.runWhileSound(milliseconds: 1_500)
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.runWhileSound(milliseconds: 8_000)
         let namesake = self.addClient(name: device.name)
         namesake.neverReturns = true
@@ -57,7 +57,7 @@ extension ClusterSimulation {
         namesake.drop()
         let isListed = {
             let list = roles.replicaNode.process?.broker.shared.absence.endedSessions.withLock(\.all) ?? NumberRuns()
-            return EndedSessionLog.list(list, contains: device.clientID, storedBy: roles.owner.epoch)
+            return EndedSessionLog.list(list, contains: device.clientID, storedBy: roles.primary.epoch)
         }
         self.wait("the copy has ended") { isListed() }
         self.healPartition()
@@ -69,12 +69,12 @@ extension ClusterSimulation {
     func cleanStartBeforeAdoption(_ roles: Roles) {
         self.stopGracefully(roles.third)
         self.waitForReplicas()
-        self.join(roles.owner, subscribing: ["\(Self.willTopic)#"])
+        self.join(roles.primary, subscribing: ["\(Self.willTopic)#"])
         let device = self.addClient(isKept: true)
         device.neverReturns = true
-        self.move(device, to: roles.owner)
+        self.move(device, to: roles.primary)
         self.runWhileSound(milliseconds: 1_500)
-        self.end(roles.owner, isTold: false)
+        self.end(roles.primary, isTold: false)
         // Its CONNECT waits for the promotion.
         let namesake = self.addClient(name: device.name)
         namesake.neverReturns = true
@@ -86,11 +86,11 @@ extension ClusterSimulation {
         self.end(roles.replicaNode, isTold: true)
         self.startAndWait(roles.replicaNode)
         // A node that finds its successor while it starts discards all of its sessions anyway.
-        self.isolate(roles.owner)
-        self.switchOn(roles.owner)
+        self.isolate(roles.primary)
+        self.switchOn(roles.primary)
         self.runWhileSound(milliseconds: 3_000)
         self.healPartition()
-        self.wait("the nodes are linked") { roles.owner.process?.hub.peers[roles.replicaNode.name]?.incoming != nil }
+        self.wait("the nodes are linked") { roles.primary.process?.hub.peers[roles.replicaNode.name]?.incoming != nil }
         self.runWhileSound(milliseconds: 5_000)
         if self.living.contains(where: { $0.process?.session(of: device.clientID) != nil }) {
             self.breaks("a discarded session has returned with its node")
@@ -101,18 +101,18 @@ extension ClusterSimulation {
     func migrateDuringMergeWait(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
-        let reliable = self.join(roles.owner, isKept: false, subscribing: ["t/0"])
+        let reliable = self.join(roles.primary, isKept: false, subscribing: ["t/0"])
         let (subscriber, resident) = (self.addClient(isKept: true), self.addClient(isKept: true))
-        for (client, node) in [(subscriber, roles.replicaNode), (resident, roles.owner)] {
+        for (client, node) in [(subscriber, roles.replicaNode), (resident, roles.primary)] {
             self.wishes[client.index] = [("t/0", .atMostOnce)]
             self.move(client, to: node)
         }
         let publisher = self.join(roles.replicaNode, isKept: false)
-        self.isolateForAnHour(roles.owner)
-        self.wait("the copy is merged") { roles.owner.process?.session(of: subscriber.clientID) == nil }
+        self.isolateForAnHour(roles.primary)
+        self.wait("the copy is merged") { roles.primary.process?.session(of: subscriber.clientID) == nil }
         self.send(1, by: publisher)
         self.wait("the message arrives") { !subscriber.lastValues.isEmpty }
-        self.move(subscriber, to: roles.owner)
+        self.move(subscriber, to: roles.primary)
         // The returning node then needs the topic only at QoS 0.
         reliable.drop()
         self.runWhileSound(milliseconds: 150)
@@ -124,9 +124,9 @@ extension ClusterSimulation {
     func departDuringMergeWait(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
-        self.isolateForAnHour(roles.owner)
+        self.isolateForAnHour(roles.primary)
         self.wait("the copy is merged") { roles.replicaNode.process?.session(of: subscriber.clientID) == nil }
         self.send(1, by: publisher)
         self.move(subscriber, to: roles.replicaNode)
@@ -141,13 +141,13 @@ extension ClusterSimulation {
         let member = self.addClient(isKept: true)
         member.awayUntil = self.time.now + 3_600 * FaultHistory.second
         self.wishes[member.index] = [("$share/g/s/#", .atLeastOnce)]
-        self.move(member, to: roles.owner)
-        let publisher = self.join(roles.owner, isKept: false)
+        self.move(member, to: roles.primary)
+        let publisher = self.join(roles.primary, isKept: false)
         member.drop()
         self.runWhileSound(milliseconds: 100)
         self.send(1, on: "s/0", by: publisher)
         self.wait("the job is acknowledged") { !publisher.hasUnacknowledged }
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.runWhileSound(milliseconds: 8_000)
         let worker = self.join(roles.replicaNode, isKept: false, subscribing: ["$share/g/s/#"])
         self.wait("the job has moved") { !self.ledger.received(by: worker.index).isEmpty }
@@ -155,7 +155,7 @@ extension ClusterSimulation {
         worker.drop()
         self.healPartition()
         self.runWhileSound(milliseconds: 3_000)
-        self.move(member, to: roles.owner)
+        self.move(member, to: roles.primary)
     }
 
     private func isolateForAnHour(_ node: VirtualNode) {

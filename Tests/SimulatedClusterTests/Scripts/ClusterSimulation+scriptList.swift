@@ -11,9 +11,9 @@ extension ClusterSimulation {
         /// A node dies with messages that its backup has, before their publisher has an answer.
         case deathBeforeAcknowledgement
         /// A node dies while a session leaves it, and has confirmed messages from behind their marker.
-        case deathOfOldOwner
+        case deathOfSource
         /// A node dies before its backup has a session that has come to it, whose client has published meanwhile.
-        case deathOfNewOwner
+        case deathOfDestination
         /// A client changes sides in a cut, in the middle of QoS 2 messages.
         case changeOfSides
         /// A node is cut off for a few seconds before its backup has a session that has come to it. Another session with the same
@@ -281,7 +281,7 @@ extension ClusterSimulation {
         var weather: Weather {
             switch self {
             case .lostBatch, .deathBeforeReplication, .deathBeforeAcknowledgement, .lostMarker, .migratedMember, .groupsAtDeath: .crashes
-            case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
+            case .deathAfterJoin, .deathOfSource, .deathOfDestination: .crashes
             case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
             case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
             case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions

@@ -7,24 +7,24 @@ import Protocol
 /// Runs a `Script`.
 extension ClusterSimulation {
     struct Roles {
-        var owner: VirtualNode
+        var primary: VirtualNode
         var replicaNode: VirtualNode
         var third: VirtualNode
     }
 
     func play(_ script: Script) {
         self.isBusy = false
-        let owner = self.nodes[0]
-        guard script != .deathAfterJoin else { return self.die(owner, afterJoinOf: self.nodes[1]) }
-        guard script != .healthyPair else { return self.stayHealthy(owner, self.nodes[1]) }
+        let primary = self.nodes[0]
+        guard script != .deathAfterJoin else { return self.die(primary, afterJoinOf: self.nodes[1]) }
+        guard script != .healthyPair else { return self.stayHealthy(primary, self.nodes[1]) }
         self.wait("each node has a backup") {
             !self.hasReplicas || self.nodes.allSatisfy { self.replicaNode(of: $0) != nil }
         }
-        let partner: VirtualNode? = self.hasReplicas ? self.replicaNode(of: owner) : self.nodes[1]
+        let partner: VirtualNode? = self.hasReplicas ? self.replicaNode(of: primary) : self.nodes[1]
         guard let replicaNode = partner,
-            let third = self.nodes.first(where: { $0 !== owner && $0 !== replicaNode })
+            let third = self.nodes.first(where: { $0 !== primary && $0 !== replicaNode })
         else { return }
-        let roles = Roles(owner: owner, replicaNode: replicaNode, third: third)
+        let roles = Roles(primary: primary, replicaNode: replicaNode, third: third)
         switch script {
         case .deathAfterJoin, .healthyPair: break
         case .staggeredRestart: self.restartOneByOne()
@@ -77,8 +77,8 @@ extension ClusterSimulation {
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeReplication: self.dieWhilePublishing(roles, cutFrom: replicaNode)
         case .deathBeforeAcknowledgement: self.dieWhilePublishing(roles, cutFrom: third)
-        case .deathOfOldOwner: self.dieAsOldOwner(roles)
-        case .deathOfNewOwner: self.dieAsNewOwner(roles)
+        case .deathOfSource: self.dieAsSource(roles)
+        case .deathOfDestination: self.dieAsDestination(roles)
         case .changeOfSides: self.changeSides(roles)
         case .migrationBeforePartition: self.migrateBeforePartition(roles)
         case .staleReplicaPromoted: self.promoteStaleReplica(roles)
@@ -120,11 +120,11 @@ extension ClusterSimulation {
         case .manyResidualQueues: self.migrateBeyondResidualQueueLimit(roles)
         case .residualQueueFailover: self.failWithResidualQueue(roles, path: [replicaNode])
         case .residualQueueRestart: self.failWithResidualQueue(roles, path: [replicaNode], restarts: true)
-        case .residualQueueBesideSession: self.failWithResidualQueue(roles, path: [replicaNode, owner])
+        case .residualQueueBesideSession: self.failWithResidualQueue(roles, path: [replicaNode, primary])
         case .residualQueueAfterCleanStart: self.cleanStartWithResidualQueue(roles)
         case .residualQueueAtStop: self.stopWithResidualQueue(roles)
-        case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [replicaNode], forwarder: owner)
-        case .brokenChain: self.failWhileForwarding(roles, path: [replicaNode, owner], forwarder: replicaNode)
+        case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [replicaNode], forwarder: primary)
+        case .brokenChain: self.failWhileForwarding(roles, path: [replicaNode, primary], forwarder: replicaNode)
         case .deathDuringDeferral: self.dieDuringDeferral(roles)
         case .subscriptionOnLossyLink: self.subscribeOnLossyLink(roles)
         case .slowSubscriber: self.outpaceSubscriber(roles)
@@ -140,91 +140,91 @@ extension ClusterSimulation {
 
     // MARK: The scripts
 
-    private func die(_ owner: VirtualNode, afterJoinOf second: VirtualNode) {
+    private func die(_ primary: VirtualNode, afterJoinOf second: VirtualNode) {
         self.run(milliseconds: 3_000)
-        let client = self.join(owner, subscribing: ["t/0"])
+        let client = self.join(primary, subscribing: ["t/0"])
         // The timers of the two nodes may be due in either order.
         self.time.run(until: self.time.now + self.random(0...200))
         self.start(second)
         self.wait("the first node has a backup", stepMilliseconds: 1) {
-            self.replicaNode(of: owner) != nil && second.process?.hub.isInSync == true
+            self.replicaNode(of: primary) != nil && second.process?.hub.isInSync == true
         }
         // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
-        if second.process?.failover.hasReplicas(owner.name) != true {
+        if second.process?.failover.hasReplicas(primary.name) != true {
             self.breaks("the backup has not begun with copies")
         }
-        self.end(owner, isTold: true)
+        self.end(primary, isTold: true)
         self.move(client, to: second)
         self.runWhileSound(milliseconds: 3_000)
     }
 
     private func loseBatch(_ roles: Roles) {
-        self.join(roles.owner, subscribing: ["t/0"]).drop()
-        let publisher = self.join(roles.owner, isKept: false)
+        self.join(roles.primary, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.primary, isKept: false)
         // A comparison of the copy would mend it. One table is compared each second, so the seed decides which one is next.
         self.time.run(until: self.time.now + self.random(0...6_000))
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 300)
-        for link in self.network.live where link.opener == roles.owner.site && link.called == roles.replicaNode.site {
+        for link in self.network.live where link.opener == roles.primary.site && link.called == roles.replicaNode.site {
             link.reset(opener: true, called: true)
         }
         self.network.healAll()
         self.run(milliseconds: 500)
         self.send(1, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
     }
 
     private func dieWhilePublishing(_ roles: Roles, cutFrom node: VirtualNode) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
         self.join(roles.third, subscribing: ["t/0"])
-        let publishers = [self.join(roles.owner), self.join(roles.third)]
-        self.network.cut(roles.owner.site, node.site)
+        let publishers = [self.join(roles.primary), self.join(roles.third)]
+        self.network.cut(roles.primary.site, node.site)
         for publisher in publishers { self.send(3, by: publisher) }
         self.run(milliseconds: 500)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.run(milliseconds: 500)
         self.move(subscriber, to: roles.third)
         self.move(publishers[0], to: roles.third)
     }
 
-    private func dieAsOldOwner(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+    private func dieAsSource(_ roles: Roles) {
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
-        self.network.cut(roles.third.site, roles.owner.site)
+        self.network.cut(roles.third.site, roles.primary.site)
         self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         self.run(milliseconds: 400)
         self.send(3, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.send(3, by: publisher)
         self.network.healAll()
     }
 
-    private func dieAsNewOwner(_ roles: Roles) {
+    private func dieAsDestination(_ roles: Roles) {
         self.join(roles.third, isKept: false, subscribing: ["t/0"])
         let publisher = self.join(roles.third)
-        self.connect(publisher, to: roles.owner, closingFirst: true)
+        self.connect(publisher, to: roles.primary, closingFirst: true)
         self.wait("the session has come", stepMilliseconds: 0.005) {
-            roles.owner.process?.session(of: publisher.clientID)?.connection != nil
+            roles.primary.process?.session(of: publisher.clientID)?.connection != nil
         }
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.wait("its client is connected") { publisher.isOnline }
         self.send(3, by: publisher)
         self.run(milliseconds: 1_500)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.move(publisher, to: roles.third)
     }
 
     private func changeSides(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
-        let near = self.join(roles.owner, isKept: false)
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
+        let near = self.join(roles.primary, isKept: false)
         let far = self.join(roles.replicaNode, isKept: false)
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.send(5, by: far)
         self.runWhileSound(milliseconds: 5_000)
         self.send(5, by: near)
@@ -233,14 +233,14 @@ extension ClusterSimulation {
     }
 
     private func migrateBeforePartition(_ roles: Roles) {
-        let other = self.join(roles.owner, subscribing: ["t/0"])
+        let other = self.join(roles.primary, subscribing: ["t/0"])
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
-        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.connect(subscriber, to: roles.primary, closingFirst: true)
         self.wait("the session has come", stepMilliseconds: 0.005) {
-            roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
+            roles.primary.process?.session(of: subscriber.clientID)?.connection != nil
         }
-        self.isolate(roles.owner)
+        self.isolate(roles.primary)
         self.move(other, to: roles.replicaNode)
         self.run(milliseconds: 100)
         self.send(3, by: publisher)
@@ -250,51 +250,51 @@ extension ClusterSimulation {
     }
 
     private func promoteStaleReplica(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
-        let publisher = self.join(roles.owner, isKept: false)
-        self.isolate(roles.owner)
+        let publisher = self.join(roles.primary, isKept: false)
+        self.isolate(roles.primary)
         self.runWhileSound(milliseconds: 5_000)
         self.send(3, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.move(subscriber, to: roles.replicaNode)
     }
 
     private func changeReplicaNodes(_ roles: Roles) {
         self.isolate(roles.replicaNode)
-        self.wait("there is another backup") { self.replicaNode(of: roles.owner) === roles.third }
-        self.join(roles.owner, subscribing: ["t/0"]).drop()
-        let publisher = self.join(roles.owner, isKept: false)
+        self.wait("there is another backup") { self.replicaNode(of: roles.primary) === roles.third }
+        self.join(roles.primary, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.primary, isKept: false)
         self.send(3, by: publisher)
         self.network.healAll()
         self.membership.lookAtAll()
         self.wait("all is acknowledged, and all are linked") { !publisher.hasUnacknowledged && self.isFullyLinked }
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
     }
 
     private func loseMarker(_ roles: Roles) {
         let subscriber = self.join(roles.replicaNode, subscribing: ["t/0"])
-        for node in [roles.replicaNode, roles.third] { self.network.cut(roles.owner.site, node.site) }
+        for node in [roles.replicaNode, roles.third] { self.network.cut(roles.primary.site, node.site) }
         self.connect(subscriber, to: roles.third, closingFirst: true)
         self.run(milliseconds: 400)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.wait("the client has its session", milliseconds: 1_200) { subscriber.isOnline }
     }
 
     private func markEarly(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.third, isKept: false)
-        self.network.cut(roles.third.site, roles.owner.site)
+        self.network.cut(roles.third.site, roles.primary.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 200)
         self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         self.run(milliseconds: 400)
         self.send(3, by: publisher)
         self.run(milliseconds: 200)
-        self.membership.misjudge(roles.third, by: roles.owner)
+        self.membership.misjudge(roles.third, by: roles.primary)
         self.run(milliseconds: 1)
         self.network.healAll()
         // The rules excuse the order for a client that moves while a living node is taken for dead.
@@ -313,12 +313,12 @@ extension ClusterSimulation {
         client.resumes = true
         client.drop()
         self.run(milliseconds: 500)
-        self.network.cut(roles.third.site, roles.owner.site)
-        self.connect(client, to: roles.owner, closingFirst: true)
+        self.network.cut(roles.third.site, roles.primary.site)
+        self.connect(client, to: roles.primary, closingFirst: true)
         self.run(milliseconds: 400)
-        self.membership.misjudge(roles.owner, by: roles.third)
+        self.membership.misjudge(roles.primary, by: roles.third)
         self.run(milliseconds: 1)
-        for link in self.network.live where link.opener == roles.third.site && link.called == roles.owner.site {
+        for link in self.network.live where link.opener == roles.third.site && link.called == roles.primary.site {
             link.reset(opener: true, called: true)
         }
         self.network.healAll()
@@ -326,27 +326,27 @@ extension ClusterSimulation {
     }
 
     private func migrateMember(_ roles: Roles) {
-        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        let member = self.join(roles.primary, subscribing: ["$share/g/s/#"])
         member.drop()
         self.send(4, on: "s/0", by: self.join(roles.third, isKept: false))
         self.runWhileSound(milliseconds: 1_000)
         self.join(roles.replicaNode, subscribing: ["$share/g/s/#"])
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
         self.move(member, to: roles.third)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
     }
 
     private func publishToGroups(_ roles: Roles, _ script: Script) {
-        self.join(roles.owner, isKept: false, subscribing: ["$share/g/s/1"])
-        self.join(roles.owner, subscribing: ["$share/h/s/0"])
+        self.join(roles.primary, isKept: false, subscribing: ["$share/g/s/1"])
+        self.join(roles.primary, subscribing: ["$share/h/s/0"])
         self.join(roles.third, isKept: false, subscribing: ["$share/g/s/1", "$share/h/s/0"])
-        let opener = self.join(roles.owner, subscribing: ["t/0"])
+        let opener = self.join(roles.primary, subscribing: ["t/0"])
         let publisher = self.join(roles.replicaNode, isKept: false)
         if script == .groupsInCut {
-            self.isolate(roles.owner)
+            self.isolate(roles.primary)
         } else {
-            self.end(roles.owner, isTold: script == .groupsAtDeath)
+            self.end(roles.primary, isTold: script == .groupsAtDeath)
         }
         for topic in ["s/0", "s/1"] { self.send(10, on: topic, by: publisher) }
         self.runWhileSound(milliseconds: 5_000)

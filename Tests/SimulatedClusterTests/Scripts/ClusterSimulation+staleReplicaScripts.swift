@@ -12,17 +12,17 @@ extension ClusterSimulation {
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort)
         let publisher = self.join(roles.third, isKept: false)
         if isRestarted { self.end(roles.replicaNode, isTold: true) } else { self.forceRelay(roles) }
-        self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"]).drop()
-        self.end(roles.owner, isTold: true)
+        self.join(roles.primary, subscribing: ["t/0", "$share/g/s/#"]).drop()
+        self.end(roles.primary, isTold: true)
         self.network.healAll()
         self.start(roles.replicaNode)
         for _ in 0..<40 {
             for topic in ["t/0", "s/0"] { self.send(1, on: topic, by: publisher) }
             self.runWhileSound(milliseconds: 150)
         }
-        if !self.ledger.opened.contains(roles.owner.epoch) { self.breaks("the old replica was not promoted") }
+        if !self.ledger.opened.contains(roles.primary.epoch) { self.breaks("the old replica was not promoted") }
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
-        self.startAndWait(roles.owner)
+        self.startAndWait(roles.primary)
         self.waitForRecovery()
     }
 
@@ -30,17 +30,17 @@ extension ClusterSimulation {
     func restartAfterAdoption(_ roles: Roles) {
         self.stopGracefully(roles.third)
         self.waitForReplicas()
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         self.runWhileSound(milliseconds: 2_000)
-        self.start(roles.owner)
+        self.start(roles.primary)
         self.wait("the primary hears of the adoption", stepMilliseconds: 0.005) {
-            roles.owner.process?.failover.firstWords?.failoverRecord != nil
+            roles.primary.process?.failover.firstWords?.failoverRecord != nil
         }
         self.end(roles.replicaNode, isTold: true)
-        self.wait("the primary accepts clients") { roles.owner.isServing }
-        let publisher = self.join(roles.owner, isKept: false)
+        self.wait("the primary accepts clients") { roles.primary.isServing }
+        let publisher = self.join(roles.primary, isKept: false)
         self.send(3, by: publisher)
         self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
         for node in [roles.replicaNode, roles.third] { self.startAndWait(node) }
@@ -49,9 +49,9 @@ extension ClusterSimulation {
 
     /// A missing marker delays the migration of a group's only member, which takes messages at its destination.
     func dieWithArrivingMember(_ roles: Roles) {
-        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        let member = self.join(roles.primary, subscribing: ["$share/g/s/#"])
         let publisher = self.join(roles.replicaNode, isKept: false)
-        self.network.cut(roles.third.site, roles.owner.site)
+        self.network.cut(roles.third.site, roles.primary.site)
         self.connect(member, to: roles.replicaNode, closingFirst: true)
         self.run(milliseconds: 400)
         self.send(3, on: "s/0", by: publisher)
@@ -65,8 +65,8 @@ extension ClusterSimulation {
     }
 
     func dieWithDepartingMember(_ roles: Roles) {
-        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
-        let publisher = self.join(roles.owner, isKept: false)
+        let member = self.join(roles.primary, subscribing: ["$share/g/s/#"])
+        let publisher = self.join(roles.primary, isKept: false)
         // The destination confirms the migration only when it has stored the session.
         roles.third.drive.inject(.hung)
         self.connect(member, to: roles.third, closingFirst: true)
@@ -75,24 +75,24 @@ extension ClusterSimulation {
             self.runWhileSound(milliseconds: 0.5)
         }
         self.runWhileSound(milliseconds: 300)
-        self.end(roles.owner, isTold: true)
+        self.end(roles.primary, isTold: true)
         roles.third.drive.repair()
         self.runWhileSound(milliseconds: 5_000)
     }
 
     func acknowledgeBesideSilentNode(_ roles: Roles) {
         self.membership.ignoresPartitions = true
-        self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.owner, isKept: false)
+        self.join(roles.primary, subscribing: ["t/0"])
+        let publisher = self.join(roles.primary, isKept: false)
         self.isolate(roles.third)
         self.send(3, by: publisher)
         self.runWhileSound(milliseconds: 2_500)
-        self.expectStoredHistory(true, at: roles.owner)
+        self.expectStoredHistory(true, at: roles.primary)
         self.healPartition()
     }
 
     func acknowledgeAfterMigration(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.queueMessages(for: subscriber, by: self.join(roles.third, isKept: false))
         self.expectStoredHistory(false, at: roles.replicaNode)
         self.move(subscriber, to: roles.replicaNode)
@@ -102,14 +102,14 @@ extension ClusterSimulation {
 
     /// A client reconnects to a node that fails before any peer has heard of that connection.
     func restartWithUnannouncedConnection(_ roles: Roles) {
-        let device = self.join(roles.owner, hasWill: true)
-        let earlier = roles.owner.process?.session(of: device.clientID)?.connection?.will?.id
-        self.isolate(roles.owner)
-        self.move(device, to: roles.owner)
+        let device = self.join(roles.primary, hasWill: true)
+        let earlier = roles.primary.process?.session(of: device.clientID)?.connection?.will?.id
+        self.isolate(roles.primary)
+        self.move(device, to: roles.primary)
         self.runWhileSound(milliseconds: 3_000)
-        self.end(roles.owner, isTold: true)
-        self.startAndWait(roles.owner)
-        if earlier.flatMap({ roles.owner.process?.broker.shared.wills.isSuperseded($0, asOf: .max) }) != true {
+        self.end(roles.primary, isTold: true)
+        self.startAndWait(roles.primary)
+        if earlier.flatMap({ roles.primary.process?.broker.shared.wills.isSuperseded($0, asOf: .max) }) != true {
             self.breaks("the restarted node would deliver the will of an earlier connection")
         }
         self.healPartition()
@@ -134,10 +134,10 @@ extension ClusterSimulation {
     /// Replication does not use relays, so the primary continues without its replica.
     private func forceRelay(_ roles: Roles) {
         self.hasSilentLinks = true
-        self.network.cut(roles.owner.site, roles.replicaNode.site)
-        self.network.cut(roles.replicaNode.site, roles.owner.site)
+        self.network.cut(roles.primary.site, roles.replicaNode.site)
+        self.network.cut(roles.replicaNode.site, roles.primary.site)
         self.wait("the link is relayed") {
-            let link = roles.replicaNode.process?.hub.peers[roles.owner.name]?.outgoing
+            let link = roles.replicaNode.process?.hub.peers[roles.primary.name]?.outgoing
             return link?.phase == .up && link?.via != nil
         }
     }

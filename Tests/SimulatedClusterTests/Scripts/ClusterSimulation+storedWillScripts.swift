@@ -5,43 +5,43 @@
 extension ClusterSimulation {
     func losePowerAfterConnAck(_ roles: Roles) {
         let device = self.addWatchedDevice(roles)
-        roles.owner.drive.inject(.hung)
-        self.plan(in: 300...400) { roles.owner.drive.repair() }
-        self.move(device, to: roles.owner)
-        self.end(roles.owner, isTold: false)
+        roles.primary.drive.inject(.hung)
+        self.plan(in: 300...400) { roles.primary.drive.repair() }
+        self.move(device, to: roles.primary)
+        self.end(roles.primary, isTold: false)
         self.runWhileSound(milliseconds: 3_000)
-        self.startAndWait(roles.owner)
+        self.startAndWait(roles.primary)
     }
 
     func losePowerWithUnconfirmedWill(_ roles: Roles) {
         let device = self.addWatchedDevice(roles)
-        self.move(device, to: roles.owner)
-        self.network.cut(roles.owner.site, roles.third.site)
+        self.move(device, to: roles.primary)
+        self.network.cut(roles.primary.site, roles.third.site)
         device.drop()
         self.runWhileSound(milliseconds: 300)
-        self.end(roles.owner, isTold: false)
+        self.end(roles.primary, isTold: false)
         self.healPartition()
         self.runWhileSound(milliseconds: 5_000)
     }
 
     func publishWillFromOldReplica(_ roles: Roles) {
         let device = self.addWatchedDevice(roles)
-        self.move(device, to: roles.owner)
+        self.move(device, to: roles.primary)
         self.runWhileSound(milliseconds: 1_500)
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort)
         self.end(roles.replicaNode, isTold: true)
         self.runWhileSound(milliseconds: 3_000)
-        self.move(self.clients[0], to: roles.owner)
+        self.move(self.clients[0], to: roles.primary)
         self.runWhileSound(milliseconds: 3_000)
         self.start(roles.replicaNode)
         self.wait("the replica node can prove a death", stepMilliseconds: 0.02) {
-            roles.replicaNode.process?.failover.isLinked(roles.owner.name) == true
+            roles.replicaNode.process?.failover.isLinked(roles.primary.name) == true
         }
-        self.end(roles.owner, isTold: true)
-        self.wait("the old replica is promoted") { self.ledger.opened.contains(roles.owner.epoch) }
+        self.end(roles.primary, isTold: true)
+        self.wait("the old replica is promoted") { self.ledger.opened.contains(roles.primary.epoch) }
         self.runWhileSound(milliseconds: 3_000)
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
-        self.startAndWait(roles.owner)
+        self.startAndWait(roles.primary)
         self.waitForRecovery()
     }
 

@@ -12,31 +12,31 @@ extension ClusterSimulation {
     }
 
     func resumeWithWills(_ roles: Roles) {
-        let fleet = self.addFleet(at: roles.owner, watchedFrom: self.nodes)
-        self.stall(roles.owner, nanoseconds: 10 * FaultHistory.second)
+        let fleet = self.addFleet(at: roles.primary, watchedFrom: self.nodes)
+        self.stall(roles.primary, nanoseconds: 10 * FaultHistory.second)
         self.reconnectDevices(of: fleet, roles)
         self.expectPresence(of: fleet)
     }
 
     func publishWillsBehindPartition(_ roles: Roles) {
-        let fleet = self.addFleet(at: roles.owner, watchedFrom: self.nodes)
-        self.isolate(roles.owner)
+        let fleet = self.addFleet(at: roles.primary, watchedFrom: self.nodes)
+        self.isolate(roles.primary)
         // The isolated node notices the closed connections only after the new birth messages.
-        for device in fleet.devices { self.network.cut(.client(device.index), roles.owner.site) }
+        for device in fleet.devices { self.network.cut(.client(device.index), roles.primary.site) }
         self.reconnectDevices(of: fleet, roles)
-        for device in fleet.devices { self.network.heal(.client(device.index), roles.owner.site) }
+        for device in fleet.devices { self.network.heal(.client(device.index), roles.primary.site) }
         self.runWhileSound(milliseconds: 1_000)
         self.healPartition()
         self.expectPresence(of: fleet)
     }
 
     func restartWithWills(_ roles: Roles) {
-        let fleet = self.addFleet(at: roles.owner, watchedFrom: [roles.replicaNode, roles.third])
+        let fleet = self.addFleet(at: roles.primary, watchedFrom: [roles.replicaNode, roles.third])
         self.hasSilentLinks = true
-        self.end(roles.owner, isTold: self.seed % 2 == 0)
+        self.end(roles.primary, isTold: self.seed % 2 == 0)
         self.reconnectDevices(of: fleet, roles)
-        self.network.silent.remove(roles.owner.site)
-        self.startAndWait(roles.owner)
+        self.network.silent.remove(roles.primary.site)
+        self.startAndWait(roles.primary)
         self.expectPresence(of: fleet)
     }
 
@@ -46,9 +46,9 @@ extension ClusterSimulation {
         self.membership.ignoresPartitions = true
         let watcher = self.join(roles.third, isKept: false, subscribing: ["\(Self.willTopic)#"])
         for isBrief in [true, false] {
-            let device = self.addDevice(at: roles.owner, isKept: false)
+            let device = self.addDevice(at: roles.primary, isKept: false)
             let will = self.latestWill(of: device)
-            self.network.cut(roles.owner.site, roles.third.site)
+            self.network.cut(roles.primary.site, roles.third.site)
             self.connect(device, to: roles.replicaNode, closingFirst: self.seed % 2 == 0)
             self.run(milliseconds: isBrief ? 150 : 1_500)
             self.network.healAll()
@@ -62,7 +62,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])
         let devices = (0..<8).map { self.addDevice(at: self.pick(self.nodes), isKept: $0 % 2 == 0) }
-        for node in [roles.owner, roles.replicaNode] {
+        for node in [roles.primary, roles.replicaNode] {
             for device in devices { self.connect(device, to: node, closingFirst: self.chance(50)) }
             self.wait("all devices are online") { devices.allSatisfy { $0.isOnline && !$0.hasUnacknowledged } }
         }

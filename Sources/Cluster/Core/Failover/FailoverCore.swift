@@ -50,22 +50,22 @@ package struct FailoverCore: Sendable {
     // MARK: Promoted replicas
 
     package mutating func admit(_ notice: PromotionNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {
-        guard !self.isRecovered(notice.owner, through: notice.batch) else {
+        guard !self.isRecovered(notice.primary, through: notice.batch) else {
             self.outdatedPromotedReplicas[host, default: []].insert(notice.node)
             RecoveryBranch.outdatedPromotionDismissed.mark()
             return .outdated
         }
         // An isolated node may have completed a failover from an older replica.
-        self.failoverRecords[notice.owner.name] = nil
-        guard let other = self.promotedReplicas[notice.owner], other.notice.node != notice.node else { return .accept }
+        self.failoverRecords[notice.primary.name] = nil
+        guard let other = self.promotedReplicas[notice.primary], other.notice.node != notice.node else { return .accept }
         // Several replicas in sync all have every acknowledged message, so proof of death decides between them.
         func rank(_ notice: PromotionNotice, _ host: String) -> (Int, UInt64, String) {
-            (notice.isOwnerDead && hasSeveralReplicas ? 1 : 0, notice.batch, host)
+            (notice.isPrimaryDead && hasSeveralReplicas ? 1 : 0, notice.batch, host)
         }
         guard !other.isOver, other.host != host, rank(other.notice, other.host) > rank(notice, host) else {
             return .replace(other)
         }
-        self.promotedReplicas[notice.owner]?.rival = (notice, host)
+        self.promotedReplicas[notice.primary]?.rival = (notice, host)
         RecoveryBranch.secondPromotionStandsBy.mark()
         return .standBy
     }
@@ -92,9 +92,9 @@ package struct FailoverCore: Sendable {
     }
 
     /// Whether a completed failover has recovered everything that a primary had stored up to this batch.
-    package func isRecovered(_ owner: NodeID, through batch: UInt64 = 0) -> Bool {
-        guard let failoverRecord: LinkHello.FailoverRecord = self.failoverRecords[owner.name] else { return false }
-        return self.rank(owner.name, failoverRecord.epoch, failoverRecord.batch) >= self.rank(owner.name, owner.epoch, batch)
+    package func isRecovered(_ primary: NodeID, through batch: UInt64 = 0) -> Bool {
+        guard let failoverRecord: LinkHello.FailoverRecord = self.failoverRecords[primary.name] else { return false }
+        return self.rank(primary.name, failoverRecord.epoch, failoverRecord.batch) >= self.rank(primary.name, primary.epoch, batch)
     }
 
     /// Whether the member has had another data directory since this process.
@@ -126,8 +126,8 @@ package struct FailoverCore: Sendable {
 
     /// The primaries whose replicas are promoted, or are expected to be by a reachable member.
     package var pendingPromotions: Set<NodeID> {
-        let expected: [NodeID] = self.heldReplicas.values.joined().filter { owner in
-            self.absences[owner.name] != nil && !self.isRecovered(owner)
+        let expected: [NodeID] = self.heldReplicas.values.joined().filter { primary in
+            self.absences[primary.name] != nil && !self.isRecovered(primary)
         }
         return Set(self.promotedReplicaRecords.keys).union(expected)
     }
@@ -140,17 +140,17 @@ package struct FailoverCore: Sendable {
     }
 
     /// Whether a reachable member will promote the primary's replica as soon as it declares the primary dead.
-    package func expectsPromotion(of owner: NodeID) -> Bool {
-        self.heldReplicas.values.contains { $0.contains(owner) }
+    package func expectsPromotion(of primary: NodeID) -> Bool {
+        self.heldReplicas.values.contains { $0.contains(primary) }
     }
 
     /// Whether this node knows the subscriptions of every session that a reachable member has in a replica.
     ///
     /// - Parameter hasTable: whether it has the subscription table of a node or promoted replica.
     package func knowsReplicatedSessions(hasTable: (String) -> Bool) -> Bool {
-        self.heldReplicas.values.joined().allSatisfy { owner in
-            if let known = self.promotedReplicas[owner], !known.isOver, hasTable(known.notice.node.name) { return true }
-            return hasTable(owner.name) || self.isRecovered(owner)
+        self.heldReplicas.values.joined().allSatisfy { primary in
+            if let known = self.promotedReplicas[primary], !known.isOver, hasTable(known.notice.node.name) { return true }
+            return hasTable(primary.name) || self.isRecovered(primary)
         }
     }
 
@@ -239,14 +239,14 @@ package struct FailoverCore: Sendable {
     package func isHealthy(at now: NIODeadline) -> Bool { now >= self.disturbedUntil }
 
     package var violatedInvariant: String? {
-        for (owner, known) in self.promotedReplicas {
-            if known.notice.owner != owner { return "a promoted replica is listed under another primary" }
-            if let rival = known.rival, rival.notice.owner != owner || rival.notice.node == known.notice.node {
-                return "the standby for \(owner.name) is not another replica of it"
+        for (primary, known) in self.promotedReplicas {
+            if known.notice.primary != primary { return "a promoted replica is listed under another primary" }
+            if let rival = known.rival, rival.notice.primary != primary || rival.notice.node == known.notice.node {
+                return "the standby for \(primary.name) is not another replica of it"
             }
         }
-        for (owner, failoverRecord) in self.opening where failoverRecord.epoch != owner.epoch {
-            return "the replica being promoted for \(owner.name) belongs to another process"
+        for (primary, failoverRecord) in self.opening where failoverRecord.epoch != primary.epoch {
+            return "the replica being promoted for \(primary.name) belongs to another process"
         }
         return self.failoverRecords.count <= Self.failoverRecordsMax ? nil : "too many failovers are remembered"
     }

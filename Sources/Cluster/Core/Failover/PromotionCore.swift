@@ -27,8 +27,8 @@ package struct PromotionCore: Sendable {
     }
 
     package enum Instruction: Hashable, Sendable {
-        /// - Parameter isOwnerDead: the primary counts as dead, and not merely unreachable.
-        case open(NodeID, isOwnerDead: Bool)
+        /// - Parameter isPrimaryDead: the primary counts as dead, and not merely unreachable.
+        case open(NodeID, isPrimaryDead: Bool)
         /// The primary is dead: adopt its sessions permanently.
         case settle(NodeID)
         /// The primary may be alive: adopt its sessions provisionally.
@@ -86,11 +86,11 @@ package struct PromotionCore: Sendable {
         self.absences[node] = nil
         // Its earlier processes are dead. Their replicas are not needed if it has kept their data, unless they are
         // already promoted.
-        for owner in self.absences.keys where owner.name == node.name {
-            if goesOn, self.opened[owner] == nil {
-                self.absences[owner] = nil
+        for primary in self.absences.keys where primary.name == node.name {
+            if goesOn, self.opened[primary] == nil {
+                self.absences[primary] = nil
             } else {
-                self.absences[owner]?.isDead = true
+                self.absences[primary]?.isDead = true
             }
         }
     }
@@ -107,14 +107,14 @@ package struct PromotionCore: Sendable {
     }
 
     /// A client has connected whose session is in a replica. The primary may not have been declared dead yet.
-    package mutating func onClient(of owner: NodeID, now: NIODeadline) {
-        self.clients[owner] = now
-        self.absences[owner]?.isWanted = true
+    package mutating func onClient(of primary: NodeID, now: NIODeadline) {
+        self.clients[primary] = now
+        self.absences[primary]?.isWanted = true
     }
 
     /// A promoted replica has ended.
-    package mutating func onClosed(_ owner: NodeID) {
-        self.opened[owner] = nil
+    package mutating func onClosed(_ primary: NodeID) {
+        self.opened[primary] = nil
     }
 
     /// Call it after each event, and regularly.
@@ -125,37 +125,37 @@ package struct PromotionCore: Sendable {
     ///     immediate promotion.
     package mutating func decide(replicas: [NodeID], doubtful: Set<NodeID> = [], now: NIODeadline) -> [Instruction] {
         self.clients = self.clients.filter { now - $0.value < Self.clientTime }
-        for (owner, absence) in self.absences where now - absence.since > self.settings.absenceMax * 2 {
-            if self.opened[owner] == nil, !replicas.contains(owner) { self.absences[owner] = nil }
+        for (primary, absence) in self.absences where now - absence.since > self.settings.absenceMax * 2 {
+            if self.opened[primary] == nil, !replicas.contains(primary) { self.absences[primary] = nil }
         }
         var instructions: [Instruction] = []
-        for owner in self.opened.keys.sorted() where self.opened[owner] != .closing {
-            guard let absence = self.absences[owner] else {
-                self.opened[owner] = .closing
-                instructions.append(.close(owner))
+        for primary in self.opened.keys.sorted() where self.opened[primary] != .closing {
+            guard let absence = self.absences[primary] else {
+                self.opened[primary] = .closing
+                instructions.append(.close(primary))
                 continue
             }
-            if self.opened[owner] != .settling, self.isDead(absence, now, isDoubtful: doubtful.contains(owner)) {
-                self.opened[owner] = .settling
-                instructions.append(.settle(owner))
-            } else if self.opened[owner] == .open {
-                self.opened[owner] = .adopting
-                instructions.append(.adopt(owner))
+            if self.opened[primary] != .settling, self.isDead(absence, now, isDoubtful: doubtful.contains(primary)) {
+                self.opened[primary] = .settling
+                instructions.append(.settle(primary))
+            } else if self.opened[primary] == .open {
+                self.opened[primary] = .adopting
+                instructions.append(.adopt(primary))
             }
         }
-        for owner in replicas.sorted() where self.opened[owner] == nil {
+        for primary in replicas.sorted() where self.opened[primary] == nil {
             // The replica was found at startup. Its primary is absent, but may still appear.
-            if self.absences[owner] == nil, self.members[owner.name] == nil {
-                self.onPeerLost(owner, isDead: false, now: now)
-                self.absences[owner]?.isPresumed = true
+            if self.absences[primary] == nil, self.members[primary.name] == nil {
+                self.onPeerLost(primary, isDead: false, now: now)
+                self.absences[primary]?.isPresumed = true
             }
-            guard let absence = self.absences[owner] else { continue }
-            let isDead = self.isDead(absence, now, isDoubtful: doubtful.contains(owner))
-            let early: TimeAmount = doubtful.contains(owner) ? self.settings.doubtTime : self.settings.proofTime
+            guard let absence = self.absences[primary] else { continue }
+            let isDead = self.isDead(absence, now, isDoubtful: doubtful.contains(primary))
+            let early: TimeAmount = doubtful.contains(primary) ? self.settings.doubtTime : self.settings.proofTime
             let patience: TimeAmount = absence.isPresumed ? self.settings.silenceMax : early
             guard isDead || absence.isWanted || now - absence.since >= patience else { continue }
-            self.opened[owner] = isDead ? .settling : .open
-            instructions.append(.open(owner, isOwnerDead: isDead))
+            self.opened[primary] = isDead ? .settling : .open
+            instructions.append(.open(primary, isPrimaryDead: isDead))
         }
         return instructions
     }
@@ -166,11 +166,11 @@ package struct PromotionCore: Sendable {
 
     /// Holds after `decide`.
     package var violatedInvariant: String? {
-        for (owner, use) in self.opened where use != .closing && self.absences[owner] == nil {
-            return "the replica of \(owner.name) is promoted although its primary is present"
+        for (primary, use) in self.opened where use != .closing && self.absences[primary] == nil {
+            return "the replica of \(primary.name) is promoted although its primary is present"
         }
-        for owner in self.absences.keys where self.members[owner.name] == owner.epoch {
-            return "\(owner.name) is both a member and absent"
+        for primary in self.absences.keys where self.members[primary.name] == primary.epoch {
+            return "\(primary.name) is both a member and absent"
         }
         return nil
     }

@@ -1,7 +1,7 @@
 /// Announces a promoted replica: a broker with the sessions of a failed node, in the process of its replica node.
 package struct PromotionNotice: Hashable, Sendable {
     /// The failed primary.
-    package var owner: NodeID
+    package var primary: NodeID
     /// The promoted replica, which its peers treat as another node.
     package var node: NodeID
     /// Its link port, at the address of its host.
@@ -11,20 +11,20 @@ package struct PromotionNotice: Hashable, Sendable {
     /// The replica may lack acknowledged changes, because its host has restarted or it was out of sync.
     package var isOld: Bool
     /// The primary's process is proven dead, and not merely unreachable.
-    package var isOwnerDead: Bool
+    package var isPrimaryDead: Bool
 
-    package init(owner: NodeID, node: NodeID, port: UInt16, batch: UInt64, isOld: Bool = false, isOwnerDead: Bool) {
-        self.owner = owner
+    package init(primary: NodeID, node: NodeID, port: UInt16, batch: UInt64, isOld: Bool = false, isPrimaryDead: Bool) {
+        self.primary = primary
         self.node = node
         self.port = port
         self.batch = batch
         self.isOld = isOld
-        self.isOwnerDead = isOwnerDead
+        self.isPrimaryDead = isPrimaryDead
     }
 
     /// The failover record that the primary is sent when it returns.
     package var failoverRecord: LinkHello.FailoverRecord {
-        LinkHello.FailoverRecord(epoch: self.owner.epoch, batch: self.batch, isOld: self.isOld)
+        LinkHello.FailoverRecord(epoch: self.primary.epoch, batch: self.batch, isOld: self.isOld)
     }
 }
 

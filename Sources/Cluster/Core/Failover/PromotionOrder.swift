@@ -6,21 +6,21 @@
 package struct PromotionOrder: Sendable {
     private let own: String
     /// By the name of the primary. Only its last two processes are kept.
-    private var lists: [String: [(owner: NodeID, replicaNodes: [NodeID])]] = [:]
+    private var lists: [String: [(primary: NodeID, replicaNodes: [NodeID])]] = [:]
 
     /// - Parameter own: this node's name.
     package init(own: String) {
         self.own = own
     }
 
-    package mutating func onReplicaNodes(_ replicaNodes: [NodeID], of owner: NodeID) {
-        let earlier = self.lists[owner.name]?.last { $0.owner != owner && !$0.replicaNodes.isEmpty }
-        self.lists[owner.name] = (earlier.map { [$0] } ?? []) + [(owner, replicaNodes)]
+    package mutating func onReplicaNodes(_ replicaNodes: [NodeID], of primary: NodeID) {
+        let earlier = self.lists[primary.name]?.last { $0.primary != primary && !$0.replicaNodes.isEmpty }
+        self.lists[primary.name] = (earlier.map { [$0] } ?? []) + [(primary, replicaNodes)]
     }
 
-    package mutating func onNoReplica(of owner: NodeID, at replicaNode: String) {
-        guard let index = self.lists[owner.name]?.firstIndex(where: { $0.owner == owner }) else { return }
-        self.lists[owner.name]?[index].replicaNodes.removeAll { $0.name == replicaNode }
+    package mutating func onNoReplica(of primary: NodeID, at replicaNode: String) {
+        guard let index = self.lists[primary.name]?.firstIndex(where: { $0.primary == primary }) else { return }
+        self.lists[primary.name]?[index].replicaNodes.removeAll { $0.name == replicaNode }
     }
 
     /// Forgets the lists of nodes that are no longer known.
@@ -31,23 +31,23 @@ package struct PromotionOrder: Sendable {
     /// Whether it is this node's turn.
     ///
     /// - Parameter isMember: whether this process of a replica node is alive.
-    package func isNext(for owner: NodeID, isMember: (NodeID) -> Bool) -> Bool {
-        !self.predecessors(for: owner).contains(where: isMember)
+    package func isNext(for primary: NodeID, isMember: (NodeID) -> Bool) -> Bool {
+        !self.predecessors(for: primary).contains(where: isMember)
     }
 
     /// The replica nodes that precede this node, whether alive or not.
-    package func predecessors(for owner: NodeID) -> ArraySlice<NodeID> {
-        (self.lists[owner.name]?.first { $0.owner == owner }?.replicaNodes ?? []).prefix { $0.name != self.own }
+    package func predecessors(for primary: NodeID) -> ArraySlice<NodeID> {
+        (self.lists[primary.name]?.first { $0.primary == primary }?.replicaNodes ?? []).prefix { $0.name != self.own }
     }
 
     /// Whether the primary's last list names this replica node as in sync.
-    package func isInSync(_ replicaNode: String, for owner: NodeID) -> Bool {
-        let names: [String] = self.lists[owner.name]?.first { $0.owner == owner }?.replicaNodes.map(\.name) ?? []
+    package func isInSync(_ replicaNode: String, for primary: NodeID) -> Bool {
+        let names: [String] = self.lists[primary.name]?.first { $0.primary == primary }?.replicaNodes.map(\.name) ?? []
         return names.contains(replicaNode)
     }
 
     /// The primaries whose other replica nodes may wait for this node.
     package var duties: [NodeID] {
-        self.lists.values.joined().filter { $0.replicaNodes.contains { $0.name == self.own } }.map(\.owner).sorted()
+        self.lists.values.joined().filter { $0.replicaNodes.contains { $0.name == self.own } }.map(\.primary).sorted()
     }
 }

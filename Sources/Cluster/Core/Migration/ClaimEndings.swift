@@ -49,7 +49,7 @@ struct ClaimEndings: Sendable {
     mutating func of(_ peer: String, now: NIODeadline) -> [MigrationMessage] {
         self.expire(now: now)
         self.withoutResponse = self.withoutResponse.filter { $0.value > now }
-        let withoutResponse = self.withoutResponse.keys.filter { $0.newOwner == peer }.map(\.number).sorted()
+        let withoutResponse = self.withoutResponse.keys.filter { $0.destination == peer }.map(\.number).sorted()
         // With a nonzero epoch, `none` tells the node to repeat its claim.
         let endings: [MigrationMessage] = self.endings.filter { $0.peer == peer }.map(\.message)
         return endings + withoutResponse.map { .response(claim: $0, .none, epoch: 1) }

@@ -9,7 +9,7 @@ package import NIOCore
 ///
 /// A value without I/O or clock.
 package struct ClaimQueue<Claim> {
-    private struct Owner {
+    private struct Source {
         var running = 0
         /// Oldest first. Some may already have been removed from `waiting` by `take`.
         var clients: Deque<String> = []
@@ -19,9 +19,9 @@ package struct ClaimQueue<Claim> {
 
     private let runningMax: Int
     private let stallMax: TimeAmount
-    private var owners: [String: Owner] = [:]
+    private var sources: [String: Source] = [:]
     /// By client. Each client has a session on this node, which limits their number.
-    private var waiting: [String: (claim: Claim, owner: String)] = [:]
+    private var waiting: [String: (claim: Claim, source: String)] = [:]
     /// The sources, by claim number.
     private var running: [UInt64: String] = [:]
 
@@ -32,46 +32,46 @@ package struct ClaimQueue<Claim> {
         self.stallMax = stallMax
     }
 
-    package var isEmpty: Bool { self.owners.isEmpty }
+    package var isEmpty: Bool { self.sources.isEmpty }
 
     package subscript(clientID: String) -> Claim? { self.waiting[clientID]?.claim }
 
     /// The client must have no other claim here.
     ///
     /// - Returns: false if the claim need not wait.
-    package mutating func holds(_ claim: Claim, of clientID: String, owner name: String) -> Bool {
-        guard self.owners[name].map({ $0.running >= self.runningMax || !$0.clients.isEmpty }) == true else {
+    package mutating func holds(_ claim: Claim, of clientID: String, source name: String) -> Bool {
+        guard self.sources[name].map({ $0.running >= self.runningMax || !$0.clients.isEmpty }) == true else {
             return false
         }
-        self.owners[name]?.clients.append(clientID)
+        self.sources[name]?.clients.append(clientID)
         self.waiting[clientID] = (claim, name)
         return true
     }
 
-    package mutating func onStarted(_ number: UInt64, owner name: String, now: NIODeadline) {
+    package mutating func onStarted(_ number: UInt64, source name: String, now: NIODeadline) {
         self.running[number] = name
-        self.owners[name, default: Owner(progressAt: now)].running += 1
+        self.sources[name, default: Source(progressAt: now)].running += 1
     }
 
     /// A page has arrived for a running claim.
     package mutating func onProgress(_ number: UInt64, now: NIODeadline) {
-        if let name = self.running[number] { self.owners[name]?.progressAt = now }
+        if let name = self.running[number] { self.sources[name]?.progressAt = now }
     }
 
     /// - Returns: the source, if claims are waiting for it. Then call `next` until it returns nil.
     package mutating func onFinished(_ number: UInt64, hasSession: Bool, now: NIODeadline) -> String? {
         guard let name = self.running.removeValue(forKey: number) else { return nil }
-        self.owners[name]?.running -= 1
-        if hasSession { self.owners[name]?.progressAt = now }
+        self.sources[name]?.running -= 1
+        if hasSession { self.sources[name]?.progressAt = now }
         self.forgetIfIdle(name)
-        return self.owners[name]?.clients.isEmpty == false ? name : nil
+        return self.sources[name]?.clients.isEmpty == false ? name : nil
     }
 
     /// The claim to start now, if there is one.
-    package mutating func next(owner name: String, now: NIODeadline) -> Claim? {
-        let hasRoom = self.owners[name].map { $0.running < self.runningMax || now - $0.progressAt >= self.stallMax }
-        while hasRoom == true, let clientID = self.owners[name]?.clients.popFirst() {
-            if self.waiting[clientID]?.owner == name { return self.take(clientID) }
+    package mutating func next(source name: String, now: NIODeadline) -> Claim? {
+        let hasRoom = self.sources[name].map { $0.running < self.runningMax || now - $0.progressAt >= self.stallMax }
+        while hasRoom == true, let clientID = self.sources[name]?.clients.popFirst() {
+            if self.waiting[clientID]?.source == name { return self.take(clientID) }
         }
         self.forgetIfIdle(name)
         return nil
@@ -81,6 +81,6 @@ package struct ClaimQueue<Claim> {
     package mutating func take(_ clientID: String) -> Claim? { self.waiting.removeValue(forKey: clientID)?.claim }
 
     private mutating func forgetIfIdle(_ name: String) {
-        if self.owners[name].map({ $0.running == 0 && $0.clients.isEmpty }) == true { self.owners[name] = nil }
+        if self.sources[name].map({ $0.running == 0 && $0.clients.isEmpty }) == true { self.sources[name] = nil }
     }
 }

@@ -112,9 +112,9 @@ struct IncomingMigration: Sendable {
     }
 
     /// Whether this session takes precedence when it is merged with another one of the same client.
-    func isNewer(_ oldOwner: String, than other: Self, _ otherOwner: String) -> Bool {
+    func isNewer(_ source: String, than other: Self, _ otherSource: String) -> Bool {
         guard self.isPartial == other.isPartial else { return other.isPartial }
-        return (self.epoch, oldOwner) > (other.epoch, otherOwner)
+        return (self.epoch, source) > (other.epoch, otherSource)
     }
 
     // MARK: Phase transitions

@@ -197,7 +197,7 @@ struct LaggingPeerTracker: Sendable {
             if deadlines.isEmpty { self.timed.remove(key) }
             for (node, deadline) in deadlines where deadline <= now { due.append((key, node)) }
         }
-        due.sort { ($0.key.number, $0.key.oldOwner, $0.node) < ($1.key.number, $1.key.oldOwner, $1.node) }
+        due.sort { ($0.key.number, $0.key.source, $0.node) < ($1.key.number, $1.key.source, $1.node) }
         return due
     }
 

@@ -15,7 +15,7 @@ extension MigrationCore {
     ///   core.
     package mutating func takeUnrelatedClaim(_ claim: MigrationMessage.Claim, from peer: NodeID) -> Bool {
         guard self.isUninvolved(with: claim.clientID) else { return false }
-        self.endings.onClaimRepeated(ClaimKey(newOwner: peer.name, number: claim.number))
+        self.endings.onClaimRepeated(ClaimKey(destination: peer.name, number: claim.number))
         self.directory.note(claim.clientID, at: peer.name, epoch: claim.epoch)
         self.recentMigrations.forget(claim.clientID, from: peer)
         return true

@@ -26,19 +26,19 @@ extension MigrationCore {
             userName: userName
         )
         // A client that discards its old session, or has one here, need not wait for unresponsive nodes.
-        let owners = isNew && !discards ? self.likelyOwners(of: clientID, now) : [:]
-        let queried = self.peers.reachable(now).union(owners.keys)
+        let holders = isNew && !discards ? self.likelyHolders(of: clientID, now) : [:]
+        let queried = self.peers.reachable(now).union(holders.keys)
         let claim = Claim(
             message: message,
             isNew: isNew,
             awaited: queried,
             deadline: now + self.settings.responseTimeout,
-            owners: isNew ? owners.merging(self.promotionsToQuery(queried, now)) { $1 } : owners,
+            holders: isNew ? holders.merging(self.promotionsToQuery(queried, now)) { $1 } : holders,
             queried: queried
         )
         self.claims.insert(claim)
-        if isNew, !discards { self.awaitFailedOwner(of: clientID, for: message.number, now: now) }
-        for owner in replicas { _ = self.onReplica(message.number, of: owner, now: now) }
+        if isNew, !discards { self.awaitFailedHolder(of: clientID, for: message.number, now: now) }
+        for primary in replicas { _ = self.onReplica(message.number, of: primary, now: now) }
         let sends: [Action] = self.peers.onQueried(queried, now: now).map { .send(.claim(message), to: $0) }
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
@@ -72,7 +72,7 @@ extension MigrationCore {
             awaited: queriesPeer ? [peer] : [],
             deadline: now + self.settings.responseTimeout,
             // After a partition the answer may queue behind a backlog, and starting again would only add to the load.
-            owners: [peer: now + self.settings.ownerTimeout],
+            holders: [peer: now + self.settings.holderTimeout],
             isOffered: isNew
         )
         self.claims.insert(claim)
@@ -83,7 +83,7 @@ extension MigrationCore {
     /// Whether a claim from the peer is waiting for the broker to release the client's session.
     private func isFencing(_ clientID: String, for peer: String) -> Bool {
         guard let outgoing = self.outgoing.migration(of: clientID), outgoing.isFencing else { return false }
-        return outgoing.key.newOwner == peer || outgoing.held.contains { $0.from == peer && !$0.claim.isTransfer }
+        return outgoing.key.destination == peer || outgoing.held.contains { $0.from == peer && !$0.claim.isTransfer }
     }
 
     mutating func onResponse(
@@ -116,13 +116,13 @@ extension MigrationCore {
 
     /// The source declared this node dead, and has taken back the session that it had begun to send. The claim
     /// restarts, unless the client has received a session from another node. The two are then merged later.
-    private mutating func onTakenBack(_ number: UInt64, _ oldOwner: String, now: NIODeadline) -> [Action] {
+    private mutating func onTakenBack(_ number: UInt64, _ source: String, now: NIODeadline) -> [Action] {
         guard let claim = self.claims[number] else { return [] }
         RecoveryBranch.claimRestartsAfterRollback.mark()
         // The source may have restarted the migration since.
-        let cancelled = self.end(.cancelled(claim: number), to: oldOwner, now: now)
-        let dropped = claim.incoming[oldOwner] == nil ? [] : [cancelled] + self.drop(number, oldOwner)
-        self.claims[number]?.awaited.remove(oldOwner)
+        let cancelled = self.end(.cancelled(claim: number), to: source, now: now)
+        let dropped = claim.incoming[source] == nil ? [] : [cancelled] + self.drop(number, source)
+        self.claims[number]?.awaited.remove(source)
         if claim.isForAnyNode, self.claims[number]?.incoming.isEmpty == true { self.refuse(number, .interrupted) }
         return dropped + self.finishIfDone(number, now: now)
     }
@@ -131,7 +131,7 @@ extension MigrationCore {
         // Only `notAuthorized` can be lifted later, so it must not hide another refusal.
         if [nil, .notAuthorized].contains(self.claims[number]?.refusal) { self.claims[number]?.refusal = refusal }
         // The client is refused, so there is no need to wait for unresponsive nodes.
-        self.claims[number]?.owners = [:]
+        self.claims[number]?.holders = [:]
     }
 
     struct Part {
@@ -187,7 +187,7 @@ extension MigrationCore {
         self.claims[number]?.incoming[peer] = incoming
         let declined: [Action] = self.choosePageSource(number, now: now)
         guard part.isLast, self.claims[number]?.incoming[peer] != nil else { return dropped + declined }
-        return dropped + declined + [Action.install(number, oldOwner: peer, subscriptions)]
+        return dropped + declined + [Action.install(number, source: peer, subscriptions)]
     }
 
     /// An arriving session's routes are installed.
@@ -196,80 +196,80 @@ extension MigrationCore {
     ///   not be decoded.
     package mutating func onInstalled(
         _ number: UInt64,
-        oldOwner: String,
+        source: String,
         tableSequence: UInt64?,
         now: NIODeadline
     ) -> [Action] {
-        guard var incoming = self.claims[number]?.incoming[oldOwner], incoming.isInstalling else { return [] }
-        guard let tableSequence else { return self.fail(number, oldOwner, now: now) }
-        let key = ClaimKey(newOwner: self.name, number: number)
-        let peers = self.peers.reachable(now).filter { !self.isAmong(incoming.unsettled, $0) }.union([oldOwner])
+        guard var incoming = self.claims[number]?.incoming[source], incoming.isInstalling else { return [] }
+        guard let tableSequence else { return self.fail(number, source, now: now) }
+        let key = ClaimKey(destination: self.name, number: number)
+        let peers = self.peers.reachable(now).filter { !self.isAmong(incoming.unsettled, $0) }.union([source])
         incoming.onInstalled(
             tableSequence: tableSequence,
             awaitedMarkers: peers.union([self.name]),
             queried: Set(peers.compactMap(self.id))
         )
-        self.claims[number]?.incoming[oldOwner] = incoming
-        let cut: MigrationMessage = .cut(claim: number, oldOwner: oldOwner, tableSequence: tableSequence)
-        return peers.sorted().map { .send(cut, to: $0) } + [.quiesce(key, oldOwner: oldOwner, tableSequence: 0)]
+        self.claims[number]?.incoming[source] = incoming
+        let cut: MigrationMessage = .cut(claim: number, source: source, tableSequence: tableSequence)
+        return peers.sorted().map { .send(cut, to: $0) } + [.quiesce(key, source: source, tableSequence: 0)]
     }
 
     /// The last part of an arriving session's state has been received.
     package mutating func onComplete(
         _ number: UInt64,
-        oldOwner: String,
+        source: String,
         isReadable: Bool,
         now: NIODeadline
     ) -> [Action] {
-        guard var incoming = self.claims[number]?.incoming[oldOwner] else { return [] }
-        guard isReadable else { return self.fail(number, oldOwner, now: now) }
+        guard var incoming = self.claims[number]?.incoming[source] else { return [] }
+        guard isReadable else { return self.fail(number, source, now: now) }
         // The source may have stopped waiting for some markers, which then may not arrive here either.
         incoming.deadline = now + self.settings.markerTimeout
         // The source keeps no messages of nodes that it has not met yet, so this node must accept them at once.
-        let unmet: Set<NodeID> = incoming.onLastPart(known: self.peers.known.filter { $0.name != oldOwner })
-        self.claims[number]?.incoming[oldOwner] = incoming
-        self.awaitEarlyResiduals(number, oldOwner, now: now)
-        return unmet.sorted().map { .markerForArriving(number, oldOwner: oldOwner, origin: $0.name) }
+        let unmet: Set<NodeID> = incoming.onLastPart(known: self.peers.known.filter { $0.name != source })
+        self.claims[number]?.incoming[source] = incoming
+        self.awaitEarlyResiduals(number, source, now: now)
+        return unmet.sorted().map { .markerForArriving(number, source: source, origin: $0.name) }
             + self.finishIfDone(number, now: now)
     }
 
     /// The sessions that a finished claim has brought are stored.
     package mutating func onStored(_ number: UInt64, now: NIODeadline) -> [Action] {
-        self.endings.onStored(number).map { oldOwner in
-            let laggingPeers = self.laggingPeerTracker[MigrationKey(number: number, oldOwner: oldOwner)]?.nodes.keys.sorted() ?? []
-            return self.end(.taken(claim: number, laggingPeers: laggingPeers), to: oldOwner, now: now)
+        self.endings.onStored(number).map { source in
+            let laggingPeers = self.laggingPeerTracker[MigrationKey(number: number, source: source)]?.nodes.keys.sorted() ?? []
+            return self.end(.taken(claim: number, laggingPeers: laggingPeers), to: source, now: now)
         }
     }
 
-    mutating func end(_ message: MigrationMessage, to oldOwner: String, now: NIODeadline) -> Action {
-        self.endings.note(message, to: oldOwner, until: now + self.settings.confirmationTimeout, now: now)
-        return .send(message, to: oldOwner)
+    mutating func end(_ message: MigrationMessage, to source: String, now: NIODeadline) -> Action {
+        self.endings.note(message, to: source, until: now + self.settings.confirmationTimeout, now: now)
+        return .send(message, to: source)
     }
 
     /// Cancels a migration. The source keeps the session, and the client is told to try again.
-    private mutating func fail(_ number: UInt64, _ oldOwner: String, now: NIODeadline) -> [Action] {
+    private mutating func fail(_ number: UInt64, _ source: String, now: NIODeadline) -> [Action] {
         self.refuse(number, .unavailable)
-        return self.drop(number, oldOwner) + [self.end(.cancelled(claim: number), to: oldOwner, now: now)]
+        return self.drop(number, source) + [self.end(.cancelled(claim: number), to: source, now: now)]
             + self.finishIfDone(number, now: now)
     }
 
-    mutating func drop(_ number: UInt64, _ oldOwner: String) -> [Action] {
-        self.claims[number]?.incoming[oldOwner] = nil
-        let isPaged: Bool = self.claims[number]?.paging.source == oldOwner
-        let pages: [Action] = isPaged ? self.exclude(number, oldOwner, .stateMissing) : []
-        return pages + [.abandon(number, oldOwner: oldOwner)]
+    mutating func drop(_ number: UInt64, _ source: String) -> [Action] {
+        self.claims[number]?.incoming[source] = nil
+        let isPaged: Bool = self.claims[number]?.paging.source == source
+        let pages: [Action] = isPaged ? self.exclude(number, source, .stateMissing) : []
+        return pages + [.abandon(number, source: source)]
     }
 
     mutating func onTime(_ number: UInt64, _ now: NIODeadline) -> [Action] {
         self.onReplicaTime(number, now: now)
         guard let claim = self.claims[number] else { return [] }
         var actions = self.onSilence(number, claim, now)
-        for oldOwner in claim.incoming.keys.sorted() {
-            guard let incoming = claim.incoming[oldOwner], !incoming.isDone, incoming.deadline <= now else { continue }
+        for source in claim.incoming.keys.sorted() {
+            guard let incoming = claim.incoming[source], !incoming.isDone, incoming.deadline <= now else { continue }
             if incoming.isReceived {
-                self.claims[number]?.incoming[oldOwner]?.stopWaiting()
+                self.claims[number]?.incoming[source]?.stopWaiting()
             } else {
-                actions += self.fail(number, oldOwner, now: now)
+                actions += self.fail(number, source, now: now)
             }
         }
         return actions + self.finishIfDone(number, now: now)
@@ -303,18 +303,18 @@ extension MigrationCore {
         }
         let replaced = claim.removeReplacedMigrations()
         self.late.onFinished(claim)
-        let oldOwners = claim.incoming.sorted { $0.value.isNewer($0.key, than: $1.value, $1.key) }.map(\.key)
+        let sources = claim.incoming.sorted { $0.value.isNewer($0.key, than: $1.value, $1.key) }.map(\.key)
         self.noteMigrations(of: claim, now: now)
-        self.endings.awaitStorage(of: number, sources: oldOwners)
+        self.endings.awaitStorage(of: number, sources: sources)
         if claim.refusal == nil { self.directory.forget(claim.message.clientID, upTo: claim.message.epoch) }
-        var actions = replaced.map { Action.abandon(number, oldOwner: $0) }
-        actions += oldOwners.flatMap { self.noteLaggingPeers(number, $0, claim, now: now) }
-        if claim.isOffered, !oldOwners.isEmpty {
+        var actions = replaced.map { Action.abandon(number, source: $0) }
+        actions += sources.flatMap { self.noteLaggingPeers(number, $0, claim, now: now) }
+        if claim.isOffered, !sources.isEmpty {
             // Only the source was asked. Tell the other nodes where the session is.
             let session = HeldSession(clientID: claim.message.clientID, epoch: claim.message.epoch)
-            actions += self.peers.linked.subtracting(oldOwners).sorted().map { .send(.owned([session]), to: $0) }
+            actions += self.peers.linked.subtracting(sources).sorted().map { .send(.owned([session]), to: $0) }
         }
-        actions.append(.finish(number, oldOwners: oldOwners, claim.refusal))
+        actions.append(.finish(number, sources: sources, claim.refusal))
         for held in claim.held { actions += self.onClaim(held.claim, from: held.from, now: now) }
         return actions
     }

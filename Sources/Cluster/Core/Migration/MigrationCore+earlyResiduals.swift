@@ -26,30 +26,30 @@ extension MigrationCore {
 
     /// Records which backlogs an arriving session must wait for. It waits for none whose source or lagging peer is
     /// dead.
-    mutating func awaitEarlyResiduals(_ number: UInt64, _ oldOwner: String, now: NIODeadline) {
-        guard let missing = self.claims[number]?.incoming[oldOwner]?.missingBacklogs else { return }
+    mutating func awaitEarlyResiduals(_ number: UInt64, _ source: String, now: NIODeadline) {
+        guard let missing = self.claims[number]?.incoming[source]?.missingBacklogs else { return }
         let awaited: Set<NodeID> = missing.filter {
-            self.isKnown($0) && self.peers.isMember($0.name) && self.peers.isMember(oldOwner)
+            self.isKnown($0) && self.peers.isMember($0.name) && self.peers.isMember(source)
         }
         let deadline: NIODeadline = now + self.settings.holdTimeout
-        self.claims[number]?.incoming[oldOwner]?.awaitBacklogs(of: awaited, until: deadline)
+        self.claims[number]?.incoming[source]?.awaitBacklogs(of: awaited, until: deadline)
     }
 
     mutating func onEarlyResidual(_ key: MigrationKey, _ node: NodeID, _ residual: Residual, now: NIODeadline) -> [Action] {
         // In any other case, the source takes the session back together with these messages.
-        guard let claim = self.claims[key.number], let incoming = claim.incoming[key.oldOwner], incoming.isReceived,
+        guard let claim = self.claims[key.number], let incoming = claim.incoming[key.source], incoming.isReceived,
             !incoming.isPartial
         else { return [] }
         let add = Action.addResidual(
             key.number,
-            oldOwner: key.oldOwner,
+            source: key.source,
             clientID: claim.message.clientID,
             residual.bytes,
             isLast: residual.isLast
         )
         guard residual.isLast else { return [add] }
         RecoveryBranch.backlogArrivesBeforeConnAck.mark()
-        self.claims[key.number]?.incoming[key.oldOwner]?.onBacklog(of: node)
+        self.claims[key.number]?.incoming[key.source]?.onBacklog(of: node)
         return [add] + self.finishIfDone(key.number, now: now)
     }
 }

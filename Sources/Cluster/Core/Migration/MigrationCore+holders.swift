@@ -4,10 +4,10 @@ import NIOCore
 /// Waiting for unresponsive nodes that may have a session.
 ///
 /// A claim normally waits `responseTimeout` for its responses. A stalled node is not dead, however, and its sessions are
-/// intact. The claim therefore waits longer for the last two nodes that `OwnerDirectory` lists for the client, and is
+/// intact. The claim therefore waits longer for the last two nodes that `ClientLocationTable` lists for the client, and is
 /// addressed to them even if their links are down.
 ///
-/// The longer wait ends when the node responds or is declared dead, or after `ownerTimeout`, which is gossip's maximum
+/// The longer wait ends when the node responds or is declared dead, or after `holderTimeout`, which is gossip's maximum
 /// detection time. It counts from when the node lost its link or left a claim unanswered, not from when the client
 /// connected. A node that is never declared dead thus cannot keep clients out forever.
 ///
@@ -15,12 +15,12 @@ import NIOCore
 /// the most recent holder has sent its session. A transfer always uses it.
 extension MigrationCore {
     /// The nodes that may have a client's session, and until when to wait for each.
-    func likelyOwners(of clientID: String, _ now: NIODeadline) -> [String: NIODeadline] {
-        guard let owners = self.directory.owners(of: clientID) else { return [:] }
+    func likelyHolders(of clientID: String, _ now: NIODeadline) -> [String: NIODeadline] {
+        guard let holders = self.directory.holders(of: clientID) else { return [:] }
         var deadlines: [String: NIODeadline] = [:]
-        for node in [owners.last, owners.previous].compactMap(\.self) {
+        for node in [holders.last, holders.previous].compactMap(\.self) {
             guard self.peers.isMember(node) else { continue }
-            let deadline: NIODeadline = self.peers.unresponsiveSince(node, now: now) + self.settings.ownerTimeout
+            let deadline: NIODeadline = self.peers.unresponsiveSince(node, now: now) + self.settings.holderTimeout
             if deadline > now { deadlines[node] = deadline }
         }
         return deadlines
@@ -36,20 +36,20 @@ extension MigrationCore {
     /// stops waiting for unresponsive nodes.
     mutating func onFound(_ number: UInt64, epoch: UInt64, at peer: String) {
         guard let clientID = self.claims[number]?.message.clientID,
-            let owners = self.directory.owners(of: clientID), owners.last == peer || epoch >= owners.epoch
+            let holders = self.directory.holders(of: clientID), holders.last == peer || epoch >= holders.epoch
         else { return }
-        self.claims[number]?.owners = [:]
+        self.claims[number]?.holders = [:]
     }
 
     /// Some nodes have not answered in time. From now on the claim waits only for those that may have the session.
     mutating func onSilence(_ number: UInt64, _ claim: Claim, _ now: NIODeadline) -> [Action] {
         guard claim.awaitedUntil.map({ $0 <= now }) == true else { return [] }
         self.claims[number]?.isOverdue = true
-        let silent = claim.awaited.filter { claim.owners[$0] != nil }.sorted()
+        let silent = claim.awaited.filter { claim.holders[$0] != nil }.sorted()
         var actions: [Action] = []
         for node in silent {
-            let isOver = claim.owners[node].map { $0 <= now } == true
-            if isOver { self.claims[number]?.owners[node] = nil }
+            let isOver = claim.holders[node].map { $0 <= now } == true
+            if isOver { self.claims[number]?.holders[node] = nil }
             if claim.paging.wasHeld, !isOver { continue }
             if self.peers.setLoggedUnresponsive(!isOver, node) {
                 actions.append(.noteSilence(of: node, isOver: isOver))
@@ -94,13 +94,13 @@ extension MigrationCore.Claim {
     /// The claim is not waiting for any further response.
     var hasAllResponses: Bool {
         self.replicas.isEmpty
-            && (self.awaited.isEmpty || (self.isOverdue && !self.awaited.contains { self.owners[$0] != nil }))
+            && (self.awaited.isEmpty || (self.isOverdue && !self.awaited.contains { self.holders[$0] != nil }))
     }
 
     /// When the wait for the next unresponsive node ends.
     var awaitedUntil: NIODeadline? {
         guard !self.awaited.isEmpty else { return nil }
-        return self.isOverdue ? self.awaited.compactMap { self.owners[$0] }.min() : self.deadline
+        return self.isOverdue ? self.awaited.compactMap { self.holders[$0] }.min() : self.deadline
     }
 
     /// When to call `onTime` for this claim; nil if it has no deadline.

@@ -13,7 +13,7 @@ extension MigrationCore {
         }
         for outgoing in self.outgoing.values {
             if outgoing.paging != nil, !self.isPaging { return "a departure is paging without a timer" }
-            let rank: (UInt64, String) = (outgoing.claim.epoch, outgoing.key.newOwner)
+            let rank: (UInt64, String) = (outgoing.claim.epoch, outgoing.key.destination)
             if outgoing.held.contains(where: { ($0.claim.epoch, $0.from) < rank }) {
                 return "the departure of \(outgoing.claim.clientID) holds an earlier claim"
             }

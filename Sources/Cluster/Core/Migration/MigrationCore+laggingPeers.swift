@@ -5,15 +5,15 @@ package import NIOCore
 extension MigrationCore {
     package struct MigrationKey: Hashable, Sendable {
         package var number: UInt64
-        package var oldOwner: String
+        package var source: String
 
-        package init(number: UInt64, oldOwner: String) {
+        package init(number: UInt64, source: String) {
             self.number = number
-            self.oldOwner = oldOwner
+            self.source = source
         }
 
         static func order(_ left: MigrationKey, _ right: MigrationKey) -> Bool {
-            (left.number, left.oldOwner) < (right.number, right.oldOwner)
+            (left.number, left.source) < (right.number, right.source)
         }
     }
 
@@ -50,10 +50,10 @@ extension MigrationCore {
             actions.append(.markerForDeparting(key, origin: peer))
         }
         for number in self.claims.sortedNumbers {
-            for oldOwner in self.claims[number]?.incoming.keys.sorted() ?? [] {
-                if isNew { self.claims[number]?.incoming[oldOwner]?.onNodeStarted(node) }
-                guard self.claims[number]?.incoming[oldOwner]?.marked.contains(node) == true else { continue }
-                actions.append(.markerForArriving(number, oldOwner: oldOwner, origin: peer))
+            for source in self.claims[number]?.incoming.keys.sorted() ?? [] {
+                if isNew { self.claims[number]?.incoming[source]?.onNodeStarted(node) }
+                guard self.claims[number]?.incoming[source]?.marked.contains(node) == true else { continue }
+                actions.append(.markerForArriving(number, source: source, origin: peer))
             }
         }
         return actions
@@ -73,15 +73,15 @@ extension MigrationCore {
     package mutating func onLost(_ peer: String, now: NIODeadline) -> [Action] {
         guard let node = self.id(of: peer) else { return [] }
         self.peers.onLost(peer)
-        for key in self.outgoing.sortedKeys where key.newOwner == peer { self.outgoing[key]?.isNewOwnerLost = true }
+        for key in self.outgoing.sortedKeys where key.destination == peer { self.outgoing[key]?.isDestinationLost = true }
         var actions: [Action] = []
         for key in self.residualRoutes.sortedKeys {
-            if key.newOwner == peer { self.orphanRoutes(of: key, now: now) }
+            if key.destination == peer { self.orphanRoutes(of: key, now: now) }
             // The session's previous source may still have some of this node's messages.
             if self.residualRoutes[key]?.unsettled.contains(node) == false { actions += self.takeResidual(key, node) }
         }
         for key in self.laggingPeerTracker.sortedKeys {
-            guard key.oldOwner != peer else {
+            guard key.source != peer else {
                 actions += self.endLagging(key, now: now)
                 RecoveryBranch.sourceFailsWithBacklog.mark()
                 continue
@@ -96,19 +96,19 @@ extension MigrationCore {
     /// Records the lagging peers of a session that is about to be used.
     mutating func noteLaggingPeers(
         _ number: UInt64,
-        _ oldOwner: String,
+        _ source: String,
         _ claim: Claim,
         now: NIODeadline
     ) -> [Action] {
-        guard let incoming = claim.incoming[oldOwner], !incoming.isPartial, let transfer = incoming.transfer,
+        guard let incoming = claim.incoming[source], !incoming.isPartial, let transfer = incoming.transfer,
             let receipt = incoming.receipt
         else { return [] }
         // A source that was declared dead may have returned, or may still return. It still receives the session's
         // messages.
-        let isThere = !incoming.isSourceDead || self.peers.isMember(oldOwner)
-        guard isThere || self.id(of: oldOwner) != nil else { return [] }
+        let isThere = !incoming.isSourceDead || self.peers.isMember(source)
+        guard isThere || self.id(of: source) != nil else { return [] }
         let missing = self.peers.known.subtracting(incoming.marked).union(transfer.laggingPeers)
-            .subtracting(receipt.receivedBacklogs.intersection(incoming.marked)).filter { $0.name != oldOwner }
+            .subtracting(receipt.receivedBacklogs.intersection(incoming.marked)).filter { $0.name != source }
         let isLeftOut = claim.isNew && claim.incoming.count == 1 && isThere
         var nodes: [NodeID: LaggingPeerTracker.LaggingPeer] = [:]
         for node in missing {
@@ -121,14 +121,14 @@ extension MigrationCore {
             if state.isLeftOut || !state.isGiven { nodes[node] = state }
         }
         guard !nodes.isEmpty else { return [] }
-        let key = MigrationKey(number: number, oldOwner: oldOwner)
+        let key = MigrationKey(number: number, source: source)
         let migration: LaggingPeerTracker.Migration = LaggingPeerTracker.Migration(
             clientID: claim.message.clientID,
             tableSequence: transfer.tableSequence,
             nodes: nodes
         )
         self.laggingPeerTracker.insert(migration, for: key, rejectsMessages: isLeftOut)
-        if self.keepsResidualQueues, let source = self.id(of: oldOwner) {
+        if self.keepsResidualQueues, let source = self.id(of: source) {
             self.recentMigrations.postpone(claim.message.clientID, from: source, migration: number)
         }
         for node in missing where self.peers.linked.contains(node.name) {
@@ -139,7 +139,7 @@ extension MigrationCore {
         // The source's link may have broken after a marker arrived here. The messages behind that marker must wait too.
         // A restarted node has sent no marker; the source waits for one if it knew that node before the session left.
         let early = missing.intersection(incoming.marked).subtracting(receipt.restarted).sorted()
-        return [.leaveOut(number, oldOwner: oldOwner, names)]
+        return [.leaveOut(number, source: source, names)]
             + early.flatMap { self.onLaggingPeerMarker(key, $0.name, now: now) }
     }
 
@@ -163,12 +163,12 @@ extension MigrationCore {
         // A source that reports `ready` lacks the marker, even if the marker has arrived here. A source that is
         // declared dead reports nothing, and its promoted replica lacks this session's routes, so no other node may be
         // receiving the lagging peer's messages.
-        let isForsaken = state.isLeftOut && !state.isMarked && !self.peers.isMember(key.oldOwner)
+        let isForsaken = state.isLeftOut && !state.isMarked && !self.peers.isMember(key.source)
         // If the backlog has arrived, only the marker is missing, and it may have been lost with an earlier link.
         guard state.isReady || state.isGiven || isForsaken else { return [] }
         return [
             .send(
-                .cut(claim: key.number, oldOwner: key.oldOwner, tableSequence: migration.tableSequence),
+                .cut(claim: key.number, source: key.source, tableSequence: migration.tableSequence),
                 to: node.name
             )
         ]
@@ -179,7 +179,7 @@ extension MigrationCore {
             !found.isMarked
         else { return [] }
         // Do not wait for a backlog that will not arrive.
-        guard self.peers.isReachable(key.oldOwner, now: now) || found.isGiven else {
+        guard self.peers.isReachable(key.source, now: now) || found.isGiven else {
             return self.takeFrom(key, node, now: now)
         }
         self.laggingPeerTracker.onMarker(of: node, key, until: now + self.settings.holdTimeout)
@@ -197,7 +197,7 @@ extension MigrationCore {
         guard let found = migration.nodes[node] else { return [] }
         let add = Action.addResidual(
             key.number,
-            oldOwner: key.oldOwner,
+            source: key.source,
             clientID: migration.clientID,
             residual.bytes,
             isLast: residual.isLast
@@ -220,11 +220,11 @@ extension MigrationCore {
         if found.isGiven, let clientID = self.laggingPeerTracker[key]?.clientID {
             let wasLast: Bool = self.laggingPeerTracker.remove(node, from: key)
             // A source that is no longer known has died without forwarding everything.
-            if wasLast, let session = self.recentMigrations.takePostponed(clientID, key), let source = self.id(of: key.oldOwner) {
+            if wasLast, let session = self.recentMigrations.takePostponed(clientID, key), let source = self.id(of: key.source) {
                 self.recentMigrations.note(session, from: source, now: now)
             }
             actions += self.onSettled(key.number, node)
-            if wasLast { actions.append(.endMigration(key.number, oldOwner: key.oldOwner)) }
+            if wasLast { actions.append(.endMigration(key.number, source: key.source)) }
         }
         for held in held { actions += self.onClaim(held.claim, from: held.from, now: now) }
         return actions
@@ -246,7 +246,7 @@ extension MigrationCore {
         var actions: [Action] = []
         for key in self.residualRoutes.sortedKeys {
             let nodes =
-                key.newOwner == peer ? self.residualRoutes[key]?.nodes ?? [] : Set(self.id(of: peer).map { [$0] } ?? [])
+                key.destination == peer ? self.residualRoutes[key]?.nodes ?? [] : Set(self.id(of: peer).map { [$0] } ?? [])
             for node in nodes.sorted() { actions += self.tellIfReady(key, node) }
         }
         for key in self.laggingPeerTracker.sortedKeys {
@@ -265,7 +265,7 @@ extension MigrationCore {
     /// A source is declared dead, so the messages that wait for its backlogs are released.
     mutating func onSourceDead(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.laggingPeerTracker.sortedKeys where key.oldOwner == peer {
+        for key in self.laggingPeerTracker.sortedKeys where key.source == peer {
             for (name, node) in self.laggingPeerTracker[key]?.nodes.sorted(by: { $0.key < $1.key }) ?? [] {
                 actions += node.isMarked ? self.takeFrom(key, name, now: now) : self.requestMarker(key, name)
             }
@@ -283,7 +283,7 @@ extension MigrationCore {
             RecoveryBranch.forwardedBacklogTimesOut.mark()
             // The source is unresponsive. Do not pause the node's messages as long again for each of its other
             // sessions.
-            for other in self.laggingPeerTracker.sortedTimedKeys where other.oldOwner == key.oldOwner {
+            for other in self.laggingPeerTracker.sortedTimedKeys where other.source == key.source {
                 actions += self.takeFrom(other, node, now: now)
             }
         }

@@ -139,8 +139,8 @@ extension MigrationCore {
     /// Tells a claimant which node has taken the session. That node's own announcement may arrive after this node's
     /// response.
     mutating func tellWhereGiven(_ claim: MigrationMessage.Claim, to peer: String) -> [Action] {
-        guard let owner = self.givenAway.removeValue(forKey: claim.clientID), owner.name != peer else { return [] }
-        return [.send(.givenAway(claim: claim.number, owner: owner), to: peer)]
+        guard let holder = self.givenAway.removeValue(forKey: claim.clientID), holder.name != peer else { return [] }
+        return [.send(.givenAway(claim: claim.number, holder: holder), to: peer)]
     }
 
     /// The sessions that were not claimed in time stay here.

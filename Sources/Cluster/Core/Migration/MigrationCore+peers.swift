@@ -25,15 +25,15 @@ extension MigrationCore {
             self.outgoing[outgoing.key]?.awaitMarker(of: peer)
         }
         for number in self.claims.sortedNumbers {
-            for (oldOwner, incoming) in self.claims[number]?.incoming.sorted(by: { $0.key < $1.key }) ?? [] {
-                guard let transfer = incoming.transfer, !incoming.isReceived, oldOwner != peer,
+            for (source, incoming) in self.claims[number]?.incoming.sorted(by: { $0.key < $1.key }) ?? [] {
+                guard let transfer = incoming.transfer, !incoming.isReceived, source != peer,
                     !self.isAmong(incoming.unsettled, peer)
                 else { continue }
                 let node: NodeID? = self.id(of: peer)
-                self.claims[number]?.incoming[oldOwner]?.onMarkerRequested(from: peer, node: node)
+                self.claims[number]?.incoming[source]?.onMarkerRequested(from: peer, node: node)
                 let cut: MigrationMessage = .cut(
                     claim: number,
-                    oldOwner: oldOwner,
+                    source: source,
                     tableSequence: transfer.tableSequence
                 )
                 actions.append(.send(cut, to: peer))
@@ -76,7 +76,7 @@ extension MigrationCore {
         for number in self.claims.sortedNumbers { dropped += self.claims[number]?.held.removeClaims(of: peer) ?? [] }
         for number in dropped.sorted() { self.noteNoResponse(number, of: peer, now: now) }
         for key in self.outgoing.sortedKeys {
-            if key.newOwner == peer, hasReplicas, self.outgoing[key]?.isSent == true,
+            if key.destination == peer, hasReplicas, self.outgoing[key]?.isSent == true,
                 self.outgoing[key]?.claim.isMerge == false, self.outgoing[key]?.claim.hasResidualQueue == false
             {
                 self.outgoing[key]?.setAwaitsPromotedReplica(true)
@@ -84,7 +84,7 @@ extension MigrationCore {
                 if let clientID = self.outgoing[key]?.claim.clientID {
                     actions += self.reportProgress(of: clientID, now: now)
                 }
-            } else if key.newOwner == peer {
+            } else if key.destination == peer {
                 // If the peer is alive after all, it is still waiting for the remainder of the session.
                 self.noteNoResponse(key.number, of: peer, now: now)
                 actions += self.cancel(key, now: now)
@@ -112,9 +112,9 @@ extension MigrationCore {
             // An incomplete session continues with the messages that have arrived here: unless a replica is promoted,
             // no other node has them.
             self.claims[number]?.incoming[peer]?.onSourceDead(hasReplica: hasReplicas)
-            for oldOwner in self.claims[number].map({ $0.incoming.keys.sorted() }) ?? [] {
-                self.claims[number]?.incoming[oldOwner]?.stopAwaitingMarker(of: peer)
-                self.awaitEarlyResiduals(number, oldOwner, now: now)
+            for source in self.claims[number].map({ $0.incoming.keys.sorted() }) ?? [] {
+                self.claims[number]?.incoming[source]?.stopAwaitingMarker(of: peer)
+                self.awaitEarlyResiduals(number, source, now: now)
             }
             actions += self.finishIfDone(number, now: now)
         }
@@ -124,7 +124,7 @@ extension MigrationCore {
     /// A peer that is declared dead gets no response. If it is alive after all, it is told to repeat its claim.
     mutating func noteNoResponse(_ number: UInt64, of peer: String, now: NIODeadline) {
         self.endings.noteNoResponse(
-            ClaimKey(newOwner: peer, number: number),
+            ClaimKey(destination: peer, number: number),
             until: now + self.settings.partTimeout
         )
     }

@@ -26,24 +26,24 @@ package import NIOCore
 ///   session at once.
 extension MigrationCore {
     /// A replica of a failed node has been promoted. Pending claims are sent to it as soon as it is linked.
-    package mutating func onPromotedReplica(_ name: String, of owner: NodeID, now: NIODeadline) -> [Action] {
-        self.promotedReplicas[owner] = name
+    package mutating func onPromotedReplica(_ name: String, of primary: NodeID, now: NIODeadline) -> [Action] {
+        self.promotedReplicas[primary] = name
         // The promoted replica may have handed over all sessions and ended by the time a client connects.
-        if self.isKnown(owner) { self.peers.onReplicaPromoted(of: owner.name) }
+        if self.isKnown(primary) { self.peers.onReplicaPromoted(of: primary.name) }
         return self.peers.linked.contains(name) ? self.queryPromotedReplica(name, now: now) : []
     }
 
     /// The primary is alive and has its sessions. Partial sessions from the promoted replica are dropped, and their
     /// claims continue with the primary as soon as it is linked.
     package mutating func onPromotedReplicaDismissed(_ name: String, now: NIODeadline) -> [Action] {
-        let owner = self.promotedReplicas.first { $0.value == name }?.key
+        let primary = self.promotedReplicas.first { $0.value == name }?.key
         var actions: [Action] = []
         for number in self.claims.sortedNumbers {
             let incoming = self.claims[number]?.incoming[name]
             guard incoming?.isReceived != true else { continue }
             let isAwaited = self.claims[number]?.awaited.contains(name) == true || incoming != nil
-            if let owner, isAwaited, self.claims[number]?.isForAnyNode == true {
-                self.claims[number]?.replicas[owner] = now + self.settings.ownerTimeout
+            if let primary, isAwaited, self.claims[number]?.isForAnyNode == true {
+                self.claims[number]?.replicas[primary] = now + self.settings.holderTimeout
                 RecoveryBranch.claimReturnsToPrimary.mark()
             }
             if incoming != nil { actions += self.drop(number, name) + self.finishIfDone(number, now: now) }
@@ -54,21 +54,21 @@ extension MigrationCore {
     /// A peer is gone. If it was a promoted replica, another replica of its primary may be promoted next.
     package mutating func awaitNextPromotedReplica(after peer: String, if hasSeveralReplicas: (String) -> Bool, now: NIODeadline)
     {
-        guard let owner = self.promotedReplicas.first(where: { $0.value == peer })?.key, hasSeveralReplicas(owner.name) else {
+        guard let primary = self.promotedReplicas.first(where: { $0.value == peer })?.key, hasSeveralReplicas(primary.name) else {
             return
         }
-        for claim in self.claims.values where claim.isForAnyNode && claim.replicas[owner] == nil {
+        for claim in self.claims.values where claim.isForAnyNode && claim.replicas[primary] == nil {
             guard claim.awaited.contains(peer) || claim.incoming[peer]?.isReceived == false else { continue }
             RecoveryBranch.claimAwaitsNextReplica.mark()
-            self.claims[claim.number]?.replicas[owner] = now + self.settings.promotedReplicaTimeout
+            self.claims[claim.number]?.replicas[primary] = now + self.settings.promotedReplicaTimeout
         }
     }
 
     /// A promoted replica has handed over all sessions. The claims that still wait for it must be repeated to find
     /// them.
-    package mutating func onSessionsMigrated(from owner: NodeID, now: NIODeadline) -> [Action] {
+    package mutating func onSessionsMigrated(from primary: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for number in self.claims.sortedNumbers where self.claims[number]?.replicas.removeValue(forKey: owner) != nil {
+        for number in self.claims.sortedNumbers where self.claims[number]?.replicas.removeValue(forKey: primary) != nil {
             self.claims[number]?.isOvertaken = true
             actions += self.finishIfDone(number, now: now)
         }
@@ -84,33 +84,33 @@ extension MigrationCore {
         }
     }
 
-    /// A replica of `owner` contains the claimed session.
-    mutating func onReplica(_ number: UInt64, of owner: NodeID, now: NIODeadline) -> [Action] {
+    /// A replica of `primary` contains the claimed session.
+    mutating func onReplica(_ number: UInt64, of primary: NodeID, now: NIODeadline) -> [Action] {
         // A replica of this node itself adds nothing that this node does not know.
-        guard let claim = self.claims[number], owner.name != self.name, claim.isForAnyNode,
-            !claim.responded.contains(owner)
+        guard let claim = self.claims[number], primary.name != self.name, claim.isForAnyNode,
+            !claim.responded.contains(primary)
         else { return [] }
-        if let name = self.promotedReplicas[owner], claim.queried.contains(name) { return [] }
-        let mayRespond = self.peers.isMember(owner.name) && self.isKnown(owner)
-        if mayRespond, self.peers.linked.contains(owner.name), !claim.queried.contains(owner.name) {
-            return self.query(owner.name, for: number, until: now + self.settings.ownerTimeout)
+        if let name = self.promotedReplicas[primary], claim.queried.contains(name) { return [] }
+        let mayRespond = self.peers.isMember(primary.name) && self.isKnown(primary)
+        if mayRespond, self.peers.linked.contains(primary.name), !claim.queried.contains(primary.name) {
+            return self.query(primary.name, for: number, until: now + self.settings.holderTimeout)
         }
-        let patience = mayRespond ? self.settings.ownerTimeout : self.settings.promotedReplicaTimeout
-        self.claims[number]?.replicas[owner] = now + patience
-        return self.promotedReplicas[owner].map { self.peers.linked.contains($0) ? self.queryPromotedReplica($0, now: now) : [] } ?? []
+        let patience = mayRespond ? self.settings.holderTimeout : self.settings.promotedReplicaTimeout
+        self.claims[number]?.replicas[primary] = now + patience
+        return self.promotedReplicas[primary].map { self.peers.linked.contains($0) ? self.queryPromotedReplica($0, now: now) : [] } ?? []
     }
 
     /// Sends the pending claims to a promoted replica that is now linked.
     private mutating func queryPromotedReplica(_ name: String, now: NIODeadline) -> [Action] {
-        guard let owner = self.promotedReplicas.first(where: { $0.value == name })?.key else { return [] }
-        let departing: [OutgoingMigration] = self.outgoing.values.filter { $0.key.newOwner == owner.name }
+        guard let primary = self.promotedReplicas.first(where: { $0.value == name })?.key else { return [] }
+        let departing: [OutgoingMigration] = self.outgoing.values.filter { $0.key.destination == primary.name }
         for outgoing in departing { self.outgoing[outgoing.key]?.sawPromotedReplica = true }
         // Omit a session that is migrating back there, because it may have arrived before that node died.
         let leaving = Set(departing.map(\.claim.clientID))
-        let migrated = self.recentMigrations.sessions(from: owner).filter { !leaving.contains($0.clientID) }
+        let migrated = self.recentMigrations.sessions(from: primary).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = MigrationMessage.migrated(all: migrated).map { .send($0, to: name) }
         for number in self.claims.sortedNumbers {
-            actions += self.query(name, replacing: owner, for: number, timeout: self.settings.promotedReplicaTimeout, now: now)
+            actions += self.query(name, replacing: primary, for: number, timeout: self.settings.promotedReplicaTimeout, now: now)
         }
         return actions
     }
@@ -122,24 +122,24 @@ extension MigrationCore {
             guard self.claims[number]?.replicas.keys.contains(where: { $0.name == peer }) == true else { continue }
             // The same process will report whether it has the session. A later process may have started without data.
             let node: NodeID = self.peers.presumedID(of: peer)
-            actions += self.query(peer, replacing: node, for: number, timeout: self.settings.ownerTimeout, now: now)
+            actions += self.query(peer, replacing: node, for: number, timeout: self.settings.holderTimeout, now: now)
         }
         return actions + self.queryPromotedReplica(peer, now: now)
     }
 
-    /// Waits for the peer's answer instead of a replica of `owner`.
+    /// Waits for the peer's answer instead of a replica of `primary`.
     private mutating func query(
         _ peer: String,
-        replacing owner: NodeID,
+        replacing primary: NodeID,
         for number: UInt64,
         timeout: TimeAmount,
         now: NIODeadline
     ) -> [Action] {
-        let awaitedReplica: Bool = self.claims[number]?.replicas.removeValue(forKey: owner) != nil
+        let awaitedReplica: Bool = self.claims[number]?.replicas.removeValue(forKey: primary) != nil
         let request: [Action] = self.query(peer, for: number, until: now + timeout)
         guard awaitedReplica, request.isEmpty, let claim: Claim = self.claims[number] else { return request }
         // The peer was asked earlier, and the wait for the replica may have been the claim's last deadline.
-        if claim.awaited.contains(peer), claim.owners[peer] == nil { self.claims[number]?.owners[peer] = now + timeout }
+        if claim.awaited.contains(peer), claim.holders[peer] == nil { self.claims[number]?.holders[peer] = now + timeout }
         return self.finishIfDone(number, now: now)
     }
 
@@ -147,7 +147,7 @@ extension MigrationCore {
         guard let claim = self.claims[number], claim.isForAnyNode, !claim.queried.contains(peer) else { return [] }
         self.claims[number]?.queried.insert(peer)
         self.claims[number]?.awaited.insert(peer)
-        self.claims[number]?.owners[peer] = deadline
+        self.claims[number]?.holders[peer] = deadline
         return [.send(.claim(claim.message), to: peer)]
     }
 
@@ -170,26 +170,26 @@ extension MigrationCore {
     /// A node died before it responded. If it probably had the session, the claim waits for its promoted replica even
     /// without a `copy` message, because the replica node may be unreachable at the moment.
     mutating func awaitReplica(of peer: String, for number: UInt64, now: NIODeadline) {
-        guard let clientID = self.claims[number]?.message.clientID, let owners = self.directory.owners(of: clientID),
-            owners.last == peer || owners.previous == peer
+        guard let clientID = self.claims[number]?.message.clientID, let holders = self.directory.holders(of: clientID),
+            holders.last == peer || holders.previous == peer
         else { return }
         self.awaitPromotedReplica(of: peer, for: number, now: now)
     }
 
     /// Makes a client whose node has just been declared dead wait as long as one that connected just before. After a
     /// brief network partition the node is back by then, and its replica node may have been unreachable too.
-    mutating func awaitFailedOwner(of clientID: String, for number: UInt64, now: NIODeadline) {
-        guard let peer = self.directory.owners(of: clientID)?.last else { return }
-        if let since = self.peers.failureTime(of: peer), let owner = self.id(of: peer), self.promotedReplicas[owner] == nil,
+    mutating func awaitFailedHolder(of clientID: String, for number: UInt64, now: NIODeadline) {
+        guard let peer = self.directory.holders(of: clientID)?.last else { return }
+        if let since = self.peers.failureTime(of: peer), let primary = self.id(of: peer), self.promotedReplicas[primary] == nil,
             now < since + self.settings.promotedReplicaTimeout
         {
-            self.claims[number]?.replicas[owner] = since + self.settings.promotedReplicaTimeout
+            self.claims[number]?.replicas[primary] = since + self.settings.promotedReplicaTimeout
         }
         // Any node that is slow to respond may be the one with the replica.
         guard let deadline = self.peers.replicaNodeDeadline(of: peer), now < deadline,
             let queried = self.claims[number]?.queried
         else { return }
-        self.claims[number]?.owners.merge(queried.map { ($0, deadline) }, uniquingKeysWith: max)
+        self.claims[number]?.holders.merge(queried.map { ($0, deadline) }, uniquingKeysWith: max)
     }
 
     /// Records the sessions that have arrived completely.
@@ -200,8 +200,8 @@ extension MigrationCore {
             userName: claim.message.userName,
             epoch: claim.message.epoch
         )
-        for (oldOwner, incoming) in claim.incoming where !incoming.isPartial {
-            if let source = self.id(of: oldOwner) { self.recentMigrations.note(session, from: source, now: now) }
+        for (source, incoming) in claim.incoming where !incoming.isPartial {
+            if let source = self.id(of: source) { self.recentMigrations.note(session, from: source, now: now) }
         }
     }
 
@@ -213,8 +213,8 @@ extension MigrationCore {
     /// merged.
     mutating func awaitWord(of peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.outgoing.sortedKeys where key.newOwner == peer {
-            guard let outgoing = self.outgoing[key], outgoing.awaitsPromotedReplica, !outgoing.isNewOwnerLost else {
+        for key in self.outgoing.sortedKeys where key.destination == peer {
+            guard let outgoing = self.outgoing[key], outgoing.awaitsPromotedReplica, !outgoing.isDestinationLost else {
                 continue
             }
             self.outgoing[key]?.setAwaitsPromotedReplica(false)
@@ -232,7 +232,7 @@ extension MigrationCore {
         var leaving: [String: ClaimKey] = [:]
         for outgoing in self.outgoing.values where outgoing.awaitsPromotedReplica {
             let key: ClaimKey = outgoing.key
-            guard key.newOwner == primary?.name ?? peer else { continue }
+            guard key.destination == primary?.name ?? peer else { continue }
             // If its client has connected there since, the session may be a new one. It is then taken back and merged.
             guard !outgoing.held.contains(where: { $0.from == peer }), primary?.epoch ?? 0 <= key.bootEpochMax else {
                 continue
@@ -263,8 +263,8 @@ extension MigrationCore {
     mutating func expectPromotedReplica(of peer: String, now: NIODeadline) {
         self.promotedReplicas = self.promotedReplicas.filter { $0.value != peer }
         for claim in self.claims.values {
-            for owner in claim.replicas.keys where owner.name == peer {
-                self.claims[claim.number]?.replicas[owner] = now + self.settings.promotedReplicaTimeout
+            for primary in claim.replicas.keys where primary.name == peer {
+                self.claims[claim.number]?.replicas[primary] = now + self.settings.promotedReplicaTimeout
             }
         }
     }
@@ -273,18 +273,18 @@ extension MigrationCore {
     ///
     /// Other clients stop waiting, and their sessions are merged later. A bridge with a new session would release the
     /// packet identifiers that are in flight, and send new messages ahead of its backlog.
-    package mutating func prolongBridgeClaims(promoting owners: Set<NodeID>, now: NIODeadline) {
-        guard !owners.isEmpty else { return }
+    package mutating func prolongBridgeClaims(promoting primaries: Set<NodeID>, now: NIODeadline) {
+        guard !primaries.isEmpty else { return }
         let deadline: NIODeadline = now + self.settings.promotedReplicaTimeout
         for number in self.claims.sortedNumbers(where: { SpecialClientID.isBridge($0.message.clientID) }) {
             guard let claim = self.claims[number], self.claims.connection(of: claim.message.clientID)?.number == number,
                 claim.isForAnyNode, claim.refusal == nil, claim.incoming.values.allSatisfy(\.isPartial),
                 !claim.paging.isActive
             else { continue }
-            for owner in owners {
-                if let due = claim.replicas[owner] { self.claims[number]?.replicas[owner] = max(due, deadline) }
-                if let name = self.promotedReplicas[owner], let due = claim.owners[name] {
-                    self.claims[number]?.owners[name] = max(due, deadline)
+            for primary in primaries {
+                if let due = claim.replicas[primary] { self.claims[number]?.replicas[primary] = max(due, deadline) }
+                if let name = self.promotedReplicas[primary], let due = claim.holders[name] {
+                    self.claims[number]?.holders[name] = max(due, deadline)
                 }
             }
         }
@@ -307,8 +307,8 @@ extension MigrationCore.Claim {
     /// - Returns: the sources of the dropped sessions.
     mutating func removeReplacedMigrations() -> [String] {
         guard self.incoming.values.contains(where: { !$0.isPartial }) else { return [] }
-        let oldOwners = self.incoming.filter(\.value.isReplaceableByReplica).keys.sorted()
-        for oldOwner in oldOwners { self.incoming[oldOwner] = nil }
-        return oldOwners
+        let sources = self.incoming.filter(\.value.isReplaceableByReplica).keys.sorted()
+        for source in sources { self.incoming[source] = nil }
+        return sources
     }
 }

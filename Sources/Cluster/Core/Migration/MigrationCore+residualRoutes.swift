@@ -13,7 +13,7 @@ extension MigrationCore {
 
     /// The nodes whose markers have not arrived, or must not be requested yet.
     func laggingPeers(of key: ClaimKey, _ session: OutgoingMigration.Session) -> Set<NodeID> {
-        self.peers.known.subtracting(session.marked).filter { $0.name != key.newOwner }.union(session.unsettled)
+        self.peers.known.subtracting(session.marked).filter { $0.name != key.destination }.union(session.unsettled)
     }
 
     /// The destination has stored the session.
@@ -25,17 +25,17 @@ extension MigrationCore {
         }
         let clientID = outgoing.claim.clientID
         let wasOffered = self.offers?.open[clientID] != nil
-        if wasOffered { self.givenAway[clientID] = self.id(of: key.newOwner) }
+        if wasOffered { self.givenAway[clientID] = self.id(of: key.destination) }
         if self.offers != nil { self.lastOfferTakenAt = now }
         // The nodes whose claims wait here may never have asked the destination. Tell them at once, because this node
         // may stop after its last offer, before it has responded to them.
-        func hint(_ claim: UInt64, _ owner: NodeID) -> MigrationMessage {
-            wasOffered ? .givenAway(claim: claim, owner: owner) : .replica(claim: claim, owner: owner)
+        func hint(_ claim: UInt64, _ holder: NodeID) -> MigrationMessage {
+            wasOffered ? .givenAway(claim: claim, holder: holder) : .replica(claim: claim, primary: holder)
         }
         var actions: [Action] =
-            self.id(of: key.newOwner).map { newOwner in
-                outgoing.held.filter { $0.from != key.newOwner }.map {
-                    .send(hint($0.claim.number, newOwner), to: $0.from)
+            self.id(of: key.destination).map { destination in
+                outgoing.held.filter { $0.from != key.destination }.map {
+                    .send(hint($0.claim.number, destination), to: $0.from)
                 }
             } ?? []
         let nodes = Set(laggingPeers).subtracting(wait.earlyBacklogs)
@@ -46,7 +46,7 @@ extension MigrationCore {
         if outgoing.awaitsPromotedReplica {
             self.orphanRoutes(of: key, now: now)
             // A destination that is still alive would refuse these nodes' messages and wait for their backlogs.
-            if !outgoing.isNewOwnerLost { actions += self.emptyResiduals(key, nodes.sorted()) }
+            if !outgoing.isDestinationLost { actions += self.emptyResiduals(key, nodes.sorted()) }
         }
         for node in nodes.sorted() {
             let isOver = outgoing.isPastMarker(of: node) || !self.isKnown(node)
@@ -60,7 +60,7 @@ extension MigrationCore {
         laggingPeers.map {
             .send(
                 .residual(claim: key.number, laggingPeer: $0, isMarked: false, isLast: true, ByteBuffer()),
-                to: key.newOwner
+                to: key.destination
             )
         }
     }
@@ -70,9 +70,9 @@ extension MigrationCore {
     func tellIfReady(_ key: ClaimKey, _ node: NodeID) -> [Action] {
         guard let routes = self.residualRoutes[key], routes.nodes.contains(node), !routes.unsettled.contains(node),
             !routes.isOrphaned, self.isKnown(node), self.peers.linked.contains(node.name),
-            self.peers.linked.contains(key.newOwner)
+            self.peers.linked.contains(key.destination)
         else { return [] }
-        return [.send(.ready(claim: key.number, laggingPeer: node), to: key.newOwner)]
+        return [.send(.ready(claim: key.number, laggingPeer: node), to: key.destination)]
     }
 
     mutating func onResidualRouteMarker(_ key: ClaimKey, _ origin: String) -> [Action] {
@@ -101,7 +101,7 @@ extension MigrationCore {
         return parts.enumerated().map { index, part in
             .send(
                 .residual(claim: key.number, laggingPeer: node, isMarked: isMarked, isLast: index == parts.count - 1, part),
-                to: key.newOwner
+                to: key.destination
             )
         }
     }
@@ -123,7 +123,7 @@ extension MigrationCore {
 
     mutating func onOrphanTime(_ now: NIODeadline) -> [Action] {
         self.residualRoutes.takeMarkerRequests(linked: self.peers.linked, now: now).filter { self.isKnown($0.node) }
-            .map { .send(.cut(claim: $0.number, oldOwner: self.name, tableSequence: 0), to: $0.node.name) }
+            .map { .send(.cut(claim: $0.number, source: self.name, tableSequence: 0), to: $0.node.name) }
     }
 
     /// The broker has redirected a peer's backlog.

@@ -32,8 +32,8 @@ extension MigrationCore {
             let key: ClaimKey = outgoing.key
             // The same order applies while the session is migrating to a third node, which may be waiting for this
             // claimant.
-            if (outgoing.claim.epoch, key.newOwner) > (claim.epoch, peer)
-                || outgoing.paging != nil && peer != key.newOwner && claim.isRetry(of: outgoing.claim)
+            if (outgoing.claim.epoch, key.destination) > (claim.epoch, peer)
+                || outgoing.paging != nil && peer != key.destination && claim.isRetry(of: outgoing.claim)
             {
                 return [.send(.response(claim: claim.number, .refused, epoch: outgoing.claim.epoch), to: peer)]
             }
@@ -42,7 +42,7 @@ extension MigrationCore {
                 return self.preempt(key, now: now)
             }
             // A repeated claim means that the destination declared this node dead and dropped what it had received.
-            return key == ClaimKey(newOwner: peer, number: claim.number) ? self.cancel(key, now: now) : []
+            return key == ClaimKey(destination: peer, number: claim.number) ? self.cancel(key, now: now) : []
         }
         if self.holdsBack(claim, from: peer) { return [] }
         let outgoing = OutgoingMigration(claim: claim, from: peer, deadline: now + self.settings.giveTimeout)
@@ -56,7 +56,7 @@ extension MigrationCore {
         from peer: String,
         now: NIODeadline
     ) -> [Action] {
-        let epoch: UInt64 = self.outgoing.removeRetry(ClaimKey(newOwner: peer, number: claim.number))
+        let epoch: UInt64 = self.outgoing.removeRetry(ClaimKey(destination: peer, number: claim.number))
         guard self.peers.isMember(peer) else {
             self.noteNoResponse(claim.number, of: peer, now: now)
             return []
@@ -73,22 +73,22 @@ extension MigrationCore {
         switch fenced {
         case .none:
             self.offers?.withdraw(outgoing.claim.clientID, now: now)
-            return self.tellWhereGiven(outgoing.claim, to: key.newOwner)
-                + [.send(.response(claim: key.number, .none, epoch: 0), to: key.newOwner)] + self.end(key, now: now)
+            return self.tellWhereGiven(outgoing.claim, to: key.destination)
+                + [.send(.response(claim: key.number, .none, epoch: 0), to: key.destination)] + self.end(key, now: now)
         case .claiming:
             // Retry instead of waiting, because the other claim may be waiting for this node's.
             guard !outgoing.isCancelled else { return self.end(key, now: now) }
             self.outgoing.addRetry(of: outgoing)
-            return [.retry(outgoing.claim, from: key.newOwner)] + self.end(key, now: now)
+            return [.retry(outgoing.claim, from: key.destination)] + self.end(key, now: now)
         case .notAuthorized:
-            return [.send(.response(claim: key.number, .notAuthorized, epoch: 0), to: key.newOwner)]
+            return [.send(.response(claim: key.number, .notAuthorized, epoch: 0), to: key.destination)]
                 + self.end(key, now: now)
         case .held(let epoch, let subscriptions, let earlier):
             self.offers?.withdraw(outgoing.claim.clientID, now: now)
             let unsettled = self.laggingPeerTracker.unsettled(ofMigration: earlier)
             let reachable = self.peers.reachable(now)
             let deferred = self.peers.known.filter { !reachable.contains($0.name) }.union(unsettled)
-            let publishers = reachable.filter { !self.isAmong(deferred, $0) }.union([self.name, key.newOwner])
+            let publishers = reachable.filter { !self.isAmong(deferred, $0) }.union([self.name, key.destination])
             let session: OutgoingMigration.Session = OutgoingMigration.Session(epoch: epoch, earlier: earlier, unsettled: unsettled)
             self.outgoing.onFound(key, session, awaited: publishers, deferred: deferred)
             guard !outgoing.isCancelled else { return self.takeBack(key, now: now) }
@@ -104,7 +104,7 @@ extension MigrationCore {
                         laggingPeers: isLast ? deferred.sorted() : [],
                         part
                     ),
-                    to: key.newOwner
+                    to: key.destination
                 )
             }
         }
@@ -132,7 +132,7 @@ extension MigrationCore {
         return parts.enumerated().map { index, part in
             let isLast = index == parts.count - 1
             let laggingPeers = isLast ? snapshot.laggingPeers.sorted() : []
-            return .send(.state(claim: key.number, isLast: isLast, laggingPeers: laggingPeers, part), to: key.newOwner)
+            return .send(.state(claim: key.number, isLast: isLast, laggingPeers: laggingPeers, part), to: key.destination)
         } + self.takeEarlyResiduals(key) + self.offerMore(now: now)
     }
 
@@ -153,8 +153,8 @@ extension MigrationCore {
         let session = HeldSession(clientID: outgoing.claim.clientID, epoch: epoch)
         RecoveryBranch.migrationRolledBack.mark()
         // A node that is absent receives the list of all sessions when it returns.
-        let isThere = self.peers.link(to: key.newOwner) != .absent
-        let told = self.peers.linked.union(isThere ? [key.newOwner] : [])
+        let isThere = self.peers.link(to: key.destination) != .absent
+        let told = self.peers.linked.union(isThere ? [key.destination] : [])
         let tell = told.sorted().map { Action.send(.owned([session]), to: $0) }
         return [.takeBack(key)] + tell + self.end(key, now: now)
     }

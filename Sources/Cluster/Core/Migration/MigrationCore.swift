@@ -62,7 +62,7 @@ package struct MigrationCore: Sendable {
         package var silenceCheckInterval: TimeAmount = .milliseconds(30)
         /// How long the destination waits for an unresponsive peer that may have the session. The wait counts from when
         /// the peer became unresponsive, and ends when it is declared dead.
-        package var ownerTimeout = TimeAmount.seconds(11)
+        package var holderTimeout = TimeAmount.seconds(11)
         /// How long to wait for markers. It is generous, so that a dead node is declared dead first: without a marker,
         /// earlier messages are lost.
         package var markerTimeout = TimeAmount.seconds(5)
@@ -140,21 +140,21 @@ package struct MigrationCore: Sendable {
         // At any node.
         /// Call `onQuiesced` when this node's publishers see the destination's routes and all their earlier messages
         /// have reached the links. Change `tableSequence` of the destination's table contains the routes.
-        case quiesce(ClaimKey, oldOwner: String, tableSequence: UInt64)
+        case quiesce(ClaimKey, source: String, tableSequence: UInt64)
         // At the destination.
         /// Add routes for the session's subscriptions; `onInstalled` follows.
-        case install(UInt64, oldOwner: String, ByteBuffer)
-        case markerForArriving(UInt64, oldOwner: String, origin: String)
+        case install(UInt64, source: String, ByteBuffer)
+        case markerForArriving(UInt64, source: String, origin: String)
         /// Add a part of the session state; `onComplete` follows the last part.
-        case absorb(UInt64, oldOwner: String, ByteBuffer, isLast: Bool)
-        case abandon(UInt64, oldOwner: String)
+        case absorb(UInt64, source: String, ByteBuffer, isLast: Bool)
+        case abandon(UInt64, source: String)
         /// Precedes `finish`. The session rejects messages from these nodes until `takeFrom`.
-        case leaveOut(UInt64, oldOwner: String, Set<String>)
+        case leaveOut(UInt64, source: String, Set<String>)
         /// Add the messages of a lagging peer that the source has forwarded.
-        case addResidual(UInt64, oldOwner: String, clientID: String, ByteBuffer, isLast: Bool)
+        case addResidual(UInt64, source: String, clientID: String, ByteBuffer, isLast: Bool)
         case takeFrom(UInt64, node: String)
         /// The source will forward nothing more.
-        case endMigration(UInt64, oldOwner: String)
+        case endMigration(UInt64, source: String)
         /// Pause a node's messages from here on. `release` resumes them once the messages that were added earlier are
         /// in their session.
         case hold(String)
@@ -174,7 +174,7 @@ package struct MigrationCore: Sendable {
         /// Log that clients are waiting for an unresponsive node that may have their sessions, or have stopped waiting.
         case noteSilence(of: String, isOver: Bool)
         /// Accept or refuse the client; `onStored` follows when the sessions that have arrived are stored.
-        case finish(UInt64, oldOwners: [String], Refusal?)
+        case finish(UInt64, sources: [String], Refusal?)
     }
 
     package struct Claim: Sendable {
@@ -183,12 +183,12 @@ package struct MigrationCore: Sendable {
         package var isNew: Bool
         /// Nodes that have not answered.
         package var awaited: Set<String>
-        /// Until then the claim waits for all of `awaited`, and afterwards only for `owners`.
+        /// Until then the claim waits for all of `awaited`, and afterwards only for `holders`.
         var deadline: NIODeadline
         var isOverdue = false
         var requiresAllResponses: Bool = false
         /// The nodes that may have the session, and until when the claim waits for each.
-        var owners: [String: NIODeadline] = [:]
+        var holders: [String: NIODeadline] = [:]
         /// The source offered the session, so no other node was asked. The others must be told where the session is.
         var isOffered = false
         /// Nodes that were asked, and those that have answered.
@@ -211,7 +211,7 @@ package struct MigrationCore: Sendable {
     let name: String
     package let settings: Settings
     var peers: MigrationPeers
-    package internal(set) var directory = OwnerDirectory()
+    package internal(set) var directory = ClientLocationTable()
     package var bypass: BypassCore
     package internal(set) var claims = ClaimTable()
     package internal(set) var late = LateClaims()
@@ -268,7 +268,7 @@ package struct MigrationCore: Sendable {
     ) -> [Action] {
         switch message {
         case .claim(let claim):
-            self.endings.onClaimRepeated(ClaimKey(newOwner: peer, number: claim.number))
+            self.endings.onClaimRepeated(ClaimKey(destination: peer, number: claim.number))
             self.directory.note(claim.clientID, at: peer, epoch: claim.epoch)
             self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
             let actions: [Action] = [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
@@ -282,41 +282,41 @@ package struct MigrationCore: Sendable {
         case .subscriptions(let number, let epoch, let isLast, let laggingPeers, let part):
             let part = Part(bytes: part, isLast: isLast, laggingPeers: Set(laggingPeers))
             return [.observe(epoch: epoch)] + self.onSubscriptions(number, epoch: epoch, part, from: peer, now: now)
-        case .cut(let number, let oldOwner, let tableSequence):
-            let key = ClaimKey(newOwner: peer, number: number)
+        case .cut(let number, let source, let tableSequence):
+            let key = ClaimKey(destination: peer, number: number)
             let deadline: NIODeadline = now + self.settings.markerTimeout
-            if oldOwner == self.name { self.outgoing[key]?.onMarkersRequested(until: deadline) }
-            return [.quiesce(key, oldOwner: oldOwner, tableSequence: tableSequence)]
-        case .marker(let key, let oldOwner):
-            return self.onMarker(key, oldOwner: oldOwner, origin: peer, now: now)
+            if source == self.name { self.outgoing[key]?.onMarkersRequested(until: deadline) }
+            return [.quiesce(key, source: source, tableSequence: tableSequence)]
+        case .marker(let key, let source):
+            return self.onMarker(key, source: source, origin: peer, now: now)
         case .state(let number, let isLast, let laggingPeers, let part):
             guard self.claims[number]?.incoming[peer]?.transfer != nil else { return [] }
             guard self.claims[number]?.paging.excluded.contains(peer) == false else { return [] }
             self.claims[number]?.incoming[peer]?.addLaggingPeers(laggingPeers)
             self.claims[number]?.incoming[peer]?.deadline = now + self.settings.partTimeout
-            return [.absorb(number, oldOwner: peer, part, isLast: isLast)]
+            return [.absorb(number, source: peer, part, isLast: isLast)]
         case .taken(let number, let laggingPeers):
-            return self.onTaken(ClaimKey(newOwner: peer, number: number), laggingPeers, now: now)
+            return self.onTaken(ClaimKey(destination: peer, number: number), laggingPeers, now: now)
         case .ready(let number, let node):
-            return self.onReady(MigrationKey(number: number, oldOwner: peer), node)
+            return self.onReady(MigrationKey(number: number, source: peer), node)
         case .residual(let number, let node, let isMarked, let isLast, let part):
             let residual = Residual(bytes: part, isLast: isLast, isMarked: isMarked)
-            return self.onResidual(MigrationKey(number: number, oldOwner: peer), node, residual, now: now)
+            return self.onResidual(MigrationKey(number: number, source: peer), node, residual, now: now)
         case .cancelled(let number):
-            return self.cancel(ClaimKey(newOwner: peer, number: number), now: now)
+            return self.cancel(ClaimKey(destination: peer, number: number), now: now)
         case .owned(let sessions):
             return self.onOwned(sessions, from: peer, now: now)
         case .offer(let sessions):
             return sessions.map { .adopt($0, peer: peer) }
-        case .replica(let number, let owner):
+        case .replica(let number, let primary):
             // A promoted replica holds no replicas. It has handed the session to that node, which may already have
             // responded.
             if self.promotedReplicas.values.contains(peer) { self.claims[number]?.isOvertaken = true }
-            return self.onReplica(number, of: owner, now: now)
-        case .givenAway(let number, let owner):
+            return self.onReplica(number, of: primary, now: now)
+        case .givenAway(let number, let holder):
             // That node may have responded before it took the session.
             self.claims[number]?.isOvertaken = true
-            return self.onReplica(number, of: owner, now: now)
+            return self.onReplica(number, of: holder, now: now)
         case .migrated(let sessions):
             // A session that is already migrating to another node will be merged with the sender's.
             return sessions.filter { !self.outgoing.contains(client: $0.clientID) }.map { .discard($0) }
@@ -341,39 +341,39 @@ package struct MigrationCore: Sendable {
 
     /// Inserts this node's marker into its streams to the source and the destination. The destination queues the
     /// messages that are published here from now on.
-    package mutating func onQuiesced(_ key: ClaimKey, oldOwner: String, now: NIODeadline) -> [Action] {
+    package mutating func onQuiesced(_ key: ClaimKey, source: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for peer in [oldOwner, key.newOwner] where peer != self.name {
-            actions.append(.send(.marker(key, oldOwner: oldOwner), to: peer))
+        for peer in [source, key.destination] where peer != self.name {
+            actions.append(.send(.marker(key, source: source), to: peer))
         }
         // Apply the marker here at once: a departing session must not queue the messages that follow.
-        return actions + self.onMarker(key, oldOwner: oldOwner, origin: self.name, now: now)
+        return actions + self.onMarker(key, source: source, origin: self.name, now: now)
     }
 
     private mutating func onMarker(
         _ key: ClaimKey,
-        oldOwner: String,
+        source: String,
         origin: String,
         now: NIODeadline
     ) -> [Action] {
         var actions: [Action] = []
         let node: NodeID? = self.id(of: origin)
-        if oldOwner == self.name, self.outgoing[key]?.session != nil {
+        if source == self.name, self.outgoing[key]?.session != nil {
             actions.append(.markerForDeparting(key, origin: origin))
             self.outgoing[key]?.onMarker(from: origin, node: node)
             actions += self.captureIfMarked(key) + self.takeEarlyResiduals(key)
-        } else if oldOwner == self.name, self.residualRoutes[key] != nil {
+        } else if source == self.name, self.residualRoutes[key] != nil {
             actions += self.onResidualRouteMarker(key, origin)
         }
-        guard key.newOwner == self.name else { return actions }
+        guard key.destination == self.name else { return actions }
         if let orphan = self.residualRoutes.orphans[key.number] { return self.onResidualRouteMarker(orphan, origin) }
-        if self.claims[key.number]?.incoming[oldOwner] != nil {
-            actions.append(.markerForArriving(key.number, oldOwner: oldOwner, origin: origin))
-            self.claims[key.number]?.incoming[oldOwner]?.onMarker(from: origin, node: node)
-            self.awaitEarlyResiduals(key.number, oldOwner, now: now)
+        if self.claims[key.number]?.incoming[source] != nil {
+            actions.append(.markerForArriving(key.number, source: source, origin: origin))
+            self.claims[key.number]?.incoming[source]?.onMarker(from: origin, node: node)
+            self.awaitEarlyResiduals(key.number, source, now: now)
             actions += self.finishIfDone(key.number, now: now)
         } else {
-            actions += self.onLaggingPeerMarker(MigrationKey(number: key.number, oldOwner: oldOwner), origin, now: now)
+            actions += self.onLaggingPeerMarker(MigrationKey(number: key.number, source: source), origin, now: now)
         }
         return actions
     }
@@ -414,7 +414,7 @@ package struct MigrationCore: Sendable {
                 self.outgoing[key]?.deadline = now + self.settings.giveTimeout
                 // A destination that has restarted is linked, but will never respond for its previous process.
                 let mayTakeBack = self.settings.takesBack || !outgoing.isSent || outgoing.awaitsPromotedReplica
-                if mayTakeBack || !self.peers.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
+                if mayTakeBack || !self.peers.linked.contains(key.destination) { actions += self.cancel(key, now: now) }
             }
         }
         // Only the claims that are due, because many clients may be waiting for one node.
@@ -431,6 +431,6 @@ extension ClaimKey {
 
     /// An arbitrary but fixed order, so that the same inputs give the same outputs.
     static func order(_ left: ClaimKey, _ right: ClaimKey) -> Bool {
-        (left.newOwner, left.number) < (right.newOwner, right.number)
+        (left.destination, left.number) < (right.destination, right.number)
     }
 }

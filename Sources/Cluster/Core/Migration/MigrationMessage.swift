@@ -3,11 +3,11 @@ package import NIOCore
 
 /// Identifies a claim throughout the cluster, by its destination and its number there.
 package struct ClaimKey: Hashable, Sendable {
-    package var newOwner: String
+    package var destination: String
     package var number: UInt64
 
-    package init(newOwner: String, number: UInt64) {
-        self.newOwner = newOwner
+    package init(destination: String, number: UInt64) {
+        self.destination = destination
         self.number = number
     }
 }
@@ -69,9 +69,9 @@ package enum MigrationMessage: Hashable, Sendable {
     case subscriptions(claim: UInt64, epoch: UInt64, isLast: Bool, laggingPeers: [NodeID], ByteBuffer)
     /// Requests the receiver's marker. This change of the destination's table contains the session's routes, so the
     /// receiver must apply it first.
-    case cut(claim: UInt64, oldOwner: String, tableSequence: UInt64)
+    case cut(claim: UInt64, source: String, tableSequence: UInt64)
     /// The source queues the sender's messages before this point, and the destination those after it.
-    case marker(ClaimKey, oldOwner: String)
+    case marker(ClaimKey, source: String)
     /// The session state, in parts, with the lagging peers whose markers the source lacks.
     case state(claim: UInt64, isLast: Bool, laggingPeers: [NodeID], ByteBuffer)
     /// The destination has stored the session. The source must forward what these lagging peers send before their
@@ -91,7 +91,7 @@ package enum MigrationMessage: Hashable, Sendable {
     case residual(claim: UInt64, laggingPeer: NodeID, isMarked: Bool, isLast: Bool, ByteBuffer)
     // Only between nodes that replicate.
     /// Precedes the response to a claim: the sender has a replica of `owner` that contains the claimed session.
-    case replica(claim: UInt64, owner: NodeID)
+    case replica(claim: UInt64, primary: NodeID)
     /// The sender has promoted a replica.
     case promotedReplica(PromotionNotice)
     /// A promoted replica has ended.
@@ -107,7 +107,7 @@ package enum MigrationMessage: Hashable, Sendable {
     /// The sender's in-sync replica nodes. If it dies, the first of them that is alive promotes its replica.
     case replicaNodes([NodeID])
     /// The sender has no replica of this node that it could promote, so the next replica node need not wait for it.
-    case noReplica(owner: NodeID)
+    case noReplica(primary: NodeID)
     /// From a promoted replica whose peers have acknowledged its wills: asks when the wills have also reached the
     /// sessions that are migrating to the receiver.
     case barrier(UInt64)
@@ -116,7 +116,7 @@ package enum MigrationMessage: Hashable, Sendable {
     /// - Parameter wasLaggingPeer: a session had to wait for its source to forward the promoted replica's messages.
     case barrierPassed(UInt64, wasLaggingPeer: Bool)
     /// Precedes the response to a claim: the sender has offered the session, and `owner` has taken it.
-    case givenAway(claim: UInt64, owner: NodeID)
+    case givenAway(claim: UInt64, holder: NodeID)
     /// Several claims, in order.
     case claims([Claim])
     /// The answer `none`, with epoch 0, to each of these claims.
@@ -221,14 +221,14 @@ extension MigrationMessage {
             body.writeInteger(isLast ? 1 : 0 as UInt8)
             body.writeNodes(laggingPeers)
             body.writeImmutableBuffer(part)
-        case .cut(let claim, let oldOwner, let tableSequence):
+        case .cut(let claim, let source, let tableSequence):
             body.write(Kind.cut.rawValue, claim)
             body.writeLinkInteger(tableSequence)
-            body.writeText(oldOwner)
-        case .marker(let key, let oldOwner):
+            body.writeText(source)
+        case .marker(let key, let source):
             body.write(Kind.marker.rawValue, key.number)
-            body.writeText(key.newOwner)
-            body.writeText(oldOwner)
+            body.writeText(key.destination)
+            body.writeText(source)
         case .state(let claim, let isLast, let laggingPeers, let part):
             body.write(Kind.state.rawValue, claim)
             body.writeInteger(isLast ? 1 : 0 as UInt8)
@@ -259,20 +259,20 @@ extension MigrationMessage {
             }
         case .offer(let sessions):
             Self.write(sessions, as: .offer, into: &body)
-        case .replica(let claim, let owner):
+        case .replica(let claim, let primary):
             body.write(Kind.replica.rawValue, claim)
-            body.writeNode(owner)
-        case .givenAway(let claim, let owner):
+            body.writeNode(primary)
+        case .givenAway(let claim, let holder):
             body.write(Kind.givenAway.rawValue, claim)
-            body.writeNode(owner)
+            body.writeNode(holder)
         case .promotedReplica(let notice):
             body.write(Kind.promotedReplica.rawValue, 0)
-            body.writeNode(notice.owner)
+            body.writeNode(notice.primary)
             body.writeNode(notice.node)
             body.writeInteger(notice.port)
             body.writeLinkInteger(notice.batch)
             body.writeInteger(notice.isOld ? 1 : 0 as UInt8)
-            body.writeInteger(notice.isOwnerDead ? 1 : 0 as UInt8)
+            body.writeInteger(notice.isPrimaryDead ? 1 : 0 as UInt8)
         case .promotionEnded(let node, let isDone):
             body.write(Kind.promotionEnded.rawValue, 0)
             body.writeNode(node)
@@ -300,9 +300,9 @@ extension MigrationMessage {
                 body.writeInteger(member.ageSeconds)
                 body.writeInteger(member.hasLeft ? 1 : 0 as UInt8)
             }
-        case .noReplica(let owner):
+        case .noReplica(let primary):
             body.write(Kind.noReplica.rawValue, 0)
-            body.writeNode(owner)
+            body.writeNode(primary)
         case .bypass(let content):
             body.write(Kind.bypass.rawValue, content.number)
             body.writeInteger(content.step.rawValue)
@@ -404,9 +404,9 @@ extension MigrationMessage {
             )
         case .cut:
             let tableSequence = try reader.linkInteger()
-            return .cut(claim: claim, oldOwner: try reader.text(), tableSequence: tableSequence)
+            return .cut(claim: claim, source: try reader.text(), tableSequence: tableSequence)
         case .marker:
-            return .marker(ClaimKey(newOwner: try reader.text(), number: claim), oldOwner: try reader.text())
+            return .marker(ClaimKey(destination: try reader.text(), number: claim), source: try reader.text())
         case .state:
             let isLast = try reader.flag()
             return .state(claim: claim, isLast: isLast, laggingPeers: try reader.nodes(), reader.rest())
@@ -448,18 +448,18 @@ extension MigrationMessage {
             }
             return kind == .offer ? .offer(sessions) : .migrated(sessions)
         case .replica:
-            return .replica(claim: claim, owner: try reader.node())
+            return .replica(claim: claim, primary: try reader.node())
         case .givenAway:
-            return .givenAway(claim: claim, owner: try reader.node())
+            return .givenAway(claim: claim, holder: try reader.node())
         case .promotedReplica:
             return .promotedReplica(
                 PromotionNotice(
-                    owner: try reader.node(),
+                    primary: try reader.node(),
                     node: try reader.node(),
                     port: try reader.integer(),
                     batch: try reader.linkInteger(),
                     isOld: try reader.flag(),
-                    isOwnerDead: try reader.flag()
+                    isPrimaryDead: try reader.flag()
                 )
             )
         case .promotionEnded:
@@ -487,7 +487,7 @@ extension MigrationMessage {
             }
             return .absences(members)
         case .noReplica:
-            return .noReplica(owner: try reader.node())
+            return .noReplica(primary: try reader.node())
         case .census:
             return .census(try ClientCensus(seed: claim, bits: reader.rest()))
         case .flush:
@@ -504,9 +504,9 @@ extension MigrationMessage {
             }
             var failoverRecords: [String: LinkHello.FailoverRecord] = [:]
             for _ in 0..<claim {
-                let owner = try reader.node()
-                failoverRecords[owner.name] = LinkHello.FailoverRecord(
-                    epoch: owner.epoch,
+                let primary = try reader.node()
+                failoverRecords[primary.name] = LinkHello.FailoverRecord(
+                    epoch: primary.epoch,
                     batch: try reader.linkInteger(),
                     isOld: try reader.flag()
                 )

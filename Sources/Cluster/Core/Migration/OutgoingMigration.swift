@@ -69,13 +69,13 @@ package struct OutgoingMigration: Sendable {
     /// This node has been linked to a promoted replica of the destination.
     var sawPromotedReplica: Bool = false
     /// The process that claimed the session is certainly dead.
-    var isNewOwnerLost: Bool = false
+    var isDestinationLost: Bool = false
     /// The part of `PagingSettings.inlineBytesMax` that this migration uses.
     var inlineBytes: Int = 0
     private(set) var phase: Phase = .fencing(isCancelled: false, markerDeadline: nil)
 
     init(claim: MigrationMessage.Claim, from peer: String, deadline: NIODeadline) {
-        self.key = ClaimKey(newOwner: peer, number: claim.number)
+        self.key = ClaimKey(destination: peer, number: claim.number)
         self.claim = claim
         self.deadline = deadline
     }

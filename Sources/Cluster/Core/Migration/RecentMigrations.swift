@@ -16,14 +16,14 @@ struct RecentMigrations: Sendable {
     private var arrived: (recent: Set<String>, older: Set<String>) = ([], [])
     private var since = NIODeadline.uptimeNanoseconds(0)
 
-    mutating func note(_ session: OfferedSession, from owner: NodeID, now: NIODeadline) {
+    mutating func note(_ session: OfferedSession, from source: NodeID, now: NIODeadline) {
         if now - self.since >= Self.time {
             self.older = now - self.since < Self.time * 2 ? self.recent : [:]
             self.recent = [:]
             self.arrived = ([], self.arrived.recent)
             self.since = now
         }
-        self.recent[owner, default: [:]][session.clientID] = session
+        self.recent[source, default: [:]][session.clientID] = session
         self.arrived.recent.insert(session.clientID)
     }
 
@@ -33,29 +33,29 @@ struct RecentMigrations: Sendable {
     }
 
     /// The client has connected to that node again, so the session is back there.
-    mutating func forget(_ clientID: String, from owner: NodeID) {
+    mutating func forget(_ clientID: String, from source: NodeID) {
         if self.recent.isEmpty, self.older.isEmpty, self.postponed.isEmpty { return }
-        self.recent[owner]?[clientID] = nil
-        self.older[owner]?[clientID] = nil
-        self.postponed[owner.name]?[clientID] = nil
-        if self.postponed[owner.name]?.isEmpty == true { self.postponed[owner.name] = nil }
+        self.recent[source]?[clientID] = nil
+        self.older[source]?[clientID] = nil
+        self.postponed[source.name]?[clientID] = nil
+        if self.postponed[source.name]?.isEmpty == true { self.postponed[source.name] = nil }
     }
 
     /// Withdraws a session that was just noted, until its source has forwarded all backlogs.
-    mutating func postpone(_ clientID: String, from owner: NodeID, migration: UInt64) {
-        let session: OfferedSession? = self.recent[owner]?[clientID]
-        self.forget(clientID, from: owner)
-        if let session { self.postponed[owner.name, default: [:]][clientID] = (migration: migration, session: session) }
+    mutating func postpone(_ clientID: String, from source: NodeID, migration: UInt64) {
+        let session: OfferedSession? = self.recent[source]?[clientID]
+        self.forget(clientID, from: source)
+        if let session { self.postponed[source.name, default: [:]][clientID] = (migration: migration, session: session) }
     }
 
     mutating func takePostponed(_ clientID: String, _ key: MigrationCore.MigrationKey) -> OfferedSession? {
-        guard let entry = self.postponed[key.oldOwner]?[clientID], entry.migration == key.number else { return nil }
-        self.postponed[key.oldOwner]?[clientID] = nil
-        if self.postponed[key.oldOwner]?.isEmpty == true { self.postponed[key.oldOwner] = nil }
+        guard let entry = self.postponed[key.source]?[clientID], entry.migration == key.number else { return nil }
+        self.postponed[key.source]?[clientID] = nil
+        if self.postponed[key.source]?.isEmpty == true { self.postponed[key.source] = nil }
         return entry.session
     }
 
-    func sessions(from owner: NodeID) -> [OfferedSession] {
-        (self.older[owner] ?? [:]).merging(self.recent[owner] ?? [:]) { $1 }.values.sorted { $0.clientID < $1.clientID }
+    func sessions(from source: NodeID) -> [OfferedSession] {
+        (self.older[source] ?? [:]).merging(self.recent[source] ?? [:]) { $1 }.values.sorted { $0.clientID < $1.clientID }
     }
 }

@@ -54,7 +54,7 @@ package struct ReplicaPlacement: Sendable {
         var backoff: TimeAmount = .seconds(1)
     }
 
-    private let owner: Member
+    private let primary: Member
     private let count: Int
     package private(set) var chosen: [String] = []
     private var members: [Member] = []
@@ -63,8 +63,8 @@ package struct ReplicaPlacement: Sendable {
     private var refusing: [String: Refusal] = [:]
 
     /// - Parameter count: the configured number of replicas.
-    package init(owner: Member, count: Int) {
-        self.owner = owner
+    package init(primary: Member, count: Int) {
+        self.primary = primary
         self.count = count
     }
 
@@ -159,29 +159,29 @@ package struct ReplicaPlacement: Sendable {
 
     /// Does not count the primary's zone.
     private func zoneCount(of names: [String]) -> Int {
-        Set(self.members.lazy.filter { $0.zone != self.owner.zone && names.contains($0.name) }.map(\.zone)).count
+        Set(self.members.lazy.filter { $0.zone != self.primary.zone && names.contains($0.name) }.map(\.zone)).count
     }
 
     private func fits(_ member: Member) -> Bool { self.canHold(member) && !member.isDraining }
 
     private func canHold(_ member: Member) -> Bool {
-        member.hasReplicas && (member.hasStorage || !self.owner.hasStorage)
+        member.hasReplicas && (member.hasStorage || !self.primary.hasStorage)
     }
 
     /// One member of each other zone comes before a second one of any.
     private func spread(_ members: [Member]) -> [Member] {
-        var zones: Set = [self.owner.zone]
+        var zones: Set = [self.primary.zone]
         let first = members.filter { zones.insert($0.zone).inserted }
         return first + members.filter { !first.contains($0) }
     }
 
     /// The members in the order in which they are preferred.
     private func ring(_ members: [Member]) -> [Member] {
-        let own = Self.place(self.owner)
+        let own = Self.place(self.primary)
         // Draining members keep their ranks, so that the other replicas stay in place.
         let sorted = members.filter(self.canHold).sorted { Self.place($0) < Self.place($1) }
         var zones = Dictionary(grouping: sorted) { $0.zone ?? "" }
-        let ownZone = self.owner.zone ?? ""
+        let ownZone = self.primary.zone ?? ""
         let neighbors = zones.removeValue(forKey: ownZone) ?? []
         let rank = neighbors.count { Self.place($0) < own }
         let others = zones.sorted { $0.key < $1.key }.map { $0.value.rotated(by: rank) }

@@ -81,7 +81,7 @@ package struct ReplicaSet: Sendable {
     ///   - mayBeAlone: whether acknowledgements go out while no replica is in sync.
     ///   - stored: the last batch that the storage has written.
     package init(
-        owner: ReplicaPlacement.Member,
+        primary: ReplicaPlacement.Member,
         count: Int,
         mayBeAlone: Bool = true,
         stored: UInt64,
@@ -90,7 +90,7 @@ package struct ReplicaSet: Sendable {
         self.count = count
         self.mayBeAlone = mayBeAlone
         self.limits = limits
-        self.choice = ReplicaPlacement(owner: owner, count: count)
+        self.choice = ReplicaPlacement(primary: primary, count: count)
         self.stored = stored
         self.released = stored
     }

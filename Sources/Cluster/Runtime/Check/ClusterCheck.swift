@@ -13,19 +13,19 @@ import LocalBroker
 /// A value without I/O or clock.
 package struct ClusterCheck: Sendable {
     private struct Pair: Hashable {
-        var owner: NodeID
+        var origin: NodeID
         var holder: NodeID
     }
 
     /// All states that a node has reported of its own table, by sequence number.
-    private struct Owner {
+    private struct Origin {
         /// The number of the latest state in its first report.
         var first: UInt64
         var states: [UInt64: TableState] = [:]
     }
 
     private var responses: [CheckResponse] = []
-    private var owners: [NodeID: Owner] = [:]
+    private var origins: [NodeID: Origin] = [:]
     /// The replicas' states in the previous round. A later report of the original may show what they should have been.
     private var observed: [Pair: TableState] = [:]
     private var equal: Set<Pair> = []
@@ -42,15 +42,15 @@ package struct ClusterCheck: Sendable {
     package mutating func add(_ responses: [CheckResponse]) {
         self.responses = responses
         for (node, report) in self.reports {
-            var owner = self.owners[node] ?? Owner(first: report.states.last?.sequence ?? 0)
-            for state in report.states { owner.states[state.sequence] = state }
-            self.owners[node] = owner
+            var origin = self.origins[node] ?? Origin(first: report.states.last?.sequence ?? 0)
+            for state in report.states { origin.states[state.sequence] = state }
+            self.origins[node] = origin
         }
         for (holder, report) in self.reports {
             for peer in report.peers {
-                let pair = Pair(owner: NodeID(name: peer.name, epoch: peer.epoch), holder: holder)
+                let pair = Pair(origin: NodeID(name: peer.name, epoch: peer.epoch), holder: holder)
                 let seen = [self.observed[pair], peer.table].compactMap(\.self)
-                if seen.contains(where: { self.isEqual($0, in: pair.owner) }) { self.equal.insert(pair) }
+                if seen.contains(where: { self.isEqual($0, in: pair.origin) }) { self.equal.insert(pair) }
                 self.observed[pair] = peer.table
             }
         }
@@ -59,8 +59,8 @@ package struct ClusterCheck: Sendable {
     }
 
     private func isEqual(_ replica: TableState, in node: NodeID) -> Bool {
-        guard let owner = self.owners[node], replica.sequence >= owner.first else { return false }
-        return owner.states[replica.sequence] == replica
+        guard let origin = self.origins[node], replica.sequence >= origin.first else { return false }
+        return origin.states[replica.sequence] == replica
     }
 
     private mutating func compareRetained() {
@@ -176,20 +176,20 @@ package struct ClusterCheck: Sendable {
         let reports = self.reports
         for (holder, report) in reports {
             let peers = Dictionary(report.peers.map { ($0.name, $0) }) { first, _ in first }
-            for (owner, ownReport) in reports where holder != owner {
-                let isEqual = self.equal.contains(Pair(owner: owner, holder: holder))
+            for (origin, ownReport) in reports where holder != origin {
+                let isEqual = self.equal.contains(Pair(origin: origin, holder: holder))
                 tally.count(isEqual)
                 guard !isEqual else { continue }
-                guard let peer = peers[owner.name] else {
-                    findings.append(.unknown(owner.name, at: holder.name))
+                guard let peer = peers[origin.name] else {
+                    findings.append(.unknown(origin.name, at: holder.name))
                     continue
                 }
-                guard peer.epoch == owner.epoch else {
-                    findings.append(.otherEpoch(of: owner.name, at: holder.name, epoch: peer.epoch))
+                guard peer.epoch == origin.epoch else {
+                    findings.append(.otherEpoch(of: origin.name, at: holder.name, epoch: peer.epoch))
                     continue
                 }
                 let own = ownReport.states.last ?? TableState()
-                findings.append(.table(of: owner.name, at: holder.name, replica: peer.table, own: own))
+                findings.append(.table(of: origin.name, at: holder.name, replica: peer.table, own: own))
             }
         }
     }

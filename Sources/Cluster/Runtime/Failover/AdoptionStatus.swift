@@ -2,14 +2,14 @@ import DunlinClusterCore
 
 /// The progress of this node's adoption of a failed member's sessions.
 package struct AdoptionStatus: Sendable, Equatable {
-    package var owner: String
+    package var primary: String
     /// Nil until the replica has been promoted.
     package var sessionsLeft: Int?
     /// The pages of the queues that are still arriving.
     package var receivedBytes: Int
 
-    package init(owner: String, sessionsLeft: Int?, receivedBytes: Int) {
-        self.owner = owner
+    package init(primary: String, sessionsLeft: Int?, receivedBytes: Int) {
+        self.primary = primary
         self.sessionsLeft = sessionsLeft
         self.receivedBytes = receivedBytes
     }
@@ -19,7 +19,7 @@ extension PromotionShell {
     func adoptions(receivedBytes: Int) -> [AdoptionStatus] {
         self.opened.filter { !$1.isClosing && ($1.isAdopting || $1.promotedReplica == nil) && $1.promotedReplica?.sessionCount != 0 }
             .map {
-                AdoptionStatus(owner: $0.name, sessionsLeft: $1.promotedReplica?.sessionCount, receivedBytes: receivedBytes)
+                AdoptionStatus(primary: $0.name, sessionsLeft: $1.promotedReplica?.sessionCount, receivedBytes: receivedBytes)
             }
     }
 }

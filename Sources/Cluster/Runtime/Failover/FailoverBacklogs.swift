@@ -6,7 +6,7 @@ import NIOCore
 ///
 /// When a member is declared dead, `LinkHub.absentPeers` keeps a `AbsentPeer` for it. Its `sender` is the *backlog*: the
 /// unacknowledged messages, and new ones for the member's persistent sessions, which the broker collects in its
-/// `outlet`. `AbsentPeerState` records who else has these messages. An entry with an `owner` belongs to a promoted
+/// `outlet`. `AbsentPeerState` records who else has these messages. An entry with an `primary` belongs to a promoted
 /// replica instead of a member.
 ///
 /// Normally the member's promoted replica *inherits* the backlog (`FailoverCoordinator+standIns.swift`). Without proof
@@ -49,7 +49,7 @@ final class FailoverBacklogs {
     /// Unreachable members that are reported to have left, and when their share group records are reassigned.
     private var missedDepartures: [NodeID: NIODeadline] = [:]
     /// Passes records to the outbox.
-    var onRedirect: (ByteBuffer, _ owner: NodeID, _ isOrphaned: Bool) -> Void = { _, _, _ in }
+    var onRedirect: (ByteBuffer, _ primary: NodeID, _ isOrphaned: Bool) -> Void = { _, _, _ in }
     private var unsafeCounted: UInt64 = 0
 
     init(_ failover: FailoverCoordinator) {
@@ -65,11 +65,11 @@ final class FailoverBacklogs {
         self.countUnsafe()
         self.limitRedundantBacklogs()
         guard self.hub.isInSync else { return }
-        for (name, absent) in self.hub.absentPeers where absent.owner == nil && !absent.state.isHandedOver && absent.outlet != nil {
-            let owner: NodeID = NodeID(name: name, epoch: absent.epoch)
-            guard self.failover.hasFailedOver(owner), !self.failover.core.expectsPromotion(of: owner) else { continue }
+        for (name, absent) in self.hub.absentPeers where absent.primary == nil && !absent.state.isHandedOver && absent.outlet != nil {
+            let primary: NodeID = NodeID(name: name, epoch: absent.epoch)
+            guard self.failover.hasFailedOver(primary), !self.failover.core.expectsPromotion(of: primary) else { continue }
             self.hub.collect(forAbsent: name)
-            self.redirect(self.hub.absentPeers[name]?.sender, of: owner)
+            self.redirect(self.hub.absentPeers[name]?.sender, of: primary)
             RecoveryBranch.missedFailoverRedirected.mark()
             let shares: ByteBuffer = self.makeRedundant(name)
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
@@ -89,8 +89,8 @@ final class FailoverBacklogs {
         else { return }
         for (name, absent) in self.hub.absentPeers where absent.state.isDead {
             guard let outlet = absent.outlet, outlet.awaitedUntil == nil,
-                let owner = absent.owner ?? self.failover.promotedReplicas.first(where: { $1.notice.node.name == name })?.key,
-                !self.mayBePromotedAgain(name, of: owner)
+                let primary = absent.primary ?? self.failover.promotedReplicas.first(where: { $1.notice.node.name == name })?.key,
+                !self.mayBePromotedAgain(name, of: primary)
             else { continue }
             self.hub.collect(forAbsent: name)
             self.hub.absentPeers[name]?.outlet = nil
@@ -99,7 +99,7 @@ final class FailoverBacklogs {
             RecoveryBranch.interruptedFailoverRedirected.mark()
             self.hub.detach(outlet)
             guard var sender = self.hub.absentPeers[name]?.sender else { continue }
-            self.redirect(sender, of: owner, isOrphaned: true)
+            self.redirect(sender, of: primary, isOrphaned: true)
             let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
             self.hub.absentPeers[name]?.sender = sender
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
@@ -107,13 +107,13 @@ final class FailoverBacklogs {
     }
 
     /// False once the primary and the replica's host are both back, and no member reports a replica of that process.
-    private func mayBePromotedAgain(_ promotedReplica: String, of owner: NodeID) -> Bool {
+    private func mayBePromotedAgain(_ promotedReplica: String, of primary: NodeID) -> Bool {
         let peers: [String] = self.hub.peers.values.filter(\.hasAnnouncedState).map(\.name)
         let present: [String] = peers + [self.hub.configuration.name]
-        guard present.contains(owner.name), present.contains(where: { PromotedReplica.isHosted(promotedReplica, by: $0) }) else {
+        guard present.contains(primary.name), present.contains(where: { PromotedReplica.isHosted(promotedReplica, by: $0) }) else {
             return true
         }
-        return self.failover.core.expectsPromotion(of: owner)
+        return self.failover.core.expectsPromotion(of: primary)
     }
 
     // MARK: Redundant backlogs
@@ -159,11 +159,11 @@ final class FailoverBacklogs {
 
     // MARK: Redirection
 
-    /// Delivers a copy of a backlog to the sessions that used to be at `owner`.
-    func redirect(_ sender: LinkSender?, of owner: NodeID, isOrphaned: Bool = false) {
+    /// Delivers a copy of a backlog to the sessions that used to be at `primary`.
+    func redirect(_ sender: LinkSender?, of primary: NodeID, isOrphaned: Bool = false) {
         guard let sender else { return }
         for records in sender.heldRecords {
-            self.onRedirect(records, owner, isOrphaned)
+            self.onRedirect(records, primary, isOrphaned)
         }
     }
 
@@ -180,13 +180,13 @@ final class FailoverBacklogs {
     private func redirectForPossibleFailovers() {
         let now: NIODeadline = self.hub.loop.now
         let due: [NodeID] = self.possibleFailovers.filter { $0.value <= now }.keys.sorted()
-        for owner in due where !self.failover.core.expectsPromotion(of: owner) {
-            self.possibleFailovers[owner] = nil
-            guard let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, !absent.state.isHandedOver else {
+        for primary in due where !self.failover.core.expectsPromotion(of: primary) {
+            self.possibleFailovers[primary] = nil
+            guard let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch, !absent.state.isHandedOver else {
                 continue
             }
-            self.hub.collect(forAbsent: owner.name)
-            self.redirect(self.hub.absentPeers[owner.name]?.sender, of: owner)
+            self.hub.collect(forAbsent: primary.name)
+            self.redirect(self.hub.absentPeers[primary.name]?.sender, of: primary)
             RecoveryBranch.possibleFailoverRedirected.mark()
         }
     }
@@ -200,18 +200,18 @@ final class FailoverBacklogs {
     /// Includes transmitted QoS 2 records, which stay in the backlog of a member that is merely unreachable.
     private func reassignSharesOfDeparted() {
         let now: NIODeadline = self.hub.loop.now
-        for (owner, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
-            guard let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, !absent.state.isHandedOver else {
-                self.missedDepartures[owner] = nil
+        for (primary, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
+            guard let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch, !absent.state.isHandedOver else {
+                self.missedDepartures[primary] = nil
                 continue
             }
-            guard due <= now, !self.failover.core.expectsPromotion(of: owner) else { continue }
-            self.missedDepartures[owner] = nil
-            self.hub.collect(forAbsent: owner.name)
-            guard var sender = self.hub.absentPeers[owner.name]?.sender else { continue }
+            guard due <= now, !self.failover.core.expectsPromotion(of: primary) else { continue }
+            self.missedDepartures[primary] = nil
+            self.hub.collect(forAbsent: primary.name)
+            guard var sender = self.hub.absentPeers[primary.name]?.sender else { continue }
             RecoveryBranch.jobsOfDepartedMemberReassigned.mark()
             let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
-            self.hub.absentPeers[owner.name]?.sender = sender
+            self.hub.absentPeers[primary.name]?.sender = sender
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
     }
@@ -220,10 +220,10 @@ final class FailoverBacklogs {
     /// a replica of.
     private func reassignSharesOfOrphans() {
         let core: FailoverCore = self.failover.core
-        for (owner, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {
+        for (primary, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {
             let age: TimeAmount = FailoverCoordinator.orphanTime - (orphan.until - self.hub.loop.now)
-            guard core.isRecovered(owner) || age >= Self.returnPatience && self.failover.untoldMembers.isEmpty,
-                !core.expectsPromotion(of: owner), core.promotedReplicaRecords[owner] == nil,
+            guard core.isRecovered(primary) || age >= Self.returnPatience && self.failover.untoldMembers.isEmpty,
+                !core.expectsPromotion(of: primary), core.promotedReplicaRecords[primary] == nil,
                 let outlet: PeerOutlet = orphan.outlet, var sender: LinkSender = orphan.sender,
                 orphan.routes.contains(where: \.isShared)
             else { continue }
@@ -232,7 +232,7 @@ final class FailoverBacklogs {
             RecoveryBranch.jobsOfRestartedMemberReassigned.mark()
             orphan.sender = sender
             orphan.routes.removeAll(where: \.isShared)
-            self.failover.orphaned[owner] = orphan
+            self.failover.orphaned[primary] = orphan
             self.hub.host.replaceRoutes(orphan.routes, of: outlet)
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }

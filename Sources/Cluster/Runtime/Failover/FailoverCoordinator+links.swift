@@ -46,12 +46,12 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func shouldResume(_ node: NodeID, from retained: AbsentPeer?, wasUnreachable: Bool) -> Bool {
         // The state of a process that is proven dead may have passed to its promoted replica.
-        if retained?.epoch != node.epoch, retained?.owner == nil { self.losePromotedReplicas(at: node.name) }
+        if retained?.epoch != node.epoch, retained?.primary == nil { self.losePromotedReplicas(at: node.name) }
         if retained?.epoch != node.epoch, wasUnreachable || retained == nil, !self.isPromotedReplica(node.name) {
             self.backlogs.onUnknownProcess()
         }
         // Epoch 0 means that this node has not met the member before, so the backlog is for the new process.
-        guard let earlier = retained, earlier.epoch != node.epoch, earlier.epoch > 0, earlier.owner == nil else {
+        guard let earlier = retained, earlier.epoch != node.epoch, earlier.epoch > 0, earlier.primary == nil else {
             return true
         }
         let process: NodeID = NodeID(name: node.name, epoch: earlier.epoch)
@@ -75,7 +75,7 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func didAddPeer(_ node: NodeID) {
         if let peer: LinkPeer = self.hub.peers[node.name] { self.outbox?.onAdded(peer) }
-        for owner in self.core.promotedReplicas.keys.sorted() where owner.name == node.name { self.connectPromotedReplica(of: owner) }
+        for primary in self.core.promotedReplicas.keys.sorted() where primary.name == node.name { self.connectPromotedReplica(of: primary) }
         self.promotions?.onAlive(node)
     }
 
@@ -120,7 +120,7 @@ extension FailoverCoordinator: PeerLifecycle {
     func peerExpired(_ name: String, _ peer: AbsentPeer) {
         self.core.outdatedPromotedReplicas[name] = nil
         if name.isPromotedReplicaName { self.broker?.deletePosition(of: name) }
-        if let owner = peer.owner { self.core.promotedReplicas[owner] = nil }
+        if let primary = peer.primary { self.core.promotedReplicas[primary] = nil }
     }
 
     func isReplaced(_ node: NodeID) -> Bool { self.isStoodInFor(node) || self.hasFailedOver(node) }

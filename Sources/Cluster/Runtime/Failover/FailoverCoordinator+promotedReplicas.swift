@@ -15,13 +15,13 @@ extension FailoverCoordinator {
 
     /// A member, or this node itself, has promoted its replica of a failed node.
     func onPromotion(_ notice: PromotionNotice, at host: String) {
-        guard !self.hub.isStopping, notice.node.name != self.hub.configuration.name, notice.owner != self.replacedPrimary
+        guard !self.hub.isStopping, notice.node.name != self.hub.configuration.name, notice.primary != self.replacedPrimary
         else {
             return
         }
         self.onDisturbance()
         // All nodes must choose the same replica. One that does not know the primary's setting assumes its own.
-        let count: Int = self.replicaCount(notice.owner.name)
+        let count: Int = self.replicaCount(notice.primary.name)
         let hasSeveralReplicas: Bool = count == 0 ? self.wantsSeveralReplicas : count > 1
         switch self.core.admit(notice, at: host, hasSeveralReplicas: hasSeveralReplicas) {
         case .accept: break
@@ -31,15 +31,15 @@ extension FailoverCoordinator {
         }
         // It was promoted while its host was unreachable from here, and may have handed over sessions already.
         if self.hub.peers[host]?.hasAnnouncedState == false,
-            self.hub.absentPeers[notice.owner.name]?.state.isHandedOver == false
+            self.hub.absentPeers[notice.primary.name]?.state.isHandedOver == false
         {
             RecoveryBranch.promotionMissedInPartition.mark()
-            self.hub.collect(forAbsent: notice.owner.name)
-            self.backlogs.redirect(self.hub.absentPeers[notice.owner.name]?.sender, of: notice.owner)
+            self.hub.collect(forAbsent: notice.primary.name)
+            self.backlogs.redirect(self.hub.absentPeers[notice.primary.name]?.sender, of: notice.primary)
         }
-        self.core.promotedReplicas[notice.owner] = KnownPromotion(notice: notice, host: host)
-        self.connectPromotedReplica(of: notice.owner)
-        self.observer?.replicaPromoted(notice.node.name, of: notice.owner)
+        self.core.promotedReplicas[notice.primary] = KnownPromotion(notice: notice, host: host)
+        self.connectPromotedReplica(of: notice.primary)
+        self.observer?.replicaPromoted(notice.node.name, of: notice.primary)
     }
 
     /// Tells a member which of its promoted replicas are outdated, as soon as this node's link to it is up. The
@@ -60,8 +60,8 @@ extension FailoverCoordinator {
     private func replace(_ promotedReplica: KnownPromotion) {
         RecoveryBranch.promotionReplaced.mark()
         let node = promotedReplica.notice.node
-        if self.hub.absentPeers[promotedReplica.notice.owner.name]?.epoch == promotedReplica.notice.owner.epoch {
-            self.takeBack(from: node.name, for: promotedReplica.notice.owner)
+        if self.hub.absentPeers[promotedReplica.notice.primary.name]?.epoch == promotedReplica.notice.primary.epoch {
+            self.takeBack(from: node.name, for: promotedReplica.notice.primary)
         } else if !promotedReplica.isOver {
             self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
         } else {
@@ -74,52 +74,52 @@ extension FailoverCoordinator {
     ///
     /// - Parameter isDone: all its sessions are on other nodes. Otherwise its primary has them.
     func onPromotionEnded(_ node: NodeID, isDone: Bool) {
-        for (owner, known) in self.core.promotedReplicas where known.rival?.notice.node == node {
-            self.core.promotedReplicas[owner]?.rival = nil
+        for (primary, known) in self.core.promotedReplicas where known.rival?.notice.node == node {
+            self.core.promotedReplicas[primary]?.rival = nil
         }
         guard let known = self.core.promotedReplicas.values.first(where: { $0.notice.node == node }) else { return }
-        let owner = known.notice.owner
-        self.core.promotedReplicas[owner]?.isOver = true
-        if isDone, self.hub.peers[owner.name]?.epoch != owner.epoch {
-            self.core.note(known.notice.failoverRecord, of: owner.name, at: known.host)
+        let primary = known.notice.primary
+        self.core.promotedReplicas[primary]?.isOver = true
+        if isDone, self.hub.peers[primary.name]?.epoch != primary.epoch {
+            self.core.note(known.notice.failoverRecord, of: primary.name, at: known.host)
             self.records.update()
         }
         let wasLinked: Bool = (self.hub.peers[node.name]?.outgoing.connects ?? 0) > 0
         // No other promoted replica will need the primary's backlog.
-        if isDone, self.orphaned[owner]?.outlet == nil { self.orphaned[owner] = nil }
-        if isDone, let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, absent.state.isDead,
+        if isDone, self.orphaned[primary]?.outlet == nil { self.orphaned[primary] = nil }
+        if isDone, let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch, absent.state.isDead,
             absent.outlet == nil
         {
-            self.hub.absentPeers[owner.name] = nil
+            self.hub.absentPeers[primary.name] = nil
         }
         // The host may learn of the primary's return before this node does. No client may then resume a partial
         // session.
-        if !isDone, let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch, absent.isSilent {
+        if !isDone, let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch, absent.isSilent {
             self.observer?.promotedReplicaDismissed(node.name)
         }
         self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
         // Its host may have been declared dead earlier.
         self.losePromotedReplica(node.name)
-        if isDone { self.finish(node.name, of: owner, wasLinked: wasLinked) }
-        if self.hub.absentPeers[node.name] == nil { self.core.promotedReplicas[owner] = nil }
-        if isDone { self.observer?.sessionsMigrated(from: owner) } else { self.turnToRival(of: known) }
+        if isDone { self.finish(node.name, of: primary, wasLinked: wasLinked) }
+        if self.hub.absentPeers[node.name] == nil { self.core.promotedReplicas[primary] = nil }
+        if isDone { self.observer?.sessionsMigrated(from: primary) } else { self.turnToRival(of: known) }
     }
 
     /// A promoted replica has handed over all sessions. The last changes of its table may not have arrived, and
     /// messages for share groups must not wait for it.
-    private func finish(_ name: String, of owner: NodeID, wasLinked: Bool) {
+    private func finish(_ name: String, of primary: NodeID, wasLinked: Bool) {
         self.hub.collect(forAbsent: name)
         guard var sender = self.hub.absentPeers[name]?.sender else { return }
-        if !wasLinked { self.backlogs.redirect(sender, of: owner) }
+        if !wasLinked { self.backlogs.redirect(sender, of: primary) }
         let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
         self.hub.absentPeers[name]?.sender = sender
         self.hub.absentPeers[name]?.routes = []
-        if self.hub.absentPeers[name]?.owner == owner, self.hub.absentPeers[owner.name]?.epoch == owner.epoch,
-            self.hub.absentPeers[owner.name]?.isSilent == true
+        if self.hub.absentPeers[name]?.primary == primary, self.hub.absentPeers[primary.name]?.epoch == primary.epoch,
+            self.hub.absentPeers[primary.name]?.isSilent == true
         {
-            self.takeBack(from: name, for: owner)
+            self.takeBack(from: name, for: primary)
             self.hub.past.sender.add(sender.counters)
-            self.backlogs.makeRedundant(owner.name)
+            self.backlogs.makeRedundant(primary.name)
         } else {
             // The sessions have these messages at their new nodes, so the end of the backlog loses nothing.
             self.hub.absentPeers[name]?.state.onRedirected()
@@ -148,7 +148,7 @@ extension FailoverCoordinator {
         for promotedReplica in self.core.promotedReplicas.values.filter({ $0.host == host }).sorted(by: {
             $0.notice.node < $1.notice.node
         }) {
-            self.core.promotedReplicas[promotedReplica.notice.owner]?.isOver = true
+            self.core.promotedReplicas[promotedReplica.notice.primary]?.isOver = true
             self.hub.memberDeparted(name: promotedReplica.notice.node.name, epoch: promotedReplica.notice.node.epoch, hasLeft: hasLeft)
             self.turnToRival(of: promotedReplica)
         }
@@ -168,7 +168,7 @@ extension FailoverCoordinator {
     }
 
     func turnToRival(of promotedReplica: KnownPromotion) {
-        self.core.promotedReplicas[promotedReplica.notice.owner]?.rival = nil
+        self.core.promotedReplicas[promotedReplica.notice.primary]?.rival = nil
         guard let (notice, host) = promotedReplica.rival, self.hub.peers[host] != nil else { return }
         self.onPromotion(notice, at: host)
     }
@@ -177,7 +177,7 @@ extension FailoverCoordinator {
     func onFailoverRecords(_ failoverRecords: [String: LinkHello.FailoverRecord], from peer: String) {
         for (name, var failoverRecord) in failoverRecords where self.hub.peers[name]?.epoch != failoverRecord.epoch {
             if self.absentAtReunion.contains(name) { failoverRecord.isOld = true }
-            let owner: NodeID = NodeID(name: name, epoch: failoverRecord.epoch)
+            let primary: NodeID = NodeID(name: name, epoch: failoverRecord.epoch)
             if name == self.hub.configuration.name {
                 self.broker?.onAdopted(
                     epoch: failoverRecord.epoch,
@@ -188,13 +188,13 @@ extension FailoverCoordinator {
             if let member: LinkPeer = self.hub.peers[name], member.outgoing.isLively, member.epoch < failoverRecord.epoch {
                 self.core.processOrders[name, default: ProcessOrder()].onEarlierProcess(failoverRecord.epoch)
             }
-            guard self.core.note(failoverRecord, of: name), self.core.promotedReplicas[owner] == nil else { continue }
+            guard self.core.note(failoverRecord, of: name), self.core.promotedReplicas[primary] == nil else { continue }
             // The member has restarted, and will not deliver what was queued for its former sessions.
-            self.backlogs.redirect(self.orphaned[owner]?.sender, of: owner, isOrphaned: true)
+            self.backlogs.redirect(self.orphaned[primary]?.sender, of: primary, isOrphaned: true)
             if let link = self.hub.peers[name]?.outgoing, link.connects == 0 {
-                self.backlogs.redirect(link.sender, of: owner)
+                self.backlogs.redirect(link.sender, of: primary)
             }
-            self.lend(self.orphaned[owner]?.routes ?? self.hub.peers[name]?.oldRoutes ?? [], of: name)
+            self.lend(self.orphaned[primary]?.routes ?? self.hub.peers[name]?.oldRoutes ?? [], of: name)
         }
         self.hub.peers[peer]?.hasAnnouncedState = true
     }
@@ -213,15 +213,15 @@ extension FailoverCoordinator {
     /// Whether another member has promoted a replica of the primary that is at least as recent as this node's.
     ///
     /// - Parameter batch: the last batch in this node's replica.
-    func isOpenElsewhere(_ owner: NodeID, since batch: UInt64) -> Bool {
-        guard let known = self.core.promotedReplicas[owner], !known.isOver else { return false }
+    func isOpenElsewhere(_ primary: NodeID, since batch: UInt64) -> Bool {
+        guard let known = self.core.promotedReplicas[primary], !known.isOver else { return false }
         return known.host != self.hub.configuration.name && known.notice.batch >= batch
     }
 
     func isPromotedReplica(_ name: String) -> Bool { self.core.promotedReplicas.values.contains { $0.notice.node.name == name } }
 
     /// Whether this process has a running promoted replica.
-    func isStoodInFor(_ owner: NodeID) -> Bool { self.core.promotedReplicas[owner].map { !$0.isOver } ?? false }
+    func isStoodInFor(_ primary: NodeID) -> Bool { self.core.promotedReplicas[primary].map { !$0.isOver } ?? false }
 
     /// Whether a promoted replica takes over the messages for this process. An old one may lack sessions that are on
     /// the member's disk, so the member keeps its backlog, and the replica is merely another peer.
@@ -232,24 +232,24 @@ extension FailoverCoordinator {
     /// Whether a member that has returned has not accepted this node's link yet. Its former sessions may be in a
     /// promoted replica that is not known here, so their routes are still needed.
     func keepsOldRoutes(of peer: LinkPeer) -> Bool {
-        peer.outgoing.connects == 0 && peer.outgoing.owner == nil && self.hasReplicas(peer.name)
+        peer.outgoing.connects == 0 && peer.outgoing.primary == nil && self.hasReplicas(peer.name)
     }
 
     /// The member restarted before this node learned of its promoted replica. The backlog of its previous process
     /// belongs to that replica.
-    private func reclaim(for owner: NodeID) {
-        guard let known = self.core.promotedReplicas[owner], let peer = self.hub.peers[owner.name], peer.epoch > owner.epoch,
-            self.inheritsBacklog(of: owner), peer.outgoing.connects == 0, self.hub.peers[known.notice.node.name] == nil,
-            self.hub.absentPeers[known.notice.node.name]?.owner != owner, self.orphaned[owner] == nil
+    private func reclaim(for primary: NodeID) {
+        guard let known = self.core.promotedReplicas[primary], let peer = self.hub.peers[primary.name], peer.epoch > primary.epoch,
+            self.inheritsBacklog(of: primary), peer.outgoing.connects == 0, self.hub.peers[known.notice.node.name] == nil,
+            self.hub.absentPeers[known.notice.node.name]?.primary != primary, self.orphaned[primary] == nil
         else { return }
         self.hub.forget(peer)
         RecoveryBranch.primaryRestartsBeforePromotionIsKnown.mark()
-        self.hub.absentPeers[owner.name]?.epoch = owner.epoch
-        let controls: [ByteBuffer] = self.hub.absentPeers[owner.name]?.sender?.lastingControls ?? []
-        self.hub.memberAlive(name: owner.name, epoch: peer.epoch, address: peer.outgoing.address)
+        self.hub.absentPeers[primary.name]?.epoch = primary.epoch
+        let controls: [ByteBuffer] = self.hub.absentPeers[primary.name]?.sender?.lastingControls ?? []
+        self.hub.memberAlive(name: primary.name, epoch: peer.epoch, address: peer.outgoing.address)
         // The new process may have requested a marker over its own link, and ignores this node's messages until it
         // arrives.
-        for body in controls { self.hub.send(control: body, to: owner.name, isLasting: true) }
+        for body in controls { self.hub.send(control: body, to: primary.name, isLasting: true) }
     }
 
     /// A member has restarted without its sessions. Sets the backlog of its previous process aside for a promoted
@@ -257,17 +257,17 @@ extension FailoverCoordinator {
     func orphan(_ peer: AbsentPeer, of name: String) {
         var peer = peer
         peer.until = self.hub.loop.now + Self.orphanTime
-        let owner = NodeID(name: name, epoch: peer.epoch)
-        peer.outlet?.name = PromotedReplica.name(of: owner, at: self.hub.configuration.name)
-        peer.outlet?.onPending = { [weak self] in self?.collect(forOrphan: owner) }
-        self.orphaned[owner] = peer
-        self.connectPromotedReplica(of: owner)
+        let primary = NodeID(name: name, epoch: peer.epoch)
+        peer.outlet?.name = PromotedReplica.name(of: primary, at: self.hub.configuration.name)
+        peer.outlet?.onPending = { [weak self] in self?.collect(forOrphan: primary) }
+        self.orphaned[primary] = peer
+        self.connectPromotedReplica(of: primary)
     }
 
-    private func collect(forOrphan owner: NodeID) {
-        guard let outlet = self.orphaned[owner]?.outlet else { return }
+    private func collect(forOrphan primary: NodeID) {
+        guard let outlet = self.orphaned[primary]?.outlet else { return }
         do throws(LinkError) {
-            try self.orphaned[owner]?.sender?.enqueue(outlet.take().records, isBounded: outlet.backing != nil)
+            try self.orphaned[primary]?.sender?.enqueue(outlet.take().records, isBounded: outlet.backing != nil)
         } catch {
             self.hub.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -293,19 +293,19 @@ extension FailoverCoordinator {
     }
 
     /// Makes the promoted replica a peer, unless its primary is one.
-    func connectPromotedReplica(of owner: NodeID) {
-        self.reclaim(for: owner)
-        guard let known = self.core.promotedReplicas[owner], !known.isOver, self.hub.peers[owner.name]?.epoch != owner.epoch,
+    func connectPromotedReplica(of primary: NodeID) {
+        self.reclaim(for: primary)
+        guard let known = self.core.promotedReplicas[primary], !known.isOver, self.hub.peers[primary.name]?.epoch != primary.epoch,
             let address = self.address(of: known)
         else { return }
         let node = known.notice.node
         // The promoted replica is already known if its host has restarted.
-        if self.hub.peers[node.name] == nil, self.hub.absentPeers[node.name]?.owner != owner {
-            self.hub.absentPeers[node.name] = self.inherit(from: owner, as: node, isOwnerDead: known.notice.isOwnerDead)
+        if self.hub.peers[node.name] == nil, self.hub.absentPeers[node.name]?.primary != primary {
+            self.hub.absentPeers[node.name] = self.inherit(from: primary, as: node, isPrimaryDead: known.notice.isPrimaryDead)
         }
         self.hub.memberAlive(name: node.name, epoch: node.epoch, address: address)
-        for route in self.hub.absentPeers[owner.name]?.routes ?? [] {
-            self.hub.peers[node.name]?.ownerInterests[route.filter] = route.interest
+        for route in self.hub.absentPeers[primary.name]?.routes ?? [] {
+            self.hub.peers[node.name]?.primaryInterests[route.filter] = route.interest
         }
     }
 
@@ -319,30 +319,30 @@ extension FailoverCoordinator {
     }
 
     /// Returns the state that a promoted replica inherits from its absent primary.
-    private func inherit(from owner: NodeID, as node: NodeID, isOwnerDead: Bool) -> AbsentPeer? {
-        self.collect(forOrphan: owner)
-        if let orphan = self.orphaned.removeValue(forKey: owner) { return self.passOn(orphan, of: owner, to: node) }
+    private func inherit(from primary: NodeID, as node: NodeID, isPrimaryDead: Bool) -> AbsentPeer? {
+        self.collect(forOrphan: primary)
+        if let orphan = self.orphaned.removeValue(forKey: primary) { return self.passOn(orphan, of: primary, to: node) }
         // A later process may have died before it had the sessions.
-        guard let epoch = self.hub.absentPeers[owner.name]?.epoch, epoch >= owner.epoch else { return nil }
-        self.hub.collect(forAbsent: owner.name)
+        guard let epoch = self.hub.absentPeers[primary.name]?.epoch, epoch >= primary.epoch else { return nil }
+        self.hub.collect(forAbsent: primary.name)
         self.backlogs.countUnsafe()
-        if isOwnerDead { self.confirmDeath(of: owner) }
-        guard self.inheritsBacklog(of: NodeID(name: owner.name, epoch: epoch)) else {
-            self.hub.absentPeers[owner.name]?.outlet?.awaitedUntil = self.hub.loop.now
+        if isPrimaryDead { self.confirmDeath(of: primary) }
+        guard self.inheritsBacklog(of: NodeID(name: primary.name, epoch: epoch)) else {
+            self.hub.absentPeers[primary.name]?.outlet?.awaitedUntil = self.hub.loop.now
             RecoveryBranch.oldReplicaLeavesBacklog.mark()
-            self.backlogs.redirect(self.hub.absentPeers[owner.name]?.sender, of: owner)
+            self.backlogs.redirect(self.hub.absentPeers[primary.name]?.sender, of: primary)
             return nil
         }
         // The primary needs the backlog too if it is alive, and so does the next replica if this one fails.
-        let isKept = !isOwnerDead || self.hasSeveralReplicas(owner.name)
-        if isKept { self.hub.expect(owner.name) }
-        guard let absent = self.hub.absentPeers[owner.name] else { return nil }
-        if isKept { self.hub.absentPeers[owner.name]?.outlet = nil } else { self.hub.absentPeers[owner.name] = nil }
-        self.hub.absentPeers[owner.name]?.state.onInherited()
-        return self.passOn(absent, of: owner, to: node)
+        let isKept = !isPrimaryDead || self.hasSeveralReplicas(primary.name)
+        if isKept { self.hub.expect(primary.name) }
+        guard let absent = self.hub.absentPeers[primary.name] else { return nil }
+        if isKept { self.hub.absentPeers[primary.name]?.outlet = nil } else { self.hub.absentPeers[primary.name] = nil }
+        self.hub.absentPeers[primary.name]?.state.onInherited()
+        return self.passOn(absent, of: primary, to: node)
     }
 
-    private func passOn(_ absent: AbsentPeer, of owner: NodeID, to node: NodeID) -> AbsentPeer {
+    private func passOn(_ absent: AbsentPeer, of primary: NodeID, to node: NodeID) -> AbsentPeer {
         absent.outlet?.name = node.name
         return AbsentPeer(
             epoch: 0,
@@ -353,7 +353,7 @@ extension FailoverCoordinator {
             sender: absent.sender,
             outlet: absent.outlet,
             takenBefore: absent.takenBefore,
-            owner: owner,
+            primary: primary,
             until: self.hub.loop.now + self.hub.configuration.absenceGrace
         )
     }
@@ -363,7 +363,7 @@ extension FailoverCoordinator {
     ///
     /// - Parameter known: the promoted replica's own routes.
     func additionalRoutes(of promotedReplica: LinkPeer, besides known: [TableChange]) -> [TableChange] {
-        guard let owner = promotedReplica.outgoing.owner, let absent = self.hub.absentPeers[owner.name], absent.epoch == owner.epoch,
+        guard let primary = promotedReplica.outgoing.primary, let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch,
             !absent.state.isDead
         else { return [] }
         let filters = Set(known.map(\.filter))
@@ -372,35 +372,35 @@ extension FailoverCoordinator {
 
     /// Keeps the routes of sessions that leave a promoted replica, so that its primary's backlog has no gaps.
     func applicableChanges(_ changes: [TableChange], of promotedReplica: LinkPeer) -> [TableChange] {
-        guard let owner = promotedReplica.outgoing.owner,
-            self.hub.absentPeers[owner.name]?.epoch == owner.epoch,
-            self.hub.absentPeers[owner.name]?.state.isDead == false
+        guard let primary = promotedReplica.outgoing.primary,
+            self.hub.absentPeers[primary.name]?.epoch == primary.epoch,
+            self.hub.absentPeers[primary.name]?.state.isDead == false
         else { return changes }
-        let groups: Set<[UInt8]> = self.hub.absentPeers[owner.name]?.replicatedGroups ?? []
-        self.hub.absentPeers[owner.name]?.replicatedGroups = groups.union(changes.lazy.filter(\.isShared).map(\.filter))
+        let groups: Set<[UInt8]> = self.hub.absentPeers[primary.name]?.replicatedGroups ?? []
+        self.hub.absentPeers[primary.name]?.replicatedGroups = groups.union(changes.lazy.filter(\.isShared).map(\.filter))
         return changes.filter { change in
-            change.isShared || (change.interest ?? 0) >= (promotedReplica.ownerInterests[change.filter] ?? 0)
+            change.isShared || (change.interest ?? 0) >= (promotedReplica.primaryInterests[change.filter] ?? 0)
         }
     }
 
     /// The primary is alive after all, so messages are collected for it again.
-    func dismissPromotedReplica(of owner: NodeID) {
-        if !self.isPromotedReplica(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
-        if self.core.failoverRecords[owner.name]?.epoch == owner.epoch {
-            self.outbox?.returningMember = owner
-            self.core.failoverRecords[owner.name] = nil
+    func dismissPromotedReplica(of primary: NodeID) {
+        if !self.isPromotedReplica(primary.name) { self.broker?.onReturned(bootEpoch: primary.epoch) }
+        if self.core.failoverRecords[primary.name]?.epoch == primary.epoch {
+            self.outbox?.returningMember = primary
+            self.core.failoverRecords[primary.name] = nil
             self.absentAtReunion = Set(
                 self.records.absent.filter { !self.hasFailedOver(NodeID(name: $0, epoch: $1.epoch)) }.keys
             )
         }
-        self.absentAtReunion.remove(owner.name)
-        guard let node = self.core.promotedReplicas[owner]?.notice.node else { return }
+        self.absentAtReunion.remove(primary.name)
+        guard let node = self.core.promotedReplicas[primary]?.notice.node else { return }
         self.observer?.promotedReplicaDismissed(node.name)
-        if self.hub.absentPeers[owner.name]?.epoch == owner.epoch, self.hub.absentPeers[owner.name]?.routes.isEmpty == false {
-            self.takeBack(from: node.name, for: owner)
+        if self.hub.absentPeers[primary.name]?.epoch == primary.epoch, self.hub.absentPeers[primary.name]?.routes.isEmpty == false {
+            self.takeBack(from: node.name, for: primary)
             self.withdrawShares(from: node.name)
         } else {
-            self.inheritRoutes(from: node.name, for: owner)
+            self.inheritRoutes(from: node.name, for: primary)
         }
     }
 
@@ -418,57 +418,57 @@ extension FailoverCoordinator {
 
     /// This node has no routes of the returning member, as when it started during the outage. Until the member's table
     /// arrives, those of its promoted replica select the messages for it.
-    private func inheritRoutes(from promotedReplica: String, for owner: NodeID) {
+    private func inheritRoutes(from promotedReplica: String, for primary: NodeID) {
         if let peer = self.hub.peers[promotedReplica] { self.hub.forget(peer) }
         self.hub.collect(forAbsent: promotedReplica)
         guard let former = self.hub.absentPeers[promotedReplica] else { return }
-        if former.owner == nil {
+        if former.primary == nil {
             RecoveryBranch.primaryInheritsReplicaRoutes.mark()
-            self.hub.absentPeers[promotedReplica]?.owner = owner
-            if self.hub.absentPeers[owner.name]?.epoch != owner.epoch { self.hub.absentPeers[owner.name]?.receiver = LinkReceiver() }
-            self.hub.expect(owner.name)
-            self.hub.absentPeers[owner.name]?.epoch = owner.epoch
-            for records in former.sender?.heldRecords ?? [] { self.hub.keep(records, for: owner) }
-            if let unused = self.hub.absentPeers[owner.name]?.outlet.take() { self.hub.detach(unused) }
-            let taken: UInt64 = self.hub.absentPeers[owner.name]?.sender?.taken ?? 0
+            self.hub.absentPeers[promotedReplica]?.primary = primary
+            if self.hub.absentPeers[primary.name]?.epoch != primary.epoch { self.hub.absentPeers[primary.name]?.receiver = LinkReceiver() }
+            self.hub.expect(primary.name)
+            self.hub.absentPeers[primary.name]?.epoch = primary.epoch
+            for records in former.sender?.heldRecords ?? [] { self.hub.keep(records, for: primary) }
+            if let unused = self.hub.absentPeers[primary.name]?.outlet.take() { self.hub.detach(unused) }
+            let taken: UInt64 = self.hub.absentPeers[primary.name]?.sender?.taken ?? 0
             if let lane: OutboxLane = former.outlet?.lane {
-                lane.member = owner
+                lane.member = primary
                 lane.rewind(to: taken)
             } else {
                 former.outlet?.renumber(unconfirmed: taken)
             }
         }
-        self.takeBack(from: promotedReplica, for: owner)
+        self.takeBack(from: promotedReplica, for: primary)
         guard former.outlet != nil else { return }
-        self.hub.absentPeers[owner.name]?.routes = former.routes
-        self.hub.absentPeers[owner.name]?.hasOldRoutes = true
+        self.hub.absentPeers[primary.name]?.routes = former.routes
+        self.hub.absentPeers[primary.name]?.hasOldRoutes = true
     }
 
     /// Collects messages for the primary again, instead of its promoted replica.
-    private func takeBack(from promotedReplica: String, for owner: NodeID) {
+    private func takeBack(from promotedReplica: String, for primary: NodeID) {
         var outlet: PeerOutlet?
         if let peer = self.hub.peers[promotedReplica] {
-            guard self.hub.absentPeers[owner.name]?.outlet == nil else {
+            guard self.hub.absentPeers[primary.name]?.outlet == nil else {
                 // It has not inherited the member's outlet.
                 return self.hub.memberDeparted(name: promotedReplica, epoch: peer.epoch, hasLeft: true)
             }
             outlet = self.hub.surrender(peer)
-        } else if self.hub.absentPeers[promotedReplica]?.owner == owner {
+        } else if self.hub.absentPeers[promotedReplica]?.primary == primary {
             self.hub.collect(forAbsent: promotedReplica)
             outlet = self.hub.absentPeers.removeValue(forKey: promotedReplica)?.outlet
             self.hub.observer?.memberLost(promotedReplica)
         }
         guard let outlet else { return }
-        outlet.name = owner.name
-        guard let taken = self.hub.absentPeers[owner.name]?.sender?.taken, self.hub.absentPeers[owner.name]?.epoch == owner.epoch
+        outlet.name = primary.name
+        guard let taken = self.hub.absentPeers[primary.name]?.sender?.taken, self.hub.absentPeers[primary.name]?.epoch == primary.epoch
         else {
             return self.hub.detach(outlet)
         }
-        self.hub.absentPeers[owner.name]?.outlet = outlet
-        self.hub.absentPeers[owner.name]?.state.onReclaimed()
+        self.hub.absentPeers[primary.name]?.outlet = outlet
+        self.hub.absentPeers[primary.name]?.state.onReclaimed()
         // The outlet and the sender have counted the same messages since the outlet was created.
-        self.hub.absentPeers[owner.name]?.takenBefore = taken - min(taken, outlet.appended)
+        self.hub.absentPeers[primary.name]?.takenBefore = taken - min(taken, outlet.appended)
         // Drop the QoS 0 messages that were collected for the promoted replica, because they are not delivered late.
-        self.hub.absentPeers[owner.name]?.sender?.onPeerAway()
+        self.hub.absentPeers[primary.name]?.sender?.onPeerAway()
     }
 }

@@ -70,7 +70,7 @@ final class FailoverCoordinator {
 
     func hasSeveralReplicas(_ name: String) -> Bool { self.replicaCount(name) > 1 }
 
-    func hasFailedOver(_ owner: NodeID) -> Bool { self.core.isRecovered(owner) }
+    func hasFailedOver(_ primary: NodeID) -> Bool { self.core.isRecovered(primary) }
 
     /// Whether this node should have a replica and none is in sync.
     func lacksReplicaNode() -> Bool { self.replication()?.replicaNodes.contains(where: \.isInSync) == false }
@@ -125,12 +125,12 @@ final class FailoverCoordinator {
     func onUnlinked(_ peer: LinkPeer) -> NIODeadline? {
         let now: NIODeadline = self.hub.loop.now
         self.outbox?.onUnlinked(peer)
-        if peer.outgoing.owner == nil, !self.isPromotedReplica(peer.name) {
+        if peer.outgoing.primary == nil, !self.isPromotedReplica(peer.name) {
             self.broker?.onMemberLost(peer.name, isOnly: !self.core.retainsHistory)
             self.core.onAbsent(peer.name, now: now)
         }
         self.onDisturbance()
-        for (name, absent) in self.hub.absentPeers where absent.owner == nil && !self.hasSeveralReplicas(name) {
+        for (name, absent) in self.hub.absentPeers where absent.primary == nil && !self.hasSeveralReplicas(name) {
             // The peer may have held this member's replica.
             guard absent.outlet?.awaitedUntil != nil,
                 !self.core.expectsPromotion(of: NodeID(name: name, epoch: absent.epoch))
@@ -140,7 +140,7 @@ final class FailoverCoordinator {
         if self.core.expectsPromotion(of: NodeID(name: peer.name, epoch: peer.epoch)) {
             return now + Self.promotionPatience
         }
-        return self.hasSeveralReplicas(peer.outgoing.owner?.name ?? peer.name) ? now + Self.promotedReplicaTimeout : nil
+        return self.hasSeveralReplicas(peer.outgoing.primary?.name ?? peer.name) ? now + Self.promotedReplicaTimeout : nil
     }
 
     /// The process may have ended long ago behind a partition, and its clients may be connected again. Their
@@ -186,9 +186,9 @@ final class FailoverCoordinator {
     }
 
     func onHeartbeat(now: NIODeadline) {
-        for (owner, peer) in self.orphaned where peer.until <= now {
-            self.orphaned[owner] = nil
-            self.hub.discard(peer, of: owner.name)
+        for (primary, peer) in self.orphaned where peer.until <= now {
+            self.orphaned[primary] = nil
+            self.hub.discard(peer, of: primary.name)
         }
         self.broker?.setPeerDates(leads: self.hub.peers.values.compactMap(\.clock.wallLead))
         self.volumes.update()

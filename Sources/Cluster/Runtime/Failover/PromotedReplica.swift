@@ -60,19 +60,19 @@ final class PromotedReplica: Sendable {
 
     /// - Parameters:
     ///   - replica: the replica from which the broker was created.
-    ///   - isOwnerDead: the primary counts as dead, and not merely unreachable.
-    init(_ replica: StoredReplica, broker: Broker, cluster: ClusterService, isOwnerDead: Bool) {
+    ///   - isPrimaryDead: the primary counts as dead, and not merely unreachable.
+    init(_ replica: StoredReplica, broker: Broker, cluster: ClusterService, isPrimaryDead: Bool) {
         self.broker = broker
         self.cluster = cluster
         self.clients = replica.clients
         self.directory = replica.directory
         self.notice = PromotionNotice(
-            owner: replica.head.process,
+            primary: replica.head.process,
             node: NodeID(name: broker.identity.name, epoch: broker.identity.bootEpoch),
             port: UInt16(clamping: cluster.linkPort),
             batch: replica.head.isUnverified ? 0 : replica.head.position.batch,
             isOld: replica.head.isOld,
-            isOwnerDead: isOwnerDead
+            isPrimaryDead: isPrimaryDead
         )
     }
 
@@ -81,9 +81,9 @@ final class PromotedReplica: Sendable {
 
     /// The name of a promoted replica, which no member has by accident. It includes the host, because two nodes may
     /// promote replicas of the same process during a network partition. It stays the same if the host restarts.
-    static func name(of owner: NodeID, at host: String) -> String {
-        let suffix = "~" + String(owner.epoch, radix: 36) + Self.suffix(ofHost: host)
-        var name = owner.name
+    static func name(of primary: NodeID, at host: String) -> String {
+        let suffix = "~" + String(primary.epoch, radix: 36) + Self.suffix(ofHost: host)
+        var name = primary.name
         while name.utf8.count + suffix.utf8.count > 255 { name.removeLast() }
         return name + suffix
     }
@@ -104,7 +104,7 @@ final class PromotedReplica: Sendable {
     }
 
     func follow(_ view: View) {
-        self.tasks.withLock { if $0 != nil { self.cluster.follow(view, for: self.notice.owner) } }
+        self.tasks.withLock { if $0 != nil { self.cluster.follow(view, for: self.notice.primary) } }
     }
 
     /// Starts a task that `stop` cancels and awaits. Returns nil if `stop` has already been called.
@@ -130,7 +130,7 @@ final class PromotedReplica: Sendable {
         }
         // It is stopping, and without links the wills would reach no subscriber.
         guard !Task.isCancelled else { return }
-        if self.notice.isOwnerDead {
+        if self.notice.isPrimaryDead {
             await self.broker.acceptClients()
         } else if hasWills {
             await self.cluster.run { [broker] in broker.publishOrphanedWills() }
@@ -140,14 +140,14 @@ final class PromotedReplica: Sendable {
 
     /// The primary is proven dead after all, so nothing is postponed any longer.
     func confirmDeath() async {
-        guard !self.notice.isOwnerDead, !Task.isCancelled else { return }
-        self.broker.onProvenDead(bootEpoch: self.notice.owner.epoch)
+        guard !self.notice.isPrimaryDead, !Task.isCancelled else { return }
+        self.broker.onProvenDead(bootEpoch: self.notice.primary.epoch)
         await self.broker.acceptClients()
     }
 
     /// Hands all sessions and the outbox to its host. Returns when nothing is left, or the task is cancelled.
     func giveAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {
-        if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInSync } }
+        if !self.notice.isPrimaryDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInSync } }
         while !Task.isCancelled {
             let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
@@ -180,17 +180,17 @@ final class PromotedReplica: Sendable {
 
 extension ClusterService {
     /// Updates a promoted replica's members from its host's view, in place of gossip.
-    fileprivate func follow(_ view: PromotedReplica.View, for owner: NodeID) {
+    fileprivate func follow(_ view: PromotedReplica.View, for primary: NodeID) {
         self.loop.execute {
             let hub = self.state.value.hub
             let failover: FailoverCoordinator = self.state.value.failover
-            failover.replacedPrimary = owner
+            failover.replacedPrimary = primary
             failover.core.failoverRecords = view.failoverRecords
             failover.core.opening = view.open
             failover.core.processOrders = view.processOrders
             hub.credentials = view.credentials
             let ownGaps: Set<SegmentProgress.Gap> = [
-                .promotion(owner), .member(owner.name), .recoveredMember(owner.name), .member(hub.configuration.name),
+                .promotion(primary), .member(primary.name), .recoveredMember(primary.name), .member(hub.configuration.name),
             ]
             if !view.gaps.isSubset(of: ownGaps) { failover.hasLackedRoutes = true }
             failover.wantsSeveralReplicas = view.wantsSeveralReplicas

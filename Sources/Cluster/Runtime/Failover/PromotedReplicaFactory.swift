@@ -45,7 +45,7 @@ struct LocalPromotedReplicaFactory: PromotedReplicaFactory {
                 configuration: configuration,
                 sharedRetained: host.retained
             )
-            return PromotedReplica(replica, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
+            return PromotedReplica(replica, broker: broker, cluster: cluster, isPrimaryDead: willsHeldSeconds == 0)
         } catch {
             await broker.stopAndRelease()
             throw error

@@ -10,36 +10,36 @@ extension PromotionShell {
     /// The write may be waiting for an absent replica node, or for the disk space that the promoted replica occupies.
     private static let recordTimeMax: TimeAmount = .seconds(2)
 
-    func open(_ owner: NodeID, isOwnerDead: Bool) {
-        let opened = Opened(clients: self.hostedReplicas.clients(of: owner.name), isOwnerDead: isOwnerDead)
-        self.opened[owner] = opened
+    func open(_ primary: NodeID, isPrimaryDead: Bool) {
+        let opened = Opened(clients: self.hostedReplicas.clients(of: primary.name), isPrimaryDead: isPrimaryDead)
+        self.opened[primary] = opened
         // A primary that returns before the promotion has finished must keep its sessions, because nothing else has
         // their routes. No batch is claimed until then, so the two copies are merged.
-        self.failover.core.opening[owner] = LinkHello.FailoverRecord(
-            epoch: owner.epoch,
+        self.failover.core.opening[primary] = LinkHello.FailoverRecord(
+            epoch: primary.epoch,
             batch: 0,
-            isOld: self.hostedReplicas.isOld(owner.name)
+            isOld: self.hostedReplicas.isOld(primary.name)
         )
-        let held = isOwnerDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)
+        let held = isPrimaryDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.hostedReplicas.takeOut(owner.name) { replica in
-            guard var replica else { return bound.value.onClosed(owner) }
-            replica.turn = bound.value.order.predecessors(for: owner).count
+        self.hostedReplicas.takeOut(primary.name) { replica in
+            guard var replica else { return bound.value.onClosed(primary) }
+            replica.turn = bound.value.order.predecessors(for: primary).count
             bound.value.promote(replica, willsHeldSeconds: held, failures: 0)
         }
     }
 
     private func promote(_ replica: StoredReplica, willsHeldSeconds held: UInt32, failures: Int) {
-        let owner: NodeID = replica.head.process
+        let primary: NodeID = replica.head.process
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.opened[owner]?.replica = replica
+        self.opened[primary]?.replica = replica
         Task(executorPreference: self.maker.executor) { [maker, logger = self.hub.logger] in
             var replica: StoredReplica = replica
             do {
                 if failures > 0 { try await replica.reopen() }
                 let promotedReplica = try await maker.make(replica, willsHeldSeconds: held)
                 bound.eventLoop.execute { [replica] in
-                    bound.value.opened[owner]?.replica = replica
+                    bound.value.opened[primary]?.replica = replica
                     bound.value.onOpened(promotedReplica)
                 }
             } catch {
@@ -47,7 +47,7 @@ extension PromotionShell {
                 logger.log(
                     level: failures == 0 ? .error : .debug,
                     "cannot promote the replica of a failed node; its sessions are unavailable; retrying",
-                    metadata: ["owner": "\(owner.name)", "reason": "\(plainDescription(of: error))"]
+                    metadata: ["owner": "\(primary.name)", "reason": "\(plainDescription(of: error))"]
                 )
                 bound.eventLoop.scheduleTask(in: .seconds(1)) { [replica] in
                     bound.value.retry(replica, willsHeldSeconds: held, failures: failures + 1)
@@ -57,57 +57,57 @@ extension PromotionShell {
     }
 
     private func retry(_ replica: StoredReplica, willsHeldSeconds held: UInt32, failures: Int) {
-        let owner: NodeID = replica.head.process
+        let primary: NodeID = replica.head.process
         guard !self.isStopping else { return }
         // The next replica node gets its turn once this one has given up.
-        let yields: Bool = failures >= 3 && self.failover.hasSeveralReplicas(owner.name)
-        guard self.opened[owner]?.isClosing == false, !yields else { return self.onClosed(owner) }
+        let yields: Bool = failures >= 3 && self.failover.hasSeveralReplicas(primary.name)
+        guard self.opened[primary]?.isClosing == false, !yields else { return self.onClosed(primary) }
         RecoveryBranch.promotionRetried.mark()
         self.promote(replica, willsHeldSeconds: held, failures: failures)
     }
 
     private func onOpened(_ promotedReplica: PromotedReplica) {
         let notice = promotedReplica.notice
-        guard let opened = self.opened[notice.owner], !opened.isClosing, !self.isStopping else {
+        guard let opened = self.opened[notice.primary], !opened.isClosing, !self.isStopping else {
             return self.end(promotedReplica, isDone: false)
         }
         opened.promotedReplica = promotedReplica
         self.hub.logger.notice(
             "replica promoted; this node now serves the sessions of an unavailable node",
-            metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
+            metadata: ["owner": "\(notice.primary.name)", "dead": "\(opened.isPrimaryDead)"]
         )
-        if self.failover.hasSeveralReplicas(notice.owner.name) { self.failover.awaitReplication(of: notice.node.name) }
+        if self.failover.hasSeveralReplicas(notice.primary.name) { self.failover.awaitReplication(of: notice.node.name) }
         promotedReplica.begin(with: self.view)
         self.sendToAll(.promotedReplica(notice))
         self.failover.onPromotion(notice, at: self.hub.configuration.name)
-        self.failover.core.opening[notice.owner] = nil
+        self.failover.core.opening[notice.primary] = nil
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         promotedReplica.start(on: self.maker.executor) {
             await promotedReplica.serve()
-            bound.eventLoop.execute { bound.value.onServing(notice.owner) }
+            bound.eventLoop.execute { bound.value.onServing(notice.primary) }
         }
     }
 
-    private func onServing(_ owner: NodeID) {
-        self.noteOpen(owner)
-        self.opened[owner]?.isServing = true
+    private func onServing(_ primary: NodeID) {
+        self.noteOpen(primary)
+        self.opened[primary]?.isServing = true
         self.closeOutdated()
-        if self.opened[owner]?.isOwnerDead == true { self.settle(owner) }
-        if self.opened[owner]?.isAdopting == true { self.adopt(owner) }
+        if self.opened[primary]?.isPrimaryDead == true { self.settle(primary) }
+        if self.opened[primary]?.isAdopting == true { self.adopt(primary) }
     }
 
     /// The primary counts as dead, so this node adopts its sessions permanently.
-    func settle(_ owner: NodeID) {
-        guard let opened = self.opened[owner] else { return }
-        opened.isOwnerDead = true
+    func settle(_ primary: NodeID) {
+        guard let opened = self.opened[primary] else { return }
+        opened.isPrimaryDead = true
         if let promotedReplica = opened.promotedReplica, opened.isServing, !opened.isClosing {
             promotedReplica.start(on: self.maker.executor) { await promotedReplica.confirmDeath() }
         }
-        self.adopt(owner)
+        self.adopt(primary)
     }
 
-    func adopt(_ owner: NodeID) {
-        guard let opened = self.opened[owner] else { return }
+    func adopt(_ primary: NodeID) {
+        guard let opened = self.opened[primary] else { return }
         opened.isAdopting = true
         // Until it is serving, the promoted replica knows neither the subscribers of its wills nor which sessions have
         // already migrated.
@@ -119,15 +119,15 @@ extension PromotionShell {
             await promotedReplica.giveAll(to: name, failover)
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
-                bound.value.opened[owner]?.isGiven = true
+                bound.value.opened[primary]?.isGiven = true
                 bound.value.failover.onReplicated(promotedReplica.notice.node.name)
             }
         }
     }
 
     /// - Parameter isDone: all sessions have migrated. Otherwise the primary has them.
-    func close(_ owner: NodeID, isDone: Bool) {
-        guard let opened = self.opened[owner], !opened.isClosing, !self.isStopping else { return }
+    func close(_ primary: NodeID, isDone: Bool) {
+        guard let opened = self.opened[primary], !opened.isClosing, !self.isStopping else { return }
         opened.isClosing = true
         opened.giving?.cancel()
         // If the promotion is still running, `onOpened` ends it.
@@ -141,11 +141,11 @@ extension PromotionShell {
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes: Bool = !self.isStopping && !isDone
-        let replica: StoredReplica? = isDone ? nil : self.opened[notice.owner]?.replica
+        let replica: StoredReplica? = isDone ? nil : self.opened[notice.primary]?.replica
         // The failover of the member's next data directory outranks this one, but has recovered none of its sessions.
         let isAwaited =
-            self.failover.hasFailedOver(notice.owner) && self.failover.members.register.awaitsSessions(of: notice.owner)
-        self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
+            self.failover.hasFailedOver(notice.primary) && self.failover.members.register.awaitsSessions(of: notice.primary)
+        self.opened[notice.primary]?.ending = Task(executorPreference: self.maker.executor) {
             let stored: UInt64 = await promotedReplica.stop()
             let isNeeded: Bool = isAwaited || stored > 0 || replica?.head.wasPromoted == true || replica?.needsRepair == true
             let unfinished: StoredReplica? = isNeeded ? replica : nil
@@ -153,7 +153,7 @@ extension PromotionShell {
             bound.eventLoop.execute {
                 bound.value.unsafeMessages += stored
                 guard !isDone else { return bound.value.complete(promotedReplica) }
-                bound.value.promoteDetached(unfinished, of: notice.owner)
+                bound.value.promoteDetached(unfinished, of: notice.primary)
             }
         }
     }
@@ -161,15 +161,15 @@ extension PromotionShell {
     /// Records a completed failover, and then deletes its replica. If a crash left neither, the primary could return
     /// with sessions that have ended since.
     private func complete(_ promotedReplica: PromotedReplica) {
-        let owner: NodeID = promotedReplica.notice.owner
+        let primary: NodeID = promotedReplica.notice.primary
         self.announceEnd(of: promotedReplica.notice.node, isDone: true)
         var isDeleting: Bool = false
         let delete: () -> Void = { [weak self] in
             guard let self, !self.isStopping, !exchange(&isDeleting, with: true) else { return }
             let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-            self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
+            self.opened[primary]?.ending = Task(executorPreference: self.maker.executor) {
                 promotedReplica.deleteStorage()
-                bound.eventLoop.execute { bound.value.onClosed(owner) }
+                bound.eventLoop.execute { bound.value.onClosed(primary) }
             }
         }
         guard !self.isStopping, let broker: Broker = self.failover.broker else { return delete() }
@@ -179,22 +179,22 @@ extension PromotionShell {
 
     /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere
     /// now.
-    func salvage(_ owner: NodeID) {
-        guard self.opened[owner] == nil else { return }
+    func salvage(_ primary: NodeID) {
+        guard self.opened[primary] == nil else { return }
         RecoveryBranch.promotedReplicaSalvaged.mark()
-        self.opened[owner] = Opened(clients: ClientIndex(), isOwnerDead: false)
-        self.hostedReplicas.takeOut(owner.name) { [weak self] in self?.promoteDetached($0, of: owner, isOpen: true) }
+        self.opened[primary] = Opened(clients: ClientIndex(), isPrimaryDead: false)
+        self.hostedReplicas.takeOut(primary.name) { [weak self] in self?.promoteDetached($0, of: primary, isOpen: true) }
     }
 
     /// Closes a failover. If there is a replica with messages of its own, its sessions are then adopted and merged.
-    private func promoteDetached(_ replica: StoredReplica?, of owner: NodeID, isOpen: Bool = false) {
-        guard let replica else { return self.onClosed(owner) }
-        self.opened[owner]?.replica = replica
+    private func promoteDetached(_ replica: StoredReplica?, of primary: NodeID, isOpen: Bool = false) {
+        guard let replica else { return self.onClosed(primary) }
+        self.opened[primary]?.replica = replica
         guard !self.isStopping else { return }
         let bound: NIOLoopBound<PromotionShell> = NIOLoopBound(self, eventLoop: self.hub.loop)
-        let hasRestarted: Bool = self.hub.peers[owner.name].map { $0.epoch != owner.epoch } ?? false
-        let keepsWills: Bool = hasRestarted && !replica.needsRepair && !self.failover.hasFailedOver(owner)
-        self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
+        let hasRestarted: Bool = self.hub.peers[primary.name].map { $0.epoch != primary.epoch } ?? false
+        let keepsWills: Bool = hasRestarted && !replica.needsRepair && !self.failover.hasFailedOver(primary)
+        self.opened[primary]?.ending = Task(executorPreference: self.maker.executor) {
             [root = self.hostedReplicas.directory, logger = self.hub.logger] in
             if isOpen { await replica.close() }
             let detached: [StoredReplica] =
@@ -202,7 +202,7 @@ extension PromotionShell {
             let found: [ReplicaGenerations] = await ReplicaGenerations.group(detached, in: root, logger)
             bound.eventLoop.execute {
                 bound.value.hostedReplicas.add(found)
-                bound.value.onClosed(owner)
+                bound.value.onClosed(primary)
                 for replica in detached { bound.value.core.onClient(of: replica.head.process, now: bound.eventLoop.now) }
             }
         }
@@ -215,11 +215,11 @@ extension PromotionShell {
         self.failover.onPromotionEnded(node, isDone: isDone)
     }
 
-    private func onClosed(_ owner: NodeID) {
-        self.opened[owner] = nil
-        self.failover.core.opening[owner] = nil
-        self.hostedReplicas.onDeleted(owner.name)
-        self.core.onClosed(owner)
-        self.noteOpen(owner)
+    private func onClosed(_ primary: NodeID) {
+        self.opened[primary] = nil
+        self.failover.core.opening[primary] = nil
+        self.hostedReplicas.onDeleted(primary.name)
+        self.core.onClosed(primary)
+        self.noteOpen(primary)
     }
 }

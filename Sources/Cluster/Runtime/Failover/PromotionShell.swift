@@ -53,7 +53,7 @@ final class PromotionShell {
     final class Opened {
         /// The clients that had sessions in it.
         let clients: ClientIndex
-        var isOwnerDead: Bool
+        var isPrimaryDead: Bool
         var replica: StoredReplica?
         var promotedReplica: PromotedReplica?
         /// Its sessions are to be handed over to this node.
@@ -66,9 +66,9 @@ final class PromotionShell {
         var isClosing = false
         var ending: Task<Void, Never>?
 
-        init(clients: ClientIndex, isOwnerDead: Bool) {
+        init(clients: ClientIndex, isPrimaryDead: Bool) {
             self.clients = clients
-            self.isOwnerDead = isOwnerDead
+            self.isPrimaryDead = isPrimaryDead
         }
     }
 
@@ -89,7 +89,7 @@ final class PromotionShell {
     private var timer: AlignedTimer?
     var isStopping = false
     /// The replicas from an earlier process that must be promoted before this node serves clients.
-    private var awaited: (owners: Set<NodeID>, promise: EventLoopPromise<Void>)?
+    private var awaited: (primaries: Set<NodeID>, promise: EventLoopPromise<Void>)?
     /// Whether a member has started with the sessions of its previous process.
     var goesOn: (String) -> Bool = { _ in true }
     /// Whether a member has started with less data than a replica of its earlier process contains.
@@ -121,14 +121,14 @@ final class PromotionShell {
 
     /// Sorted by primary.
     var status: [ReplicaStatus.PromotedReplica] {
-        self.opened.compactMap { owner, opened in
-            opened.promotedReplica.map { ReplicaStatus.PromotedReplica(owner: owner.name, sessions: $0.sessionCount) }
-        }.sorted { $0.owner < $1.owner }
+        self.opened.compactMap { primary, opened in
+            opened.promotedReplica.map { ReplicaStatus.PromotedReplica(primary: primary.name, sessions: $0.sessionCount) }
+        }.sorted { $0.primary < $1.primary }
     }
 
     /// The replicas whose promotion has begun, but which serve no sessions yet.
     var loadingReplicas: [ReplicaStatus.HostedReplica] {
-        self.opened.values.filter { $0.promotedReplica == nil }.compactMap { $0.replica?.status() }.sorted { $0.owner < $1.owner }
+        self.opened.values.filter { $0.promotedReplica == nil }.compactMap { $0.replica?.status() }.sorted { $0.primary < $1.primary }
     }
 
     /// For the simulator, which carries them over to the next process.
@@ -147,16 +147,16 @@ final class PromotionShell {
         if let adopter: String = self.failover.core.adopters[node.name] { self.order.onNoReplica(of: node, at: adopter) }
         var goesOn: Bool = self.goesOn(node.name)
         // The member is about to replace its replica, which may have data that the member lacks.
-        if let owner = self.hostedReplicas.replicatedPrimaries.first(where: { $0.name == node.name }) {
+        if let primary = self.hostedReplicas.replicatedPrimaries.first(where: { $0.name == node.name }) {
             if self.hostedReplicas.wasPromoted(node.name) {
-                self.salvage(owner)
-            } else if self.failover.core.isSuperseded(owner)
-                || owner.epoch < node.epoch && self.lacks(self.hostedReplicas.batch(of: node.name), owner)
+                self.salvage(primary)
+            } else if self.failover.core.isSuperseded(primary)
+                || primary.epoch < node.epoch && self.lacks(self.hostedReplicas.batch(of: node.name), primary)
             {
                 goesOn = false
                 RecoveryBranch.replicaNewerThanPrimary.mark()
-                self.core.onPeerLost(owner, isDead: true, now: self.hub.loop.now)
-                self.core.onClient(of: owner, now: self.hub.loop.now)
+                self.core.onPeerLost(primary, isDead: true, now: self.hub.loop.now)
+                self.core.onClient(of: primary, now: self.hub.loop.now)
             }
         }
         self.core.onAlive(node, goesOn: goesOn)
@@ -165,8 +165,8 @@ final class PromotionShell {
 
     /// The operator states that a host will not return.
     func onForgotten(_ name: String) {
-        for owner in self.heldReplicas where owner.name == name {
-            self.core.onPeerLost(owner, isDead: true, now: self.hub.loop.now)
+        for primary in self.heldReplicas where primary.name == name {
+            self.core.onPeerLost(primary, isDead: true, now: self.hub.loop.now)
         }
         self.hostedReplicas.removeUnusable { $0 == name }
         self.decide()
@@ -211,9 +211,9 @@ final class PromotionShell {
         if !departed.isEmpty { self.send(.absences(departed), to: peer) }
         // The peer will never learn of a promoted replica that is just ending, so report its failover as complete.
         var failoverRecords = self.failover.core.failoverRecords
-        for (owner, opened) in self.opened
-        where opened.isClosing && opened.isGiven && self.failover.isStoodInFor(owner) {
-            failoverRecords[owner.name] = opened.promotedReplica?.notice.failoverRecord
+        for (primary, opened) in self.opened
+        where opened.isClosing && opened.isGiven && self.failover.isStoodInFor(primary) {
+            failoverRecords[primary.name] = opened.promotedReplica?.notice.failoverRecord
         }
         self.send(.failoverRecords(failoverRecords), to: peer)
     }
@@ -245,18 +245,18 @@ final class PromotionShell {
         self.order.onReplicaNodes(replicaNodes, of: NodeID(name: peer, epoch: epoch))
     }
 
-    func onNoReplica(of owner: NodeID, at peer: String) {
-        self.order.onNoReplica(of: owner, at: peer)
+    func onNoReplica(of primary: NodeID, at peer: String) {
+        self.order.onNoReplica(of: primary, at: peer)
         self.decide()
     }
 
     /// Passes the turn to the next replica node if the replica here is lost or could not be promoted.
     private func declineLost() {
         let complete = self.hostedReplicas.replicatedPrimaries
-        for owner in self.order.duties
-        where self.core.isAbsent(owner) && self.opened[owner] == nil && !complete.contains(owner) {
-            self.order.onNoReplica(of: owner, at: self.hub.configuration.name)
-            if !self.failover.hasFailedOver(owner) { self.sendToAll(.noReplica(owner: owner)) }
+        for primary in self.order.duties
+        where self.core.isAbsent(primary) && self.opened[primary] == nil && !complete.contains(primary) {
+            self.order.onNoReplica(of: primary, at: self.hub.configuration.name)
+            if !self.failover.hasFailedOver(primary) { self.sendToAll(.noReplica(primary: primary)) }
         }
         self.order.keep { name in
             self.hub.peers[name] != nil || self.hub.absentPeers[name] != nil || complete.contains { $0.name == name }
@@ -264,35 +264,35 @@ final class PromotionShell {
     }
 
     /// Whether no live replica node of the primary precedes this node.
-    private func isNext(for owner: NodeID) -> Bool {
-        self.order.isNext(for: owner) { self.hub.peers[$0.name]?.epoch == $0.epoch }
+    private func isNext(for primary: NodeID) -> Bool {
+        self.order.isNext(for: primary) { self.hub.peers[$0.name]?.epoch == $0.epoch }
     }
 
     /// Stops promotions and deletes replicas if another node has promoted a newer replica of the same primary, now or
     /// while this node was absent.
     func closeOutdated() {
-        for (owner, opened) in self.opened {
+        for (primary, opened) in self.opened {
             guard let notice = opened.promotedReplica?.notice else { continue }
-            let counted = self.failover.core.promotedReplicas[owner]
-            if counted?.notice.node != notice.node || counted?.isOver == true { self.close(owner, isDone: false) }
+            let counted = self.failover.core.promotedReplicas[primary]
+            if counted?.notice.node != notice.node || counted?.isOver == true { self.close(primary, isDone: false) }
         }
-        for owner in self.hostedReplicas.replicatedPrimaries where self.isRecovered(owner) {
-            if self.hostedReplicas.wasPromoted(owner.name) { self.salvage(owner) } else { self.hostedReplicas.discard(owner.name) }
+        for primary in self.hostedReplicas.replicatedPrimaries where self.isRecovered(primary) {
+            if self.hostedReplicas.wasPromoted(primary.name) { self.salvage(primary) } else { self.hostedReplicas.discard(primary.name) }
         }
         self.hostedReplicas.removeUnusable { self.hub.peers[$0] == nil && self.failover.core.failoverRecords[$0] != nil }
     }
 
     /// Whether a completed failover has recovered every acknowledged message that the replica here has.
-    private func isRecovered(_ owner: NodeID) -> Bool {
+    private func isRecovered(_ primary: NodeID) -> Bool {
         // A replica in the primary's list was in sync, even if it lacks the last unacknowledged batches.
         let wasInSync: Bool =
-            self.failover.core.adopters[owner.name].map { self.order.isInSync($0, for: owner) } ?? false
-        return self.failover.core.isRecovered(owner, through: wasInSync ? 0 : self.hostedReplicas.batch(of: owner.name))
+            self.failover.core.adopters[primary.name].map { self.order.isInSync($0, for: primary) } ?? false
+        return self.failover.core.isRecovered(primary, through: wasInSync ? 0 : self.hostedReplicas.batch(of: primary.name))
     }
 
     /// Whether this node's replica of the primary is the newest one known.
-    private func isNewest(_ owner: NodeID) -> Bool {
-        !self.isRecovered(owner) && !self.failover.isOpenElsewhere(owner, since: self.hostedReplicas.batch(of: owner.name))
+    private func isNewest(_ primary: NodeID) -> Bool {
+        !self.isRecovered(primary) && !self.failover.isOpenElsewhere(primary, since: self.hostedReplicas.batch(of: primary.name))
     }
 
     /// The dead primaries for which this node may not be the right one to promote. Either the primary may have chosen
@@ -300,33 +300,33 @@ final class PromotionShell {
     /// replica node in its list is merely unreachable, and may be promoting on its side of a partition.
     private var doubtful: Set<NodeID> {
         let untold = self.failover.untoldMembers
-        return self.core.dead.filter { owner in
-            let isNext = self.order.isNext(for: owner) { self.hub.absentPeers[$0.name]?.isSilent == true }
+        return self.core.dead.filter { primary in
+            let isNext = self.order.isNext(for: primary) { self.hub.absentPeers[$0.name]?.isSilent == true }
             return !isNext
-                || !self.hostedReplicas.wasFollowed(owner.name)
-                    && untold.contains { $0 != owner && !self.core.dead.contains($0) }
+                || !self.hostedReplicas.wasFollowed(primary.name)
+                    && untold.contains { $0 != primary && !self.core.dead.contains($0) }
         }
     }
 
     private func onTime() {
         self.closeOutdated()
         self.declineLost()
-        self.hostedReplicas.notePrimaries { [unowned hub] owner in
-            guard let link: OutgoingLink = hub.peers[owner.name]?.outgoing else { return nil }
-            return link.epoch == owner.epoch && link.phase == .up ? link.lastHeard : nil
+        self.hostedReplicas.notePrimaries { [unowned hub] primary in
+            guard let link: OutgoingLink = hub.peers[primary.name]?.outgoing else { return nil }
+            return link.epoch == primary.epoch && link.phase == .up ? link.lastHeard : nil
         }
         self.decide()
         self.announceReplicas()
         for opened in self.opened.values { opened.promotedReplica?.follow(self.view) }
         // An empty replica can stay promoted for long, to forward an unreachable node's backlog. This host may fail
         // meanwhile.
-        for (owner, opened) in self.opened where opened.giving != nil && !opened.isClosing {
-            if opened.promotedReplica?.sessionCount == 0 { self.failover.members.onAdopted(owner) }
+        for (primary, opened) in self.opened where opened.giving != nil && !opened.isClosing {
+            if opened.promotedReplica?.sessionCount == 0 { self.failover.members.onAdopted(primary) }
         }
-        for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
+        for (primary, opened) in self.opened where opened.isGiven { self.close(primary, isDone: true) }
         // A corrupt replica is closed, repaired and promoted again.
-        for (owner, opened) in self.opened where opened.promotedReplica != nil && opened.replica?.needsRepair == true {
-            self.close(owner, isDone: false)
+        for (primary, opened) in self.opened where opened.promotedReplica != nil && opened.replica?.needsRepair == true {
+            self.close(primary, isDone: false)
         }
     }
 
@@ -367,12 +367,12 @@ final class PromotionShell {
     /// A client has connected to some node. Returns the primaries whose replicas here contain its session.
     func onClient(_ clientID: String) -> [NodeID] {
         // A replica may still be needed after another node has promoted its own, in case that node dies.
-        let kept = self.hostedReplicas.owners(of: clientID).filter {
+        let kept = self.hostedReplicas.primaries(of: clientID).filter {
             self.isNewest($0) || self.failover.hasSeveralReplicas($0.name) && !self.failover.hasFailedOver($0)
         }
         let client = StableHash.hash(clientID)
         let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
-        for owner in kept { self.core.onClient(of: owner, now: self.hub.loop.now) }
+        for primary in kept { self.core.onClient(of: primary, now: self.hub.loop.now) }
         if !kept.isEmpty { self.decide() }
         return (kept + opened).sorted()
     }
@@ -386,7 +386,7 @@ final class PromotionShell {
     func openLeft(within timeout: TimeAmount) -> EventLoopFuture<Void> {
         let promise = self.hub.loop.makePromise(of: Void.self)
         let absent = self.hostedReplicas.replicatedPrimaries.filter { self.hub.peers[$0.name] == nil }
-        for owner in absent { self.core.onClient(of: owner, now: self.hub.loop.now) }
+        for primary in absent { self.core.onClient(of: primary, now: self.hub.loop.now) }
         self.decide()
         self.awaited = (Set(absent).intersection(self.opened.keys), promise)
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in
@@ -396,9 +396,9 @@ final class PromotionShell {
         return promise.futureResult
     }
 
-    func noteOpen(_ owner: NodeID?) {
-        if let owner { self.awaited?.owners.remove(owner) }
-        if self.awaited?.owners.isEmpty == true { self.awaited.take()?.promise.succeed() }
+    func noteOpen(_ primary: NodeID?) {
+        if let primary { self.awaited?.primaries.remove(primary) }
+        if self.awaited?.primaries.isEmpty == true { self.awaited.take()?.promise.succeed() }
     }
 
     private func decide() {
@@ -406,10 +406,10 @@ final class PromotionShell {
         let replicas = self.hostedReplicas.replicatedPrimaries.filter { self.isNewest($0) && self.isNext(for: $0) }
         for instruction in self.core.decide(replicas: replicas, doubtful: self.doubtful, now: self.hub.loop.now) {
             switch instruction {
-            case .open(let owner, let isOwnerDead): self.open(owner, isOwnerDead: isOwnerDead)
-            case .settle(let owner): self.settle(owner)
-            case .adopt(let owner): self.adopt(owner)
-            case .close(let owner): self.close(owner, isDone: false)
+            case .open(let primary, let isPrimaryDead): self.open(primary, isPrimaryDead: isPrimaryDead)
+            case .settle(let primary): self.settle(primary)
+            case .adopt(let primary): self.adopt(primary)
+            case .close(let primary): self.close(primary, isDone: false)
             }
         }
     }

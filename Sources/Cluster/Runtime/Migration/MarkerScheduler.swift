@@ -46,7 +46,7 @@ final class MarkerScheduler {
 
     /// - Parameter isBusy: many sessions are migrating, so the requests of one tick should share a wait.
     func add(_ request: Request, isBusy: Bool) {
-        let destination: String = request.key.newOwner
+        let destination: String = request.key.destination
         if destination != self.name {
             guard let sequence = self.peers[destination]?.tableSequence else { return }
             guard sequence >= request.tableSequence else {

@@ -7,17 +7,17 @@ extension MigrationShell {
     struct PendingClaim {
         var claim: SessionClaim
         /// The node from which a session is expected; nil if none is.
-        var owner: String?
+        var source: String?
         /// The claim is a transfer: only that node is asked, and no client is waiting.
         var isTransfer = false
 
-        func queries(_ peer: String) -> Bool { !self.isTransfer || self.owner == peer }
+        func queries(_ peer: String) -> Bool { !self.isTransfer || self.source == peer }
     }
 
     /// A client has connected and waits for its session.
     func onClaim(_ claim: SessionClaim) {
-        let owner = claim.isNew && !claim.discards ? self.core.directory.owners(of: claim.clientID)?.last : nil
-        let pending: PendingClaim = PendingClaim(claim: claim, owner: owner)
+        let source = claim.isNew && !claim.discards ? self.core.directory.holders(of: claim.clientID)?.last : nil
+        let pending: PendingClaim = PendingClaim(claim: claim, source: source)
         guard self.broker.hasRecentWill(of: claim.clientID) else { return self.batcher.add(pending) }
         // The claim then follows the will on every link, so a peer's response confirms the will too.
         self.broker.drainShards { [weak self] in self?.batcher.add(pending) }
@@ -32,7 +32,7 @@ extension MigrationShell {
     }
 
     func merge(_ claim: SessionClaim, _ peer: String) {
-        let pending = PendingClaim(claim: claim, owner: peer, isTransfer: true)
+        let pending = PendingClaim(claim: claim, source: peer, isTransfer: true)
         // Offers skip the queue. The peer limits how many it makes at a time, and they time out.
         if claim.isNew { self.start(pending) } else { self.startInTurn(pending) }
     }
@@ -43,12 +43,12 @@ extension MigrationShell {
     }
 
     func startNext(after number: UInt64, hasSession: Bool) {
-        guard let owner = self.queue.onFinished(number, hasSession: hasSession, now: self.loop.now) else { return }
+        guard let source = self.queue.onFinished(number, hasSession: hasSession, now: self.loop.now) else { return }
         // Avoid recursion: each claim may finish at once, and thousands may be waiting.
         self.loop.assumeIsolated().execute { [weak self] in
             guard let self else { return }
             self.batcher.collect {
-                while let pending = self.queue.next(owner: owner, now: self.loop.now) { self.start(pending) }
+                while let pending = self.queue.next(source: source, now: self.loop.now) { self.start(pending) }
             }
         }
     }
@@ -64,7 +64,7 @@ extension MigrationShell {
 
     func startInTurn(_ pending: PendingClaim) {
         self.expedite(pending.claim.clientID)
-        if let owner = pending.owner, self.queue.holds(pending, of: pending.claim.clientID, owner: owner) { return }
+        if let source = pending.source, self.queue.holds(pending, of: pending.claim.clientID, source: source) { return }
         self.start(pending)
     }
 
@@ -74,7 +74,7 @@ extension MigrationShell {
         }
         let claim = pending.claim
         let (number, actions) =
-            if pending.isTransfer, let peer = pending.owner {
+            if pending.isTransfer, let peer = pending.source {
                 self.core.onMerge(
                     clientID: claim.clientID,
                     userName: claim.userName,
@@ -96,7 +96,7 @@ extension MigrationShell {
             }
         self.claims[number] = claim
         if self.broker.hasRecentWill(of: claim.clientID) { self.core.requireAllResponses(to: number) }
-        if let owner = pending.owner { self.queue.onStarted(number, owner: owner, now: self.loop.now) }
+        if let source = pending.source { self.queue.onStarted(number, source: source, now: self.loop.now) }
         if pending.isTransfer { self.carryOut(actions) } else { self.batcher.onStarted(number, actions) }
     }
 }

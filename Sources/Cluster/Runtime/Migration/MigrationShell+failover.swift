@@ -24,15 +24,15 @@ extension MigrationShell {
             self.expedite(claim.clientID)
             if !claim.isTransfer { self.reportReplicas(claim, peer) }
         // The failover has finished, so that replica is obsolete.
-        case .replica(_, let owner) where self.failover.hasFailedOver(owner): return
-        case .givenAway(_, let owner) where self.failover.hasFailedOver(owner): return
+        case .replica(_, let primary) where self.failover.hasFailedOver(primary): return
+        case .givenAway(_, let holder) where self.failover.hasFailedOver(holder): return
         case .promotedReplica(let notice): self.failover.onPromotion(notice, at: peer)
         case .promotionEnded(let node, let isDone): self.failover.onPromotionEnded(node, isDone: isDone)
         case .replicatedElsewhere(let batch):
-            let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-            self.failover.hostedReplicas?.noteOtherReplicaNode(of: owner, goesOn: !self.failover.beginsAnew(peer), batch)
+            let primary = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
+            self.failover.hostedReplicas?.noteOtherReplicaNode(of: primary, goesOn: !self.failover.beginsAnew(peer), batch)
         case .replicaNodes(let nodes): self.failover.promotions?.onReplicaNodes(nodes, of: peer)
-        case .noReplica(let owner): self.failover.promotions?.onNoReplica(of: owner, at: peer)
+        case .noReplica(let primary): self.failover.promotions?.onNoReplica(of: primary, at: peer)
         case .failoverRecords(let failoverRecords): self.failover.onFailoverRecords(failoverRecords, from: peer)
         // The unresponsive peer may hold the replica of a node whose sessions are not in the directory.
         case .bypass(let content) where content.step == .grant && !self.failover.core.pendingPromotions.isEmpty: return
@@ -42,9 +42,9 @@ extension MigrationShell {
         case .residual(let claim, let laggingPeer, _, let isLast, let part) where isLast && part.readableBytes > 0:
             return self.onLastResidualPart(message, claim: claim, laggingPeer: laggingPeer, from: peer)
         case .residualStored(let claim, let laggingPeer, let isStored):
-            self.residualQueues.onResponse(ClaimKey(newOwner: peer, number: claim), laggingPeer: laggingPeer, isStored: isStored)
+            self.residualQueues.onResponse(ClaimKey(destination: peer, number: claim), laggingPeer: laggingPeer, isStored: isStored)
         case .absences(let members): self.failover.onAbsences(members)
-        case .heldReplicas(let owners): self.failover.core.heldReplicas[peer] = owners
+        case .heldReplicas(let primaries): self.failover.core.heldReplicas[peer] = primaries
         case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)
         case .ended(let sessions):
             guard self.broker.onEndedSessions(sessions) else {
@@ -62,16 +62,16 @@ extension MigrationShell {
         self.carryOut(self.core.onTime(now))
     }
 
-    func replicaPromoted(_ name: String, of owner: NodeID) {
-        self.carryOut(self.core.onPromotedReplica(name, of: owner, now: self.loop.now))
+    func replicaPromoted(_ name: String, of primary: NodeID) {
+        self.carryOut(self.core.onPromotedReplica(name, of: primary, now: self.loop.now))
     }
 
     func promotedReplicaDismissed(_ name: String) {
         self.carryOut(self.core.onPromotedReplicaDismissed(name, now: self.loop.now))
     }
 
-    func sessionsMigrated(from owner: NodeID) {
-        self.carryOut(self.core.onSessionsMigrated(from: owner, now: self.loop.now))
+    func sessionsMigrated(from primary: NodeID) {
+        self.carryOut(self.core.onSessionsMigrated(from: primary, now: self.loop.now))
     }
 
     func redirectResidual(_ key: ClaimKey, of node: NodeID) {
@@ -103,11 +103,11 @@ extension MigrationShell {
     /// Tells a claimant which replicas on this node contain the session.
     func reportReplicas(_ claim: MigrationMessage.Claim, _ peer: String) {
         guard let promotions = self.failover.promotions else { return }
-        let owners: [NodeID] = promotions.onClient(claim.clientID)
-        guard !owners.isEmpty else { return }
+        let primaries: [NodeID] = promotions.onClient(claim.clientID)
+        guard !primaries.isEmpty else { return }
         let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-        for owner in owners where owner != process {
-            promotions.send(.replica(claim: claim.number, owner: owner), to: peer)
+        for primary in primaries where primary != process {
+            promotions.send(.replica(claim: claim.number, primary: primary), to: peer)
         }
     }
 

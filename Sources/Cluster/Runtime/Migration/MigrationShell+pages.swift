@@ -46,7 +46,7 @@ extension MigrationShell {
         case .leave(let key, _):
             self.pagingLog.onEnd(.outgoing(key), now: self.loop.now)
         case .send(.response(let number, .refused, _), let peer):
-            let key: ClaimKey = ClaimKey(newOwner: peer, number: number)
+            let key: ClaimKey = ClaimKey(destination: peer, number: number)
             self.pagingLog.onEnd(.outgoing(key), failure: "the client has reconnected", now: self.loop.now)
         case .takeBack(let key):
             self.pagingLog.onEnd(.outgoing(key), failure: "the peer cancelled or is unresponsive", now: self.loop.now)
@@ -59,9 +59,9 @@ extension MigrationShell {
         guard let session = self.departing[key], let clientID = self.core.outgoing[key]?.claim.clientID else {
             return
         }
-        self.pagingLog.onStart(.outgoing(key), clientID: clientID, peer: key.newOwner, now: self.loop.now)
+        self.pagingLog.onStart(.outgoing(key), clientID: clientID, peer: key.destination, now: self.loop.now)
         // Only a promoted replica and its host share a disk, and cannot fail separately.
-        let isForHost: Bool = PromotedReplica.isHosted(self.hub.configuration.name, by: key.newOwner)
+        let isForHost: Bool = PromotedReplica.isHosted(self.hub.configuration.name, by: key.destination)
         let releases: Bool =
             isForHost && self.core.releasesPages(queuedBytes: session.queuedBytes, freeBytes: self.freeDiskBytes())
         session.head(releases: releases) { [weak self] head in

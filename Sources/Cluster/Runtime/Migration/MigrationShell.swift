@@ -85,7 +85,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         routes: RouteObserver
     ) {
         self.core = MigrationCore(name: name, epoch: hub.configuration.epoch, settings: settings)
-        self.queue = ClaimQueue(stallMax: settings.ownerTimeout)
+        self.queue = ClaimQueue(stallMax: settings.holderTimeout)
         self.pagingLog = PagingLog(logger: logger)
         self.broker = broker
         self.loop = broker.linkLoop
@@ -223,36 +223,36 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         case .takeBack(let key):
             self.logger.notice(
                 "session migration aborted; the session stays on this node",
-                metadata: ["peer": "\(key.newOwner.nodeDisplayName)"]
+                metadata: ["peer": "\(key.destination.nodeDisplayName)"]
             )
             self.departing.removeValue(forKey: key)?.takeBack()
-        case .quiesce(let key, let oldOwner, let tableSequence):
-            self.schedule(MarkerScheduler.Request(key: key, source: oldOwner, tableSequence: tableSequence))
-        case .install(let number, let oldOwner, let subscriptions):
-            self.install(MigrationKey(number: number, oldOwner: oldOwner), subscriptions)
-        case .markerForArriving(let number, let oldOwner, let origin):
+        case .quiesce(let key, let source, let tableSequence):
+            self.schedule(MarkerScheduler.Request(key: key, source: source, tableSequence: tableSequence))
+        case .install(let number, let source, let subscriptions):
+            self.install(MigrationKey(number: number, source: source), subscriptions)
+        case .markerForArriving(let number, let source, let origin):
             self.passOnMarker(of: origin) {
-                self.arriving[MigrationKey(number: number, oldOwner: oldOwner)]?.onMarker(from: $0)
+                self.arriving[MigrationKey(number: number, source: source)]?.onMarker(from: $0)
             }
-        case .absorb(let number, let oldOwner, let part, let isLast):
-            self.absorb(MigrationKey(number: number, oldOwner: oldOwner), part, isLast: isLast)
-        case .abandon(let number, let oldOwner):
-            self.installs[MigrationKey(number: number, oldOwner: oldOwner)] = nil
-            self.dropEarlyResiduals(of: number, from: oldOwner)
-            self.residuals[MigrationKey(number: number, oldOwner: oldOwner)] = nil
-            self.arriving.removeValue(forKey: MigrationKey(number: number, oldOwner: oldOwner))?.abandon()
-        case .leaveOut(let number, let oldOwner, let nodes):
+        case .absorb(let number, let source, let part, let isLast):
+            self.absorb(MigrationKey(number: number, source: source), part, isLast: isLast)
+        case .abandon(let number, let source):
+            self.installs[MigrationKey(number: number, source: source)] = nil
+            self.dropEarlyResiduals(of: number, from: source)
+            self.residuals[MigrationKey(number: number, source: source)] = nil
+            self.arriving.removeValue(forKey: MigrationKey(number: number, source: source))?.abandon()
+        case .leaveOut(let number, let source, let nodes):
             guard let claim = self.claims[number],
-                let session = self.arriving[MigrationKey(number: number, oldOwner: oldOwner)]
+                let session = self.arriving[MigrationKey(number: number, source: source)]
             else { return }
             self.broker.leaveOut(nodes, of: claim, migration: number, until: session)
-        case .addResidual(let number, let oldOwner, let clientID, let part, let isLast):
-            self.addResidual(MigrationKey(number: number, oldOwner: oldOwner), clientID, part, isLast: isLast)
+        case .addResidual(let number, let source, let clientID, let part, let isLast):
+            self.addResidual(MigrationKey(number: number, source: source), clientID, part, isLast: isLast)
         case .takeFrom(let number, let node):
             self.broker.takeFrom(node, migration: number)
-        case .endMigration(let number, let oldOwner):
+        case .endMigration(let number, let source):
             // Drop an incomplete backlog, whose source died while sending it.
-            self.residuals[MigrationKey(number: number, oldOwner: oldOwner)] = nil
+            self.residuals[MigrationKey(number: number, source: source)] = nil
             self.broker.forgetMigration(number)
         case .hold(let node):
             self.hub.hold(node)
@@ -272,8 +272,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
             self.onOffersOver.take()?.succeed()
         case .noteSilence(let peer, let isOver):
             self.noteSilence(of: peer, isOver: isOver)
-        case .finish(let number, let oldOwners, let refusal):
-            self.finish(number, oldOwners, refusal)
+        case .finish(let number, let sources, let refusal):
+            self.finish(number, sources, refusal)
         }
     }
 
@@ -298,7 +298,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
             userName: claim.userName,
             deletionStamp: claim.deletionStamp,
             discards: claim.discards,
-            by: key.newOwner,
+            by: key.destination,
             isTransfer: claim.isTransfer
         ) { [weak self] outcome in
             guard let self else { return }
@@ -315,7 +315,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
                     earlier: session.earlierMigration
                 )
             }
-            self.afterWill(of: claim, from: key.newOwner, fenced, releasedBefore: releasedWills) { [weak self] in
+            self.afterWill(of: claim, from: key.destination, fenced, releasedBefore: releasedWills) { [weak self] in
                 self?.respond(to: key, fenced)
             }
         }
@@ -343,14 +343,14 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         let add: () -> Void = { [weak self] in self?.markers.add(request, isBusy: self?.core.isBusy == true) }
         guard let outbox: OutboxCoordinator = self.failover.outbox else { return add() }
         let isForOwnClient: Bool =
-            request.key.newOwner == self.hub.configuration.name
+            request.key.destination == self.hub.configuration.name
             && self.core.claims.isForConnection(request.key.number)
         outbox.whenMarkerMayFollow(to: request.source, mayBeForMerge: !isForOwnClient, add)
     }
 
     private func sendMarkers(_ requests: [MarkerScheduler.Request]) {
         let now: NIODeadline = self.loop.now
-        for request in requests { self.carryOut(self.core.onQuiesced(request.key, oldOwner: request.source, now: now)) }
+        for request in requests { self.carryOut(self.core.onQuiesced(request.key, source: request.source, now: now)) }
     }
 
     private func install(_ migration: MigrationKey, _ subscriptions: ByteBuffer) {
@@ -366,7 +366,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         }
         if self.arriving[migration] == nil {
             self.carryOut(
-                self.core.onInstalled(migration.number, oldOwner: migration.oldOwner, tableSequence: nil, now: self.loop.now)
+                self.core.onInstalled(migration.number, source: migration.source, tableSequence: nil, now: self.loop.now)
             )
         }
     }
@@ -377,19 +377,19 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         self.installs[migration] = nil
         let sequence = self.hub.ownTable.sequence
         self.carryOut(
-            self.core.onInstalled(migration.number, oldOwner: migration.oldOwner, tableSequence: sequence, now: self.loop.now)
+            self.core.onInstalled(migration.number, source: migration.source, tableSequence: sequence, now: self.loop.now)
         )
     }
 
     private func absorb(_ migration: MigrationKey, _ part: ByteBuffer, isLast: Bool) {
         guard let session = self.arriving[migration] else { return }
-        let shift = self.hub.expiryShift(from: migration.oldOwner)
+        let shift = self.hub.expiryShift(from: migration.source)
         let isReadable = session.add(part) && (!isLast || session.complete(shift: shift))
         guard isLast || !isReadable else { return }
         self.carryOut(
             self.core.onComplete(
                 migration.number,
-                oldOwner: migration.oldOwner,
+                source: migration.source,
                 isReadable: isReadable,
                 now: self.loop.now
             )
@@ -404,7 +404,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         }
         // The image begins with its message count. The source expects no answer to an empty backlog.
         if image.getInteger(at: image.readerIndex, as: UInt32.self) == 0 { self.currentResidual = nil }
-        let shift = self.hub.expiryShift(from: migration.oldOwner)
+        let shift = self.hub.expiryShift(from: migration.source)
         let isAdded =
             self.arriving[migration]?.addResidual(image, shift: shift)
             ?? self.broker.addResidual(
@@ -418,16 +418,16 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         guard !isAdded else { return }
         self.logger.error(
             "cannot decode the messages of a migrated session",
-            metadata: ["peer": "\(migration.oldOwner.nodeDisplayName)", "client": "\(clientID.logged)"]
+            metadata: ["peer": "\(migration.source.nodeDisplayName)", "client": "\(clientID.logged)"]
         )
     }
 
-    private func finish(_ number: UInt64, _ oldOwners: [String], _ refusal: MigrationCore.Refusal?) {
+    private func finish(_ number: UInt64, _ sources: [String], _ refusal: MigrationCore.Refusal?) {
         guard let claim = self.claims.removeValue(forKey: number) else { return }
-        self.startNext(after: number, hasSession: !oldOwners.isEmpty)
-        guard refusal != .interrupted || !oldOwners.isEmpty else { return self.onClaim(claim) }
+        self.startNext(after: number, hasSession: !sources.isEmpty)
+        guard refusal != .interrupted || !sources.isEmpty else { return self.onClaim(claim) }
         if claim.discards, refusal == nil { self.residualQueues.onCleanStart(of: claim.clientID) }
-        let arrived = oldOwners.compactMap { self.arriving.removeValue(forKey: MigrationKey(number: number, oldOwner: $0)) }
+        let arrived = sources.compactMap { self.arriving.removeValue(forKey: MigrationKey(number: number, source: $0)) }
         if let awaited = self.core.late.awaitedPeers(of: number) {
             self.logger.debug(
                 "accepting a client without waiting for unresponsive peers",
@@ -437,10 +437,10 @@ final class MigrationShell: LinkObserver, FailoverObserver {
                 ]
             )
         }
-        for oldOwner in oldOwners {
+        for source in sources {
             self.logger.debug(
                 "session migrated to this node",
-                metadata: ["client": "\(claim.clientID.logged)", "peer": "\(oldOwner.nodeDisplayName)"]
+                metadata: ["client": "\(claim.clientID.logged)", "peer": "\(source.nodeDisplayName)"]
             )
         }
         for session in arrived where !session.isComplete {
@@ -452,7 +452,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         let loop = self.loop
         self.broker.finish(claim, arrived: arrived, refusal: refusal.map(ReasonCode.init)) {
-            guard !oldOwners.isEmpty else { return }
+            guard !sources.isEmpty else { return }
             loop.execute { bound.value.onStored(number) }
         }
     }

@@ -78,7 +78,7 @@ final class ResidualQueues {
     /// - Parameter isOrphaned: the destination has stopped or failed, so the copy must be redirected.
     func takeResidual(_ key: ClaimKey, of node: NodeID, isOrphaned: Bool = false, _ done: @escaping (ByteBuffer) -> Void) {
         let residualQueue: ResidualQueue? = self.residualQueue(of: key)
-        let destination: NodeID? = isOrphaned ? nil : self.shell.core.id(of: key.newOwner)
+        let destination: NodeID? = isOrphaned ? nil : self.shell.core.id(of: key.destination)
         let number: Int = self.nextSerial()
         self.shell.departing[key]?.takeResidual(chunk: number) { [weak self] image in
             if let residualQueue { self?.track(number, of: residualQueue, Address(key: key, laggingPeer: node), sentTo: destination) }
@@ -194,7 +194,7 @@ final class ResidualQueues {
         guard self.shell.logger.logLevel <= .debug else { return }
         var metadata: Logger.Metadata = [
             "client": "\(residualQueue.clientID.logged)",
-            "peer": "\(address.key.newOwner.nodeDisplayName)",
+            "peer": "\(address.key.destination.nodeDisplayName)",
             "claim": "\(address.key.number)",
         ]
         if let laggingPeer = address.laggingPeer { metadata["origin"] = "\(laggingPeer.name.nodeDisplayName)" }

@@ -17,9 +17,9 @@ struct InterruptedAdoptions {
     /// - Parameter routes: the stored filters, which replace a subscription table that has not arrived.
     mutating func onLost(_ host: String, failover: FailoverCoordinator, routes: StoredRoutes) {
         let hub: LinkHub = failover.hub
-        for (owner, known) in failover.promotedReplicas where known.host == host && !known.isOver {
-            let epoch: UInt64? = hub.peers[owner.name]?.epoch ?? hub.absentPeers[owner.name]?.epoch
-            let hasRestarted: Bool = owner.name == hub.configuration.name || epoch ?? owner.epoch != owner.epoch
+        for (primary, known) in failover.promotedReplicas where known.host == host && !known.isOver {
+            let epoch: UInt64? = hub.peers[primary.name]?.epoch ?? hub.absentPeers[primary.name]?.epoch
+            let hasRestarted: Bool = primary.name == hub.configuration.name || epoch ?? primary.epoch != primary.epoch
             guard hasRestarted, let peer: LinkPeer = hub.peers[known.notice.node.name] else { continue }
             if !peer.table.isComplete { peer.oldRoutes = routes.all }
             guard !peer.keptRoutes.isEmpty else { continue }

@@ -258,11 +258,11 @@ final class OutboxCoordinator {
 
     // MARK: Messages
 
-    /// Delivers messages to the sessions that used to be at `owner`.
+    /// Delivers messages to the sessions that used to be at `primary`.
     ///
     /// - Parameter isOrphaned: neither that process nor its next one will receive them directly.
-    func redirect(_ records: ByteBuffer, of owner: NodeID, isOrphaned: Bool) {
-        self.queue.append(records, SegmentProgress(for: owner, isOrphaned ? .abandoned : .confirmed))
+    func redirect(_ records: ByteBuffer, of primary: NodeID, isOrphaned: Bool) {
+        self.queue.append(records, SegmentProgress(for: primary, isOrphaned ? .abandoned : .confirmed))
     }
 
     /// Gives messages to other members of their share groups.

@@ -127,7 +127,7 @@ extension ClusterService.Links {
     func beginEndingReplication() {
         // Losing the replicas would store the delivery histories. Do so now, so that the last batch includes them.
         if self.replication != nil { self.failover.onDisturbance() }
-        self.failover.hostedReplicas?.dismissOwners()
+        self.failover.hostedReplicas?.dismissPrimaries()
         self.replication?.keepMembers()
     }
 

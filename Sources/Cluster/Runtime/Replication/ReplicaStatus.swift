@@ -17,14 +17,14 @@ package struct ReplicaStatus: Sendable, Equatable {
 
     /// A replica that this node holds for another node.
     package struct HostedReplica: Sendable, Equatable {
-        package var owner: String
+        package var primary: String
         package var isComplete: Bool
         package var batch: UInt64
         package var sessions: Int
         package var bytes: UInt64
 
-        package init(owner: String, isComplete: Bool, batch: UInt64, sessions: Int, bytes: UInt64) {
-            self.owner = owner
+        package init(primary: String, isComplete: Bool, batch: UInt64, sessions: Int, bytes: UInt64) {
+            self.primary = primary
             self.isComplete = isComplete
             self.batch = batch
             self.sessions = sessions
@@ -34,17 +34,17 @@ package struct ReplicaStatus: Sendable, Equatable {
 
     /// A promoted replica on this node, which serves a failed node's sessions until they are claimed or adopted.
     package struct PromotedReplica: Sendable, Equatable {
-        package var owner: String
+        package var primary: String
         /// How many sessions are left.
         package var sessions: Int
 
         private enum CodingKeys: String, CodingKey {
-            case owner = "owner"
+            case primary = "owner"
             case sessions
         }
 
-        package init(owner: String, sessions: Int) {
-            self.owner = owner
+        package init(primary: String, sessions: Int) {
+            self.primary = primary
             self.sessions = sessions
         }
     }

@@ -156,7 +156,7 @@ package final class ResidualQueue {
             batch: .max
         )
         let home: SessionHome = session.state.ledger?.homes.last(where: { latest.includes($0) }) ?? latest
-        let copy: Session = Session(clientID: session.clientID, slot: .max, owner: session.owner, phase: .departing)
+        let copy: Session = Session(clientID: session.clientID, slot: .max, location: session.location, phase: .departing)
         copy.state.userName = session.state.userName
         copy.state.expirySeconds = session.state.expirySeconds
         for (filter, held) in session.state.subscriptions where !filter.isShared {

@@ -98,7 +98,7 @@ extension Broker {
 
     /// Whether the client has a session on this node, including one that is migrating. Safe on any thread.
     package func hasSession(of clientID: String) -> Bool {
-        self.shared.directory.owner(of: ClientID(text: clientID)) != nil
+        self.shared.directory.location(of: ClientID(text: clientID)) != nil
     }
 
     /// The sessions of offline clients. Safe on any loop.
@@ -146,11 +146,11 @@ extension Broker {
         done: @escaping @Sendable (MergeDecision) -> Void
     ) {
         let clientID = ClientID(text: other.clientID)
-        guard let owner = self.shared.directory.owner(of: clientID) else { return }
+        guard let location = self.shared.directory.location(of: clientID) else { return }
         let link = self.shared.mailboxes[Shard.linkShard]
-        self.shared.mailboxes[owner.shard].post(
+        self.shared.mailboxes[location.shard].post(
             .command { shard in
-                let decision = shard.migration.mergeDecision(clientID, owner, otherEpoch: other.epoch, isNewer: isNewer)
+                let decision = shard.migration.mergeDecision(clientID, location, otherEpoch: other.epoch, isNewer: isNewer)
                 link.post(.command { _ in done(decision) })
             }
         )
@@ -167,7 +167,7 @@ extension Broker {
         done: @escaping (FenceOutcome) -> Void
     ) {
         let userName = userName.map { UserName($0) }
-        if let deletionStamp, self.shared.directory.owner(of: ClientID(text: clientID)) != nil,
+        if let deletionStamp, self.shared.directory.location(of: ClientID(text: clientID)) != nil,
             let directory: DirectoryAccess = self.linkShard.offlineAccess?.directory,
             let applied: Int64 = directory.appliedStamp(of: userName)
         {
@@ -286,7 +286,7 @@ extension Broker {
         if residual.isEmpty {
             self.reportResidual(isStored: true, to: done)
         } else if self.shared.laggingPeers.place(of: migration) == nil,
-            self.shared.directory.owner(of: client) == nil
+            self.shared.directory.location(of: client) == nil
         {
             self.linkShard.beginTick()
             self.linkShard.delivery.redirect(residual, of: client)
@@ -310,8 +310,8 @@ extension Broker {
     ) {
         let place = self.shared.laggingPeers.place(of: migration)
         // Only sessions that refuse lagging peers are tracked. Others are found by client ID, unless they have ended.
-        let owner = self.shared.laggingPeers.has(migration) ? nil : self.shared.directory.owner(of: clientID)?.shard
-        guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? owner else {
+        let location = self.shared.laggingPeers.has(migration) ? nil : self.shared.directory.location(of: clientID)?.shard
+        guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? location else {
             return self.reportResidual(isStored: false, to: done)
         }
         self.shared.mailboxes[shard].post(

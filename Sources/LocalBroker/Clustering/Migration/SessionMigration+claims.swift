@@ -161,11 +161,11 @@ extension SessionMigration {
         self.shard.beginTick()
         let clientID: ClientID = ClientID(text: offered.clientID)
         let userName: UserName? = offered.userName.map { UserName($0) }
-        guard let owner = self.shard.shared.directory.claimFree(clientID, shard: self.shard.index, userName: userName)
+        guard let location = self.shard.shared.directory.claimFree(clientID, shard: self.shard.index, userName: userName)
         else {
             return nil
         }
-        let session: Session = self.shard.makeSession(clientID, owner: owner, phase: .arriving)
+        let session: Session = self.shard.makeSession(clientID, location: location, phase: .arriving)
         let bound: NIOLoopBound<Session> = NIOLoopBound(session, eventLoop: self.shard.eventLoop)
         return SessionClaim(
             clientID: offered.clientID,
@@ -192,7 +192,7 @@ extension SessionMigration {
         guard !reply.states.isEmpty else {
             // Another node has claimed the session first, so the empty one is removed.
             session.phase = .departing
-            self.shard.shared.directory.release(session.clientID, owner: session.owner)
+            self.shard.shared.directory.release(session.clientID, location: session.location)
             return self.shard.retire(session, []) { self.shard.forget($0) }
         }
         session.state.userName = userName
@@ -201,7 +201,7 @@ extension SessionMigration {
         session.wasSubscribed = true
         self.shard.noteEarly(session)
         session.phase = .present
-        self.shard.shared.directory.settle(session.clientID, owner: session.owner)
+        self.shard.shared.directory.settle(session.clientID, location: session.location)
         self.keepAway(session)
         self.shard.storeEarly(session)
         self.shard.shrinkQueue(of: session)
@@ -218,11 +218,11 @@ extension SessionMigration {
     /// if the local one is newer. The client stays connected during the merge; other claims wait.
     func mergeDecision(
         _ clientID: ClientID,
-        _ owner: SessionDirectory.Owner,
+        _ location: SessionDirectory.Location,
         otherEpoch: UInt64,
         isNewer: (_ epoch: UInt64) -> Bool
     ) -> MergeDecision {
-        guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase == .present,
+        guard let session = self.shard.sessions[clientID], session.location == location, session.phase == .present,
             !session.isMerging, session.jobsInTransit == nil
         else { return .later }
         if session.connection?.isOpen == true, LoadedEpoch.isEstimate(otherEpoch), otherEpoch >= session.state.epoch {

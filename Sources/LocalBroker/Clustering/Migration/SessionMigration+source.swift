@@ -35,15 +35,15 @@ extension SessionMigration {
         _ done: @escaping (FenceOutcome) -> Void
     ) {
         self.shard.beginTick()
-        let owner: SessionDirectory.Owner
-        let previous: SessionDirectory.Owner
+        let location: SessionDirectory.Location
+        let previous: SessionDirectory.Location
         switch self.shard.shared.directory.take(clientID, shard: self.shard.index, userName: userName) {
         case .none: return done(.none)
         case .claiming: return done(.claiming)
         case .otherUser: return done(.notAuthorized)
-        case .taken(let taken, let from): (owner, previous) = (taken, from)
+        case .taken(let taken, let from): (location, previous) = (taken, from)
         }
-        let session: Session = self.shard.makeSession(clientID, owner: owner, phase: .arriving)
+        let session: Session = self.shard.makeSession(clientID, location: location, phase: .arriving)
         let bound = NIOLoopBound((session: session, done: done), eventLoop: self.shard.eventLoop)
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
         let shardTransfer: ShardTransferRequest = ShardTransferRequest(
@@ -68,7 +68,7 @@ extension SessionMigration {
     private func onFenced(_ session: Session, _ state: SessionState?, _ done: (FenceOutcome) -> Void) {
         guard let state else {
             session.phase = .departing
-            self.shard.shared.directory.release(session.clientID, owner: session.owner)
+            self.shard.shared.directory.release(session.clientID, location: session.location)
             self.shard.onArrivalStored(session)
             self.shard.retire(session, []) { self.shard.forget($0) }
             return done(.none)
@@ -130,7 +130,7 @@ extension SessionMigration {
         cutover.residualQueue?.onLeaving(session)
         self.forgetStoredBeside(session, cutover)
         self.shard.forgetStored(session, hasEnded: false)
-        self.shard.shared.directory.release(session.clientID, owner: session.owner)
+        self.shard.shared.directory.release(session.clientID, location: session.location)
         if keepsRoutes { self.shard.sessions.hide(session) }
         let from: SubscriberID = session.subscriberID
         let filters: [FilterKey] = session.state.subscriptions.keys.filter { !keepsRoutes || $0.isShared }

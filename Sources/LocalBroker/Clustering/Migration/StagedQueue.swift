@@ -18,7 +18,7 @@ final class StagedQueue {
     private(set) var identities: NumberRuns?
 
     init(_ head: QueueHead, for session: Session, claim: SessionClaim, shard: Shard) {
-        let holder: Session = Session(clientID: session.clientID, slot: .max, owner: session.owner, phase: .arriving)
+        let holder: Session = Session(clientID: session.clientID, slot: .max, location: session.location, phase: .arriving)
         holder.state = head.state
         holder.state.userName = claim.userName.map { UserName($0) }
         holder.state.history = nil

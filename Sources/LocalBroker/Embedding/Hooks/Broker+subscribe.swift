@@ -53,10 +53,10 @@ extension Broker {
         guard count > 0 else { return [] }
         let clientID = ClientID(text: id)
         for _ in 0..<Self.attemptsMax {
-            guard let owner = self.shared.directory.owner(of: clientID) else {
+            guard let location = self.shared.directory.location(of: clientID) else {
                 return Array(repeating: .clientIdentifierNotValid, count: count)
             }
-            switch await self.attempt(clientID, owner, body) {
+            switch await self.attempt(clientID, location, body) {
             case .done(let reasons): return reasons
             case .stopped: return Array(repeating: .serverShuttingDown, count: count)
             case .inTransit: break
@@ -70,16 +70,16 @@ extension Broker {
 
     private func attempt(
         _ clientID: ClientID,
-        _ owner: SessionDirectory.Owner,
+        _ location: SessionDirectory.Location,
         _ body: @escaping SessionChange
     ) async -> SessionAttempt {
-        let shard = self.shards[owner.shard]
+        let shard = self.shards[location.shard]
         return await withCheckedContinuation { continuation in
             let response = SessionResponse(continuation)
             let isPosted = self.shared.access.checks.post(on: shard.eventLoop) {
                 let shard = shard.value
                 shard.beginTick()
-                guard let session = shard.sessions[clientID], session.owner == owner, session.phase == .present,
+                guard let session = shard.sessions[clientID], session.location == location, session.phase == .present,
                     !session.isMerging
                 else { return response.give(.inTransit) }
                 // This task fails if the event loop shuts down before there is a result.

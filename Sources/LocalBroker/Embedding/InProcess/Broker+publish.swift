@@ -81,13 +81,13 @@ extension Broker {
         let record = records
         let id = ClientID(text: clientID)
         // The session may be moving to another shard, in which case the next iteration tries that shard.
-        while let owner = self.shared.directory.owner(of: id) {
+        while let location = self.shared.directory.location(of: id) {
             let receipt = LocalReceipt()
             receipt.begin()
             let isHere: Bool? = await withCheckedContinuation { continuation in
-                let entrance = self.shared.entrances[owner.shard]
-                let isOpen = entrance.post(to: self.shared.mailboxes[owner.shard]) { shard in
-                    continuation.resume(returning: shard.delivery.send(record, to: id, owner, receipt))
+                let entrance = self.shared.entrances[location.shard]
+                let isOpen = entrance.post(to: self.shared.mailboxes[location.shard]) { shard in
+                    continuation.resume(returning: shard.delivery.send(record, to: id, location, receipt))
                 }
                 if !isOpen { continuation.resume(returning: nil) }
             }
@@ -96,7 +96,7 @@ extension Broker {
                 try await receipt.result()
                 return true
             }
-            if self.shared.directory.owner(of: id) == owner { return false }
+            if self.shared.directory.location(of: id) == location { return false }
         }
         return false
     }

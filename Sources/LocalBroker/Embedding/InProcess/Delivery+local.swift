@@ -119,8 +119,8 @@ extension Delivery {
     /// Returns a placeholder session, because share groups may choose a member by the publisher's name.
     private func session(standingFor name: ClientID) -> Session {
         if let last = self.local.publisher, last.clientID == name { return last }
-        let owner = SessionDirectory.Owner(shard: self.shard.index, token: 0)
-        let session = Session(clientID: name, slot: .max, owner: owner, phase: .departing)
+        let location = SessionDirectory.Location(shard: self.shard.index, token: 0)
+        let session = Session(clientID: name, slot: .max, location: location, phase: .departing)
         session.isApplication = true
         self.local.publisher = session
         return session
@@ -134,10 +134,10 @@ extension Delivery {
     func send(
         _ records: ByteBuffer,
         to clientID: ClientID,
-        _ owner: SessionDirectory.Owner,
+        _ location: SessionDirectory.Location,
         _ receipt: LocalReceipt
     ) -> Bool {
-        guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase != .departing,
+        guard let session = self.shard.sessions[clientID], session.location == location, session.phase != .departing,
             session.cutover?.isCaptured != true
         else { return false }
         // A migrating session must accept the message here, because the destination does not receive it separately.

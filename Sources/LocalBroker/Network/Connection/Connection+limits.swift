@@ -35,7 +35,7 @@ extension Connection {
 
     /// Whether the client asks for a session that is on this node. Letting it fetch its queue frees memory.
     private func resumesSession(_ connect: Connect) -> Bool {
-        !connect.cleanStart && self.shard.shared.directory.owner(of: ClientID(text: connect.clientIdentifier)) != nil
+        !connect.cleanStart && self.shard.shared.directory.location(of: ClientID(text: connect.clientIdentifier)) != nil
     }
 
     /// Sends CONNACK with the limit's reason code, or the nearest MQTT 3 return code, and closes the connection.

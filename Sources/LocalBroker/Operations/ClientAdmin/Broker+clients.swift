@@ -181,17 +181,17 @@ extension Shard {
     }
 
     /// Describes the client whose session this shard has or is about to get.
-    func describe(_ clientID: ClientID, _ owner: SessionDirectory.Owner) -> Found<ClientStatus> {
-        guard let session = self.sessions.find(clientID, owner) else { return .elsewhere }
+    func describe(_ clientID: ClientID, _ location: SessionDirectory.Location) -> Found<ClientStatus> {
+        guard let session = self.sessions.find(clientID, location) else { return .elsewhere }
         return .here(self.describe(session, ClientSelection.Filter()))
     }
 
     /// Whether the client of a departing session has another session on this node.
     private func goesOn(_ session: Session) -> Bool {
-        guard let owner = self.shared.directory.owner(of: session.clientID) else { return false }
+        guard let location = self.shared.directory.location(of: session.clientID) else { return false }
         // A migrating session belongs to the source until the destination has it.
         if let cutover = session.cutover { return !cutover.isLeft }
-        return owner != session.owner
+        return location != session.location
     }
 
     /// The wall clock's time a number of milliseconds ago.

@@ -26,11 +26,11 @@ extension Broker {
     /// Takes one step through the queue of a client's session. Deletions have been written when it returns.
     package func step(_ scan: QueueScan, client: String) async -> QueueScan.Outcome {
         let clientID = ClientID(text: client)
-        guard let owner: SessionDirectory.Owner = self.shared.directory.owner(of: clientID) else { return .missing }
+        guard let location: SessionDirectory.Location = self.shared.directory.location(of: clientID) else { return .missing }
         let outcome: QueueScan.Outcome? = await self.shared.requests.request { respond in
-            self.shared.mailboxes[owner.shard].post(
+            self.shared.mailboxes[location.shard].post(
                 .command { shard in
-                    guard let session: Session = shard.sessions.find(clientID, owner) else { return respond(.busy) }
+                    guard let session: Session = shard.sessions.find(clientID, location) else { return respond(.busy) }
                     QueueScanStep(scan, of: session, on: shard, done: respond).run()
                 }
             )

@@ -26,8 +26,8 @@ extension Broker {
     /// - Returns: nil if the client has no session here: it may be connected to another node.
     package func details(of id: String) async -> ClientDetails? {
         let clientID = ClientID(text: id)
-        while let owner = self.shared.directory.owner(of: clientID) {
-            switch await self.query(owner.shard, { $0.details(of: clientID, owner) }) {
+        while let location = self.shared.directory.location(of: clientID) {
+            switch await self.query(location.shard, { $0.details(of: clientID, location) }) {
             case .here(let details)?: return details
             case .elsewhere?: continue
             case nil: return nil
@@ -38,8 +38,8 @@ extension Broker {
 }
 
 extension Shard {
-    fileprivate func details(of clientID: ClientID, _ owner: SessionDirectory.Owner) -> Found<ClientDetails> {
-        guard let session = self.sessions.find(clientID, owner) else { return .elsewhere }
+    fileprivate func details(of clientID: ClientID, _ location: SessionDirectory.Location) -> Found<ClientDetails> {
+        guard let session = self.sessions.find(clientID, location) else { return .elsewhere }
         guard let client = self.describe(session, ClientSelection.Filter()) else { return .here(nil) }
         let held = session.state.subscriptions
         var filters = Array(held.keys.prefix(ClientDetails.subscriptionsMax))

@@ -68,8 +68,8 @@ extension Broker {
     /// - Returns: The client's status, or `nil` if it has no session on this node.
     public func client(_ id: String) async -> ClientStatus? {
         let clientID = ClientID(text: id)
-        while let owner = self.shared.directory.owner(of: clientID) {
-            switch await self.query(owner.shard, { $0.describe(clientID, owner) }) {
+        while let location = self.shared.directory.location(of: clientID) {
+            switch await self.query(location.shard, { $0.describe(clientID, location) }) {
             case .here(let client)?: return client
             case .elsewhere?: continue
             case nil: return nil

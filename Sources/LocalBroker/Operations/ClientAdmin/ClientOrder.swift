@@ -34,12 +34,12 @@ extension Broker {
     /// - Returns: false if the client has no session at this node, or the broker has been stopped.
     func carryOut(_ id: String, _ farewell: Farewell, isDeletion: Bool) async -> Bool {
         let clientID = ClientID(text: id)
-        while let owner = self.shared.directory.owner(of: clientID) {
+        while let location = self.shared.directory.location(of: clientID) {
             let isDone = await self.shared.requests.request { (respond: @escaping @Sendable (Bool) -> Void) in
                 let order = ClientOrder(farewell: farewell, isDeletion: isDeletion) { respond(true) }
                 let request = ShardTransferRequest(
                     clientID: clientID,
-                    previous: owner,
+                    previous: location,
                     // No connection takes over the session, so the target is a placeholder.
                     target: SubscriberID(shard: 0, slot: 0, kind: .session),
                     discards: false,
@@ -47,7 +47,7 @@ extension Broker {
                 ) { _ in
                     respond(false)
                 }
-                self.shared.mailboxes[owner.shard].post(.command { $0.transferSession(request) })
+                self.shared.mailboxes[location.shard].post(.command { $0.transferSession(request) })
             }
             guard let isDone else { return false }
             // Otherwise the session has ended or moved to another shard meanwhile, so look again.

@@ -39,9 +39,9 @@ extension Broker {
         _ evaluate: @escaping @Sendable (Connection) -> ClientPermission
     ) async -> ClientPermission? {
         let clientID = ClientID(text: id)
-        guard let owner = self.shared.directory.owner(of: clientID) else { return nil }
-        let response = await self.query(owner.shard) { shard in
-            shard.sessions.find(clientID, owner)?.connection.map(evaluate)
+        guard let location = self.shared.directory.location(of: clientID) else { return nil }
+        let response = await self.query(location.shard) { shard in
+            shard.sessions.find(clientID, location)?.connection.map(evaluate)
         }
         return response ?? nil
     }

@@ -6,7 +6,7 @@ struct SessionImport {
     let shard: Shard
     let imported: ImportedSession
     /// Nil if the client had no session when the shard was chosen.
-    let owner: SessionDirectory.Owner?
+    let location: SessionDirectory.Location?
     let mode: ImportMode
     let epoch: UInt64
 
@@ -15,7 +15,7 @@ struct SessionImport {
 
     /// The existing session, unless it is being migrated or merged.
     private var existing: Session? {
-        guard let owner, let session: Session = self.shard.sessions.find(self.clientID, owner),
+        guard let location, let session: Session = self.shard.sessions.find(self.clientID, location),
             session.phase == .present, !session.isMerging
         else { return nil }
         return session
@@ -24,7 +24,7 @@ struct SessionImport {
     // MARK: Clients
 
     func apply(_ state: SessionState, done: @escaping (ImportOutcome) -> Void) {
-        guard self.owner != nil else {
+        guard self.location != nil else {
             return done(self.mode.isDryRun || self.create(state) != nil ? .imported : .exists)
         }
         guard let session: Session = self.existing, session.connection == nil, session.jobsInTransit == nil,
@@ -50,10 +50,10 @@ struct SessionImport {
     /// - Returns: nil if the client has connected meanwhile.
     private func create(_ state: SessionState) -> Session? {
         let directory: SessionDirectory = self.shard.shared.directory
-        guard let owner = directory.claimFree(self.clientID, shard: self.shard.index, userName: self.userName) else {
+        guard let location = directory.claimFree(self.clientID, shard: self.shard.index, userName: self.userName) else {
             return nil
         }
-        let session: Session = self.shard.makeSession(self.clientID, owner: owner, phase: .arriving)
+        let session: Session = self.shard.makeSession(self.clientID, location: location, phase: .arriving)
         self.install(state, in: session)
         return session
     }
@@ -73,7 +73,7 @@ struct SessionImport {
         self.shard.forgetWill(of: session)
         self.shard.forgetStored(session, hasEnded: false)
         session.state.log = kept
-        self.shard.shared.directory.setUser(self.userName, of: session.clientID, owner: session.owner)
+        self.shard.shared.directory.setUser(self.userName, of: session.clientID, location: session.location)
         self.install(state, in: session)
     }
 
@@ -99,7 +99,7 @@ struct SessionImport {
         let all: [ImportedSession.Delivery] = self.imported.deliveries
         let mark: UInt64? = self.existing?.state.importMark
         let first: Int = all.lastIndex { ImportMark.of($0) == mark }.map { $0 + 1 } ?? 0
-        guard first < all.count || self.owner == nil else { return .exists }
+        guard first < all.count || self.location == nil else { return .exists }
         let messages: OutboundLog
         do throws(BrokerRefusal) {
             messages = try OutboundLog(importing: all[first...].map(self.forwardable), self.shard.shared)

@@ -32,7 +32,7 @@ extension Shard {
 
     /// The session that a timer was set for, if its client has stayed offline since then.
     private func session(_ clientID: ClientID, token: UInt64, disconnects: UInt64) -> Session? {
-        guard let session = self.sessions[clientID], session.owner.token == token, session.connection == nil,
+        guard let session = self.sessions[clientID], session.location.token == token, session.connection == nil,
             session.phase == .present, session.disconnects == disconnects
         else { return nil }
         return session

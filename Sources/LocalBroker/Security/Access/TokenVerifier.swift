@@ -84,8 +84,8 @@ final class TokenVerifier: Sendable {
         }
         switch claims.check(self.configuration, userName: userName, now: now) {
         case .refused(let explanation):
-            let owner: String = claims.userName(self.configuration).map { " (token user: '\($0.logged)')" } ?? ""
-            return .refused(.badUserNameOrPassword, "client refused: \(explanation)\(owner)")
+            let userSuffix: String = claims.userName(self.configuration).map { " (token user: '\($0.logged)')" } ?? ""
+            return .refused(.badUserNameOrPassword, "client refused: \(explanation)\(userSuffix)")
         case .accepted(let client):
             // The keys may have changed during verification.
             guard self.hasKey(keyID) else {

@@ -100,7 +100,7 @@ final class DirectorySweep: Sendable {
         session.delayedWill = nil
         return ShardTransferRequest(
             clientID: session.clientID,
-            previous: session.owner,
+            previous: session.location,
             target: session.subscriberID,
             discards: false,
             requester: .application(ClientOrder(farewell: Farewell(.notAuthorized), isDeletion: true, done: {})),

@@ -315,7 +315,7 @@ final class RetainedCatchUp {
             self.forget(name)
         }
         self.shard.flushes.flushOverdue()
-        if !wills.isEmpty { self.shard.wills.disconnectOwners(ofRetained: wills) }
+        if !wills.isEmpty { self.shard.wills.disconnectWillOwners(ofRetained: wills) }
         if !self.topics.isEmpty { self.schedule(in: self.ready.isEmpty ? .milliseconds(500) : .milliseconds(20)) }
     }
 

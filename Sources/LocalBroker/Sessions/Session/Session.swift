@@ -117,7 +117,7 @@ final class Session {
 
     let clientID: ClientID
     let slot: UInt32
-    let owner: SessionDirectory.Owner
+    let location: SessionDirectory.Location
     /// The session is a subscription of the application, and its messages go here.
     var feed: FeedOutlet?
     /// Set if `isBridge` and the session has a slot.
@@ -199,15 +199,15 @@ final class Session {
     /// Its client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
     var mayLackWill: Bool = false
 
-    init(clientID: ClientID, slot: UInt32, owner: SessionDirectory.Owner, phase: Phase) {
+    init(clientID: ClientID, slot: UInt32, location: SessionDirectory.Location, phase: Phase) {
         self.clientID = clientID
         self.slot = slot
-        self.owner = owner
+        self.location = location
         self.phase = phase
         self.isBridge = clientID.isBridge
     }
 
-    var subscriberID: SubscriberID { SubscriberID(shard: UInt16(self.owner.shard), slot: self.slot, kind: .session) }
+    var subscriberID: SubscriberID { SubscriberID(shard: UInt16(self.location.shard), slot: self.slot, kind: .session) }
 }
 
 @available(*, unavailable)
@@ -217,7 +217,7 @@ extension Session: Sendable {}
 struct ShardTransferRequest: Sendable {
     var clientID: ClientID
     /// The session's owner when the request was made.
-    var previous: SessionDirectory.Owner
+    var previous: SessionDirectory.Location
     /// The slot where the session continues.
     var target: SubscriberID
     /// The client has set Clean Start, so the old session is discarded. [MQTT-3.1.2-4]

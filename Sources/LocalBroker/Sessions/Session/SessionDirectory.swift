@@ -5,14 +5,14 @@ import Synchronization
 /// A shard becomes the owner before it has the session. Concurrent connections of one client therefore form a chain:
 /// each requests the session from the previous owner, which replies as soon as it has the session itself.
 final class SessionDirectory: Sendable {
-    struct Owner: Sendable, Equatable {
+    struct Location: Sendable, Equatable {
         var shard: Int
         /// Distinguishes this session from earlier ones of the same client on the same shard.
         var token: UInt64
     }
 
     private struct Entry {
-        var owner: Owner
+        var location: Location
         /// The user that the session belongs to; nil for an anonymous client.
         var userName: UserName?
         /// The session is being claimed from other nodes.
@@ -43,34 +43,34 @@ final class SessionDirectory: Sendable {
         shard: Int,
         userName: UserName?,
         isClaiming: Bool = false
-    ) -> (owner: Owner, previous: Owner?)? {
+    ) -> (location: Location, previous: Location?)? {
         self.state.withLock { state in
             let previous = state.entries[clientID]
             if let user = previous?.userName, user != userName { return nil }
             state.lastToken += 1
-            let owner = Owner(shard: shard, token: state.lastToken)
-            state.entries[clientID] = Entry(owner: owner, userName: userName, isClaiming: isClaiming)
-            return (owner, previous?.owner)
+            let location = Location(shard: shard, token: state.lastToken)
+            state.entries[clientID] = Entry(location: location, userName: userName, isClaiming: isClaiming)
+            return (location, previous?.location)
         }
     }
 
     /// Makes `shard` the owner of a session that has no client yet, such as one that another node offers.
     ///
     /// - Returns: nil if the client has a session here.
-    func claimFree(_ clientID: ClientID, shard: Int, userName: UserName?) -> Owner? {
+    func claimFree(_ clientID: ClientID, shard: Int, userName: UserName?) -> Location? {
         self.state.withLock { state in
             guard state.entries[clientID] == nil else { return nil }
             state.lastToken += 1
-            let owner = Owner(shard: shard, token: state.lastToken)
-            state.entries[clientID] = Entry(owner: owner, userName: userName, isClaiming: true)
-            return owner
+            let location = Location(shard: shard, token: state.lastToken)
+            state.entries[clientID] = Entry(location: location, userName: userName, isClaiming: true)
+            return location
         }
     }
 
     /// Marks the claim as complete.
-    func settle(_ clientID: ClientID, owner: Owner) {
+    func settle(_ clientID: ClientID, location: Location) {
         self.state.withLock { state in
-            guard let index = state.entries.index(forKey: clientID), state.entries.values[index].owner == owner else {
+            guard let index = state.entries.index(forKey: clientID), state.entries.values[index].location == location else {
                 return
             }
             state.entries.values[index].isClaiming = false
@@ -78,9 +78,9 @@ final class SessionDirectory: Sendable {
     }
 
     /// Gives a session to another user, unless a connection has claimed it.
-    func setUser(_ userName: UserName?, of clientID: ClientID, owner: Owner) {
+    func setUser(_ userName: UserName?, of clientID: ClientID, location: Location) {
         self.state.withLock { state in
-            if state.entries[clientID]?.owner == owner { state.entries[clientID]?.userName = userName }
+            if state.entries[clientID]?.location == location { state.entries[clientID]?.userName = userName }
         }
     }
 
@@ -88,7 +88,7 @@ final class SessionDirectory: Sendable {
         case none
         case claiming
         case otherUser
-        case taken(owner: Owner, previous: Owner)
+        case taken(location: Location, previous: Location)
     }
 
     /// Like `claim`, but only if a session exists. The session's user does not change.
@@ -98,21 +98,21 @@ final class SessionDirectory: Sendable {
             if previous.isClaiming { return .claiming }
             if let user = previous.userName, user != userName { return .otherUser }
             state.lastToken += 1
-            let owner = Owner(shard: shard, token: state.lastToken)
-            state.entries[clientID]?.owner = owner
-            return .taken(owner: owner, previous: previous.owner)
+            let location = Location(shard: shard, token: state.lastToken)
+            state.entries[clientID]?.location = location
+            return .taken(location: location, previous: previous.location)
         }
     }
 
     /// The owner of the client's session.
-    func owner(of clientID: ClientID) -> Owner? {
-        self.state.withLock { $0.entries[clientID]?.owner }
+    func location(of clientID: ClientID) -> Location? {
+        self.state.withLock { $0.entries[clientID]?.location }
     }
 
     /// Removes a session that has ended, unless it has another owner by now.
-    func release(_ clientID: ClientID, owner: Owner) {
+    func release(_ clientID: ClientID, location: Location) {
         self.state.withLock { state in
-            if state.entries[clientID]?.owner == owner { state.entries[clientID] = nil }
+            if state.entries[clientID]?.location == location { state.entries[clientID] = nil }
         }
     }
 

@@ -24,9 +24,9 @@ final class SessionTable {
     subscript(slot slot: UInt32) -> Session? { self.slots[Int(slot)] }
 
     /// Also finds a session that a later connection has superseded.
-    func find(_ clientID: ClientID, _ owner: SessionDirectory.Owner) -> Session? {
-        if let session: Session = self.byClient[clientID], session.owner == owner { return session }
-        return self.superseded[owner.token]
+    func find(_ clientID: ClientID, _ location: SessionDirectory.Location) -> Session? {
+        if let session: Session = self.byClient[clientID], session.location == location { return session }
+        return self.superseded[location.token]
     }
 
     /// Whether the session still has its slot.
@@ -35,9 +35,9 @@ final class SessionTable {
     func reserveCapacity(_ count: Int) { self.byClient.reserveCapacity(count) }
 
     /// Creates a session in a free slot. It can be found by its client ID only after `makeCurrent`.
-    func create(_ clientID: ClientID, owner: SessionDirectory.Owner, phase: Session.Phase) -> Session {
+    func create(_ clientID: ClientID, location: SessionDirectory.Location, phase: Session.Phase) -> Session {
         let slot: UInt32 = self.freeSlots.popLast() ?? UInt32(self.slots.count)
-        let session = Session(clientID: clientID, slot: slot, owner: owner, phase: phase)
+        let session = Session(clientID: clientID, slot: slot, location: location, phase: phase)
         if Int(slot) == self.slots.count { self.slots.append(session) } else { self.slots[Int(slot)] = session }
         if session.isBridge { self.bridges.append(session) }
         for listing in self.listings { listing.newcomers.append(session) }
@@ -47,12 +47,12 @@ final class SessionTable {
     /// The client's earlier session keeps its slot until it is handed over.
     func makeCurrent(_ session: Session) {
         guard let earlier: Session = self.byClient.updateValue(session, forKey: session.clientID) else { return }
-        self.superseded[earlier.owner.token] = earlier
+        self.superseded[earlier.location.token] = earlier
     }
 
     /// Makes the session reachable only through its slot. Requests that are waiting for it get nil.
     func hide(_ session: Session) {
-        self.superseded[session.owner.token] = nil
+        self.superseded[session.location.token] = nil
         if self.byClient[session.clientID] === session { self.byClient[session.clientID] = nil }
         for shardTransfer in exchange(&session.heldShardTransfers, with: []) { shardTransfer.reply(nil) }
     }

@@ -23,7 +23,7 @@ extension Shard {
         var request = request
         let userName = request.userName.map { UserName($0) }
         guard
-            let (owner, previous) = self.shared.directory.claim(
+            let (location, previous) = self.shared.directory.claim(
                 request.clientID,
                 shard: self.index,
                 userName: userName,
@@ -38,17 +38,17 @@ extension Shard {
         }
         guard let previous else {
             guard self.migration.sessionClaims(for: connection) == nil else {
-                let session = self.makeSession(request.clientID, owner: owner, phase: .arriving)
+                let session = self.makeSession(request.clientID, location: location, phase: .arriving)
                 return self.migration.claimElsewhere(session, connection, request, isPresent: false)
             }
             self.limitSessions(connection, &request)
-            let session = self.makeSession(request.clientID, owner: owner, phase: .arriving)
+            let session = self.makeSession(request.clientID, location: location, phase: .arriving)
             self.onArrived(session, connection, request, isPresent: false, nil)
             return
         }
         // The request goes through the mailbox even if this shard has the session, so that requests are served in
         // order.
-        let session = self.makeSession(request.clientID, owner: owner, phase: .arriving)
+        let session = self.makeSession(request.clientID, location: location, phase: .arriving)
         let bound = NIOLoopBound(
             (connection: connection, session: session, request: request),
             eventLoop: self.eventLoop
@@ -72,23 +72,23 @@ extension Shard {
         self.shared.mailboxes[previous.shard].post(.command { $0.transferSession(shardTransfer) })
     }
 
-    func makeSession(_ clientID: ClientID, owner: SessionDirectory.Owner, phase: Session.Phase) -> Session {
-        let session = self.makeInSlot(clientID, owner: owner, phase: phase)
+    func makeSession(_ clientID: ClientID, location: SessionDirectory.Location, phase: Session.Phase) -> Session {
+        let session = self.makeInSlot(clientID, location: location, phase: phase)
         self.sessions.makeCurrent(session)
         return session
     }
 
     /// Creates a session that cannot be found by its client ID, because it will move to another slot.
     func makeTransient(_ clientID: ClientID) -> Session {
-        self.makeInSlot(clientID, owner: SessionDirectory.Owner(shard: self.index, token: 0), phase: .arriving)
+        self.makeInSlot(clientID, location: SessionDirectory.Location(shard: self.index, token: 0), phase: .arriving)
     }
 
     private func makeInSlot(
         _ clientID: ClientID,
-        owner: SessionDirectory.Owner,
+        location: SessionDirectory.Location,
         phase: Session.Phase
     ) -> Session {
-        let session: Session = self.sessions.create(clientID, owner: owner, phase: phase)
+        let session: Session = self.sessions.create(clientID, location: location, phase: phase)
         session.since = self.shared.wallClock()
         if session.isBridge { session.bridge = BridgeSession(clientID, registry: self.shared.bridges) }
         return session
@@ -196,7 +196,7 @@ extension Shard {
     /// Makes the session present, runs `body`, and then resumes the requests that have waited for the session.
     private func settle(_ session: Session, _ onTaken: (@Sendable () -> Void)?, _ body: () -> Void) {
         session.phase = .present
-        self.shared.directory.settle(session.clientID, owner: session.owner)
+        self.shared.directory.settle(session.clientID, location: session.location)
         body()
         self.onArrivalStored(session)
         if let onTaken { self.whenStored(session, onTaken) }
@@ -366,13 +366,13 @@ extension Shard {
         let isStoredEnd = session.state.storedNumber != 0
         if !OrphanedJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
         // If the session was stored, a client that reconnects waits until its deletion is stored too.
-        if !isStoredEnd { self.shared.directory.release(session.clientID, owner: session.owner) }
+        if !isStoredEnd { self.shared.directory.release(session.clientID, location: session.location) }
         session.phase = .departing
         let from = session.subscriberID
         self.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) { session in
             self.passOnJobs(of: session) {
                 self.afterStorage(ifNeeded: isStoredEnd) {
-                    self.shared.directory.release(session.clientID, owner: session.owner)
+                    self.shared.directory.release(session.clientID, location: session.location)
                     self.forget(session)
                     done()
                 }
@@ -471,7 +471,7 @@ extension Shard {
         let due = min(session.endDue, session.willDue)
         guard due < .distantFuture else { return }
         self.schedule(
-            .session(session.clientID, token: session.owner.token, disconnects: session.disconnects),
+            .session(session.clientID, token: session.location.token, disconnects: session.disconnects),
             at: session.timerReach.next(until: due, now: self.now)
         )
     }

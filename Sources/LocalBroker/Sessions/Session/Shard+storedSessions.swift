@@ -115,8 +115,8 @@ extension Shard {
     /// Installs a session that an earlier process has stored. The caller starts its timer.
     ///
     /// - Returns: its routes.
-    func adopt(_ loaded: LoadedSession, owner: SessionDirectory.Owner) -> [RouteOperation] {
-        let session = self.makeSession(loaded.clientID, owner: owner, phase: .present)
+    func adopt(_ loaded: LoadedSession, location: SessionDirectory.Location) -> [RouteOperation] {
+        let session = self.makeSession(loaded.clientID, location: location, phase: .present)
         session.state = loaded.state
         session.origin = loaded.wasConnected ? .loadedConnected : .loadedOffline
         session.lacksEarlier(self.shared)

@@ -72,13 +72,13 @@ struct OrphanedJobs {
         var clientID: ClientID = Self.clientID(for: ended.clientID, storedAs: ended.state.storedNumber)
         while true {
             // The ID is taken if this node has adopted the jobs of an earlier session with the same number.
-            guard let owner = self.shard.shared.directory.claimFree(clientID, shard: self.shard.index, userName: nil)
+            guard let location = self.shard.shared.directory.claimFree(clientID, shard: self.shard.index, userName: nil)
             else {
                 clientID = Self.clientID(for: clientID, storedAs: 0)
                 continue
             }
-            let session: Session = self.shard.makeSession(clientID, owner: owner, phase: .present)
-            self.shard.shared.directory.settle(clientID, owner: owner)
+            let session: Session = self.shard.makeSession(clientID, location: location, phase: .present)
+            self.shard.shared.directory.settle(clientID, location: location)
             session.since = ended.since
             session.state.log = exchange(&ended.state.log, with: OutboundLog())
             session.state.log.staysInRange = false

@@ -142,7 +142,7 @@ struct WillOrdering {
 
     /// Disconnects the clients whose wills have become the retained values of these topics since they connected. This
     /// covers a node that has restarted since it published a will, and so no longer announces that.
-    func disconnectOwners(ofRetained stamps: [[UInt8]: UInt64]) {
+    func disconnectWillOwners(ofRetained stamps: [[UInt8]: UInt64]) {
         for session in self.shard.sessions.values where session.phase == .present {
             guard let connection = session.connection, let will: StoredWill = connection.will, will.retain,
                 let stamp: UInt64 = stamps[will.topic], will.stampFloor < stamp,

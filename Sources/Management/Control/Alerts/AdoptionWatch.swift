@@ -8,13 +8,13 @@ struct AdoptionWatch: Sendable {
     private var best: [String: (status: AdoptionStatus, time: NIODeadline)] = [:]
 
     mutating func stalled(among adoptions: [AdoptionStatus], now: NIODeadline) -> [AdoptionStatus] {
-        self.best = self.best.filter { known in adoptions.contains { $0.owner == known.key } }
+        self.best = self.best.filter { known in adoptions.contains { $0.primary == known.key } }
         return adoptions.filter { adoption in
-            guard let best = self.best[adoption.owner],
+            guard let best = self.best[adoption.primary],
                 adoption.sessionsLeft ?? .max >= best.status.sessionsLeft ?? .max,
                 adoption.receivedBytes <= best.status.receivedBytes
             else {
-                self.best[adoption.owner] = (adoption, now)
+                self.best[adoption.primary] = (adoption, now)
                 return false
             }
             return now - best.time >= Self.patience

@@ -186,8 +186,8 @@ struct NodeCondition: Sendable {
             report(
                 .adoptionStalled,
                 .critical,
-                adoption.owner,
-                "Node \(self.name) makes no progress in taking over the sessions of \(adoption.owner).",
+                adoption.primary,
+                "Node \(self.name) makes no progress in taking over the sessions of \(adoption.primary).",
                 "Check its free disk space and its log. With --without-replica wait or reject, it needs a second node."
             )
         }

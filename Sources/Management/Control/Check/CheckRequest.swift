@@ -222,8 +222,8 @@ extension CheckRequest.Difference {
                 with: called,
                 "the link from \(opener.nodeDisplayName) to \(called.nodeDisplayName) is down\(why)"
             )
-        case .table(let owner, let holder, let replica, let own):
-            self.init(replica, of: owner, at: holder, insteadOf: own)
+        case .table(let source, let holder, let replica, let own):
+            self.init(replica, of: source, at: holder, insteadOf: own)
         case .retained(let holder, let count, let buckets, let other, let otherCount):
             let message =
                 """
@@ -251,15 +251,15 @@ extension CheckRequest.Difference {
         }
     }
 
-    private init(_ replica: TableState, of owner: String, at holder: String, insteadOf own: TableState) {
+    private init(_ replica: TableState, of source: String, at holder: String, insteadOf own: TableState) {
         let (table, otherTable) = (LinksSection.Table(replica), LinksSection.Table(own))
         let kind = replica.sequence == own.sequence ? Kind.table : .behind
         self.init(
             kind,
             at: holder,
-            with: owner,
+            with: source,
             """
-            the replica of \(owner.nodeDisplayName)'s subscription table on \(holder.nodeDisplayName) has \
+            the replica of \(source.nodeDisplayName)'s subscription table on \(holder.nodeDisplayName) has \
             \(table.line); expected \(otherTable.line)
             """
         )

@@ -101,7 +101,7 @@ package final class ImportReceiver: Sendable {
                 "cannot tell which sessions exist: \(missing.map(\.explanation).joined(separator: ", "))"
             )
         }
-        let owners: [(Int, String)] = responses.flatMap { response in response.body.found.map { ($0, response.node) } }
-        return Dictionary(owners) { first, _ in first }
+        let holders: [(Int, String)] = responses.flatMap { response in response.body.found.map { ($0, response.node) } }
+        return Dictionary(holders) { first, _ in first }
     }
 }

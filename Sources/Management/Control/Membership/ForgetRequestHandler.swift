@@ -91,8 +91,8 @@ package struct ForgetRequestHandler: Sendable {
         let status: ClusterStatus? = await self.cluster?.status()
         if status?.outbox.contains(where: { $0.member == name }) == true { return true }
         guard let replicas: ReplicaStatus = status?.replicas else { return false }
-        if replicas.replicas.contains(where: { $0.owner == name }) { return true }
-        return replicas.promotedReplicas.contains(where: { $0.owner == name })
+        if replicas.replicas.contains(where: { $0.primary == name }) { return true }
+        return replicas.promotedReplicas.contains(where: { $0.primary == name })
     }
 
     /// Consults all nodes, because another node may still reach the member or be the only one that remembers it.

@@ -19,14 +19,14 @@ package struct ReplicasSection: StatusSection {
 
     /// A replica that this node holds.
     package struct HostedReplica: Codable, Equatable, Sendable {
-        package var owner: String
+        package var primary: String
         package var complete: Bool
         package var batch: UInt64
         package var sessions: Int
         package var bytes: UInt64
 
         private enum CodingKeys: String, CodingKey {
-            case owner = "owner"
+            case primary = "owner"
             case complete = "whole"
             case batch, sessions, bytes
         }
@@ -34,12 +34,12 @@ package struct ReplicasSection: StatusSection {
 
     /// A promoted replica, which serves a failed node's sessions on this node.
     package struct PromotedReplica: Codable, Equatable, Sendable {
-        package var owner: String
+        package var primary: String
         /// The number of sessions that it still has.
         package var sessions: Int
 
         private enum CodingKeys: String, CodingKey {
-            case owner = "owner"
+            case primary = "owner"
             case sessions
         }
     }
@@ -75,11 +75,11 @@ package struct ReplicasSection: StatusSection {
         let replicaNodes = self.replicaNodes.map { "\($0.name) \($0.inSync ? "in sync" : "syncing")" }
         let hostedReplicas = self.hostedReplicas.map { replica in
             """
-            \(replica.owner) \(replica.complete ? "complete" : "syncing"), sessions \(replica.sessions), \
+            \(replica.primary) \(replica.complete ? "complete" : "syncing"), sessions \(replica.sessions), \
             \(StatusText.bytes(replica.bytes))
             """
         }
-        let promotedReplicas = self.promotedReplicas.map { "\($0.owner), sessions \($0.sessions)" }
+        let promotedReplicas = self.promotedReplicas.map { "\($0.primary), sessions \($0.sessions)" }
         let alone = StatusText.duration(seconds: Int(clamping: self.aloneSeconds))
         var section = StatusText.section(
             "replicas",
@@ -104,9 +104,9 @@ extension ReplicasSection {
             batch: status.batch,
             replicaNodes: status.replicaNodes.map { ReplicaNode(name: $0.name, inSync: $0.isInSync, batch: $0.batch) },
             hostedReplicas: status.replicas.map {
-                HostedReplica(owner: $0.owner, complete: $0.isComplete, batch: $0.batch, sessions: $0.sessions, bytes: $0.bytes)
+                HostedReplica(primary: $0.primary, complete: $0.isComplete, batch: $0.batch, sessions: $0.sessions, bytes: $0.bytes)
             },
-            promotedReplicas: status.promotedReplicas.map { PromotedReplica(owner: $0.owner, sessions: $0.sessions) },
+            promotedReplicas: status.promotedReplicas.map { PromotedReplica(primary: $0.primary, sessions: $0.sessions) },
             unsafeMessages: status.unsafeAcknowledgements,
             aloneSeconds: status.aloneSeconds,
             unsafeBacklog: status.unsafeBacklog,

@@ -44,16 +44,16 @@ struct BridgeSection {
 
     /// As elsewhere in the file, a key may be split over several levels: `tls: {ca: …}` is `tls-ca`.
     private mutating func readKeys(_ mapping: YAMLNode.Mapping, prefix: String, into bridge: inout BridgeDefinition) {
-        let owner: String = "\(Self.key).\(bridge.configuration.name.logged)"
+        let keyPath: String = "\(Self.key).\(bridge.configuration.name.logged)"
         var previous: (name: String, line: Int) = ("", 0)
         for (keyNode, value) in mapping {
-            guard let text: String = self.text(keyNode, owner) else { continue }
+            guard let text: String = self.text(keyNode, keyPath) else { continue }
             let name: String = prefix + String(text.prefix(64).map { $0 == "." ? "-" : $0 })
             if let key: BridgeKey = BridgeKey.all.first(where: { $0.name == name }) {
                 previous = (name, keyNode.mark.line)
                 if case .file(_, let line?) = bridge.keySources[name] {
-                    self.report(keyNode, owner, "\(name) is already set on line \(line)")
-                } else if self.read(key, value, "\(owner).\(name)", into: &bridge) {
+                    self.report(keyNode, keyPath, "\(name) is already set on line \(line)")
+                } else if self.read(key, value, "\(keyPath).\(name)", into: &bridge) {
                     bridge.keySources[name] = self.source(keyNode)
                 }
             } else if let section: YAMLNode.Mapping = value.mapping,
@@ -64,9 +64,9 @@ struct BridgeSection {
                 ConfigurationFile.isNull(value)
             {
                 // Within braces, the rest of the password is parsed as a key, which must not be printed.
-                self.report(keyNode, "\(owner).\(previous.name)", "a value that contains a comma must be quoted")
+                self.report(keyNode, "\(keyPath).\(previous.name)", "a value that contains a comma must be quoted")
             } else {
-                self.report(keyNode, owner, self.describeUnknown(name))
+                self.report(keyNode, keyPath, self.describeUnknown(name))
             }
         }
     }

@@ -92,7 +92,7 @@ struct MosquittoConfiguration {
         case .dropped(let advice): (nil, advice)
         case .droppedIfOn(let advice): (nil, line.isOn == false ? "not needed: Dunlin always behaves this way" : advice)
         case .guarding(let scope, let advice): (scope, advice)
-        case .detail(let owner): (nil, "ignored: \(owner) options are not supported")
+        case .detail(let feature): (nil, "ignored: \(feature) options are not supported")
         }
     }
 

@@ -35,7 +35,7 @@ struct ConfigurationFile {
     /// For a listener, the number of errors that precede it in the file.
     private var earlierProblems: Int = 0
     /// Tells error messages which listener is being read; empty for the node's own settings.
-    private var owner = ""
+    private var listenerPrefix = ""
 
     private init(path: String, catalogue: SettingCatalogue) {
         self.path = path
@@ -108,7 +108,7 @@ struct ConfigurationFile {
                 let suggests: Bool = key.utf8.count <= 64 && problemCount < Self.suggestionsMax
                 let nearest = suggests ? self.catalogue.nearest(to: key) : nil
                 let hint = nearest.map { "; did you mean \($0)?" } ?? ""
-                self.report(keyNode, "unknown setting \(Self.redacted(key))\(self.owner)\(hint)")
+                self.report(keyNode, "unknown setting \(Self.redacted(key))\(self.listenerPrefix)\(hint)")
             }
         }
     }
@@ -156,7 +156,7 @@ struct ConfigurationFile {
         // too.
         for node in items where self.layer.problems.count <= Self.nodesMax {
             var item = ConfigurationFile(path: self.path, catalogue: catalogue)
-            item.owner = " for a listener"
+            item.listenerPrefix = " for a listener"
             item.textBytes = self.textBytes
             item.listItems = self.listItems
             item.earlierProblems = self.layer.problems.count

@@ -191,7 +191,7 @@ struct BypassTests {
     @Test("there is no bypass once the table of client locations has evicted entries")
     func eviction() {
         let nodes = Nodes()
-        nodes.cores["a"]?.directory = OwnerDirectory(countMin: 1)
+        nodes.cores["a"]?.directory = ClientLocationTable(countMin: 1)
         for client in ["s", "t", "u"] { #expect(nodes.isAccepted(nodes.connect(client, to: "c"))) }
         nodes.freezeC()
         #expect(!nodes.isAcceptedSoon(nodes.connect("s")))

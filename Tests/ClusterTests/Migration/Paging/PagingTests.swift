@@ -57,8 +57,8 @@ private struct PagingNode {
             case 2: self.run { $0.onPagesOpened(1, source: "a", isAccepted: true, now: $1) }
             case 3...6: self.storePage(isCaughtUp: true)
             case 7: self.receiveSubscriptions()
-            case 8: self.run { $0.onInstalled(1, oldOwner: "a", tableSequence: 1, now: $1) }
-            default: self.run { $0.onComplete(1, oldOwner: "a", isReadable: true, now: $1) }
+            case 8: self.run { $0.onInstalled(1, source: "a", tableSequence: 1, now: $1) }
+            default: self.run { $0.onComplete(1, source: "a", isReadable: true, now: $1) }
             }
         }
     }
@@ -77,7 +77,7 @@ private struct PagingNode {
 
 @Suite("Paged queue transfers")
 struct PagingTests {
-    private let key = ClaimKey(newOwner: "a", number: 1)
+    private let key = ClaimKey(destination: "a", number: 1)
 
     private func source(isTransfer: Bool = false) -> PagingNode {
         var node = PagingNode()
@@ -168,7 +168,7 @@ struct PagingTests {
         node.play(6...9)
         node.expect(end)
         node.wait(5)
-        node.expect(.finish(1, oldOwners: ["a"], nil))
+        node.expect(.finish(1, sources: ["a"], nil))
     }
 
     @Test("a stalled or withdrawn transfer never gives the client an empty session", arguments: 1...8)
@@ -178,10 +178,10 @@ struct PagingTests {
         var withdrawn = stalled
         stalled.wait(step == 1 ? 60 : 10)
         stalled.expect(.send(.cancelled(claim: 1), to: "a"))
-        stalled.expect(.finish(1, oldOwners: [], .unavailable))
+        stalled.expect(.finish(1, sources: [], .unavailable))
         withdrawn.receive(.response(claim: 1, .none, epoch: 1))
         withdrawn.expect(.paging(.drop(1, source: "a", .takenBack)))
-        withdrawn.expect(.finish(1, oldOwners: [], .interrupted))
+        withdrawn.expect(.finish(1, sources: [], .interrupted))
     }
 
     @Test("once a dead source's pages are dropped, its late state is declined", arguments: 1...8)
@@ -192,7 +192,7 @@ struct PagingTests {
         node.expect(.paging(.drop(1, source: "a", .sourceUnavailable)))
         #expect(node.core.migratingCount == 1)
         node.receiveSubscriptions()
-        node.expect(.finish(1, oldOwners: [], .interrupted))
+        node.expect(.finish(1, sources: [], .interrupted))
     }
 
     @Test("of a paged and an inline session, only the newer one migrates", arguments: [true, false])
@@ -239,9 +239,9 @@ struct PagingTests {
         var node = PagingNode()
         node.receiveClaim(epoch: 8, from: "a")
         node.run { $0.onFenced(self.key, .held(epoch: 5, subscriptions: ByteBuffer()), now: $1) }
-        node.receive(.cut(claim: 1, oldOwner: "n", tableSequence: 0))
-        node.run { $0.onQuiesced(self.key, oldOwner: "n", now: $1) }
-        for peer in ["a", "b"] { node.receive(.marker(self.key, oldOwner: "n"), from: peer) }
+        node.receive(.cut(claim: 1, source: "n", tableSequence: 0))
+        node.run { $0.onQuiesced(self.key, source: "n", now: $1) }
+        for peer in ["a", "b"] { node.receive(.marker(self.key, source: "n"), from: peer) }
         node.run { $0.onCaptured(self.key, ByteBuffer(), now: $1) }
         if arrivesFirst { node.receiveClaim(epoch: 9, from: "b") }
         node.run { $0.onPeerAbsent("a", hasReplicas: true, now: $1) }
@@ -267,7 +267,7 @@ struct PagingTests {
     func inlineBudget() {
         var node = PagingNode()
         node.receiveClaim(epoch: 8, from: "a")
-        let next = ClaimKey(newOwner: "a", number: 2)
+        let next = ClaimKey(destination: "a", number: 2)
         var admitted = [node.core.admitsInline(self.key, queuedBytes: 262_000)]
         admitted.append(node.core.admitsInline(next, queuedBytes: 5_000))
         admitted.append(node.core.admitsInline(next, queuedBytes: 4_000))

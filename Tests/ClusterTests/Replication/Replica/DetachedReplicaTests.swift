@@ -14,7 +14,7 @@ struct DetachedReplicaTests {
     /// Writes and closes a complete replica with one session and its will.
     private func replica(epoch: UInt64, wasPromoted: Bool, in root: String) async throws -> StoredReplica {
         let position = ReplicaPosition(generation: 1, batch: 5, page: 1)
-        let head = ReplicaHeader(owner: "a", epoch: epoch, position: position, isComplete: true)
+        let head = ReplicaHeader(primary: "a", epoch: epoch, position: position, isComplete: true)
         let replica = try await StoredReplica(head, in: "\(root)/a/\(epoch)-1")
         let session = Stored.Session(number: 1, clientID: "c", userName: nil, expirySeconds: 9, disconnectedAt: 0)
         let will = Stored.Will(session: 1, record: [0, 0, 1, 0x74], expirySeconds: nil, delaySeconds: 0, dueAt: 0)
@@ -39,7 +39,7 @@ struct DetachedReplicaTests {
             let left: [String] = try TemporaryDirectory.names("\(root)/a")
             #expect(wills.isEmpty)
             #expect(left.isEmpty)
-            #expect(detached.head.owner != "a")
+            #expect(detached.head.primary != "a")
             #expect(detached.head.position == replica.head.position)
             #expect(detached.status().sessions == 1)
         }

@@ -40,12 +40,12 @@ struct ReplicaGenerationsTests {
     @Test("a replica counts as complete before its last batch is confirmed to the primary")
     func completeBeforeResponse() async {
         let store = ReplicaStore(ReplicaGenerations(of: "a", in: nil), logger: Self.logger)
-        let owner = await withCheckedContinuation { continuation in
+        let primary = await withCheckedContinuation { continuation in
             store.apply(Self.batch(1, generation: 1, isFirst: true, isLast: true), epoch: 7, shift: 0) { _ in
                 continuation.resume(returning: store.replicatedPrimary)
             }
         }
-        #expect(owner == NodeID(name: "a", epoch: 7))
+        #expect(primary == NodeID(name: "a", epoch: 7))
         await store.stop()
     }
 
@@ -75,19 +75,19 @@ struct ReplicaGenerationsTests {
     @Test("replicas that an earlier process left on disk are found, whatever the primary's name")
     func found() async throws {
         try await TemporaryDirectory.with { directory async throws in
-            for (number, owner) in ["a", "../a b ß"].enumerated() {
-                var replicas = ReplicaGenerations(of: owner, in: directory)
+            for (number, primary) in ["a", "../a b ß"].enumerated() {
+                var replicas = ReplicaGenerations(of: primary, in: directory)
                 let first = Self.batch(1, generation: 1, isFirst: true, isLast: number == 0)
                 #expect(try await replicas.apply(first, epoch: 7) == true)
                 #expect(try await replicas.apply(Self.batch(2, generation: 1), epoch: 7) == true)
                 await replicas.close()
             }
             let found = await ReplicaGenerations.find(in: directory, Self.logger)
-            #expect(Set(found.map(\.owner)) == ["a", "../a b ß"])
+            #expect(Set(found.map(\.primary)) == ["a", "../a b ß"])
             for replicas in found {
                 #expect(replicas.newest?.head.epoch == 7)
                 #expect(replicas.newest?.head.position == ReplicaPosition(generation: 1, batch: 2, page: 1))
-                #expect(replicas.newest?.head.isComplete == (replicas.owner == "a"))
+                #expect(replicas.newest?.head.isComplete == (replicas.primary == "a"))
                 #expect(replicas.best?.status().sessions == 2)
                 await replicas.close()
             }
@@ -97,9 +97,9 @@ struct ReplicaGenerationsTests {
     @Test("each primary gets a distinct, portable file name")
     func fileNames() {
         let long = String(repeating: "ß", count: 120)
-        let owners = ["a", "A", ".", "..", "a.b", "a/b", "a%2fb", "a b", "ß", long, long + "a", long + "b"]
-        let names = owners.map(ReplicaGenerations.fileName)
-        #expect(Set(names).count == owners.count)
+        let primaries = ["a", "A", ".", "..", "a.b", "a/b", "a%2fb", "a b", "ß", long, long + "a", long + "b"]
+        let names = primaries.map(ReplicaGenerations.fileName)
+        #expect(Set(names).count == primaries.count)
         for name in names {
             #expect(name.utf8.count <= 255)
             #expect(!name.hasPrefix(".") && !name.contains("/"))

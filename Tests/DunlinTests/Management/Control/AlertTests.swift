@@ -120,7 +120,7 @@ struct AlertTests {
         ]
         let stalled = steps.map {
             watch.stalled(
-                among: [AdoptionStatus(owner: "n2", sessionsLeft: $0.sessions, receivedBytes: $0.bytes)],
+                among: [AdoptionStatus(primary: "n2", sessionsLeft: $0.sessions, receivedBytes: $0.bytes)],
                 now: Self.at($0.seconds)
             )
         }

@@ -40,10 +40,10 @@ struct ReplicasSectionTests {
         let status = Self.status {
             $0.replicaNodes = [.init(name: "n\u{1b}2", isInSync: true, batch: 3)]
             $0.replicas = [
-                .init(owner: "n2", isComplete: true, batch: 9, sessions: 12, bytes: 4_096),
-                .init(owner: "n3", isComplete: false, batch: 1, sessions: 0, bytes: 10),
+                .init(primary: "n2", isComplete: true, batch: 9, sessions: 12, bytes: 4_096),
+                .init(primary: "n3", isComplete: false, batch: 1, sessions: 0, bytes: 10),
             ]
-            $0.promotedReplicas = [.init(owner: "n4", sessions: 7)]
+            $0.promotedReplicas = [.init(primary: "n4", sessions: 7)]
             $0.unsafeAcknowledgements = 40
             $0.aloneSeconds = 61
         }
@@ -87,7 +87,7 @@ struct ReplicasSectionTests {
         let section = ReplicasSection(
             Self.status {
                 $0.replicaNodes = [.init(name: "n2", isInSync: true, batch: 3)]
-                $0.replicas = [.init(owner: "n2", isComplete: true, batch: 9, sessions: 12, bytes: 4_096)]
+                $0.replicas = [.init(primary: "n2", isComplete: true, batch: 9, sessions: 12, bytes: 4_096)]
             }
         )
         let data = try JSONEncoder().encode(section)

@@ -139,8 +139,8 @@ struct MessageEventTests {
         let feed = broker.shared.events.open(.dropped, FeedBuffer())
         let shard = broker.shards[0]
         for client in ["a", "b"] {
-            let owner = SessionDirectory.Owner(shard: 0, token: 1)
-            let session = Session(clientID: ClientID(text: client), slot: 0, owner: owner, phase: .present)
+            let location = SessionDirectory.Location(shard: 0, token: 1)
+            let session = Session(clientID: ClientID(text: client), slot: 0, location: location, phase: .present)
             for _ in 0..<5000 { shard.noteDropped(of: session, .slow) }
             shard.noteDropped(2, of: session, .expired)
         }

@@ -138,7 +138,7 @@ struct ClientListTests {
                 let slot = shard.value.sessions.slots.count
                 let session = shard.value.sessions.create(
                     ClientID(text: id),
-                    owner: SessionDirectory.Owner(shard: 0, token: UInt64(slot) + 1),
+                    location: SessionDirectory.Location(shard: 0, token: UInt64(slot) + 1),
                     phase: .present
                 )
                 change(session)

@@ -141,10 +141,10 @@ struct SystemTopicBrokerTests {
             let count = 2 * Shard.statusStep + 10
             try await shard.eventLoop.submit {
                 for index in 0..<count {
-                    let owner = SessionDirectory.Owner(shard: 0, token: UInt64(index))
+                    let location = SessionDirectory.Location(shard: 0, token: UInt64(index))
                     let session = shard.value.sessions.create(
                         ClientID(text: "\(index)"),
-                        owner: owner,
+                        location: location,
                         phase: .present
                     )
                     let filter = Array("$share/g/\(index)".utf8)

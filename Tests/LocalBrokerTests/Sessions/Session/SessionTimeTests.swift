@@ -91,9 +91,9 @@ struct SessionTimeTests {
             var loaded = LoadedSession(stored, nowMilliseconds: now, wallLead: 0)
             loaded.will = (try StoredWill(self.makeWill(delay: 9)), dueAt: now + 1_300)
             let claim = broker.shared.directory.claim(loaded.clientID, shard: 0, userName: nil)
-            let owner = try #require(claim?.owner)
+            let location = try #require(claim?.location)
             broker.shards[0].beginTick()
-            #expect(broker.shards[0].adopt(loaded, owner: owner).isEmpty)
+            #expect(broker.shards[0].adopt(loaded, location: location).isEmpty)
             broker.shards[0].scheduleTimer(of: try #require(broker.shards[0].sessions[loaded.clientID]))
             self.expect(broker, after: .milliseconds(1_300), "started at \(offset) ms") { Self.hasMessage(watcher) }
             self.expect(broker, after: .milliseconds(2_300 - 1_300 - 250), "started at \(offset) ms") {
@@ -110,9 +110,9 @@ struct SessionTimeTests {
             broker.pass(.milliseconds(offset))
             let shard = broker.shards[0]
             let client = ClientID(text: "client")
-            let owner = try #require(broker.shared.directory.claim(client, shard: 0, userName: nil)?.owner)
+            let location = try #require(broker.shared.directory.claim(client, shard: 0, userName: nil)?.location)
             shard.beginTick()
-            let session = shard.makeSession(client, owner: owner, phase: .present)
+            let session = shard.makeSession(client, location: location, phase: .present)
             session.state.expirySeconds = 10
             session.state.absence = Absence(
                 endsAt: shard.nowMilliseconds + 2_300,

@@ -35,7 +35,7 @@ extension MigrationCore {
         else { return false }
         // Any other member could be the witness of a bypass in the opposite direction.
         guard claim.queried.count > 1, !self.peers.hasLiveMember(outside: claim.queried) else { return false }
-        guard self.promotedReplicas.isEmpty, claim.replicas.isEmpty, claim.incoming.isEmpty, claim.owners[peer] == nil,
+        guard self.promotedReplicas.isEmpty, claim.replicas.isEmpty, claim.incoming.isEmpty, claim.holders[peer] == nil,
             !claim.isOvertaken, !claim.paging.isActive
         else { return false }
         return self.isUnrelated(peer, to: claim)
@@ -46,11 +46,11 @@ extension MigrationCore {
         if SpecialClientID.isBridge(clientID) { return false }
         // A node makes no claim for an identifier that it has just assigned.
         if claim.isNew, self.directory.hasEvicted || SpecialClientID.mayBeAssigned(clientID) { return false }
-        guard let owners = self.directory.owners(of: clientID) else { return true }
+        guard let holders = self.directory.holders(of: clientID) else { return true }
         // Two refused connections are enough to displace the session's node from the directory.
-        if claim.isNew, !claim.message.discards, owners.previous != nil { return false }
+        if claim.isNew, !claim.message.discards, holders.previous != nil { return false }
         // The peer may have adopted the sessions of a node that is gone.
-        return owners.last != peer && owners.previous != peer && claim.queried.contains(owners.last)
+        return holders.last != peer && holders.previous != peer && claim.queried.contains(holders.last)
     }
 
     /// The epoch of a newer claim that bypassed the peer and crossed the peer's claim.

@@ -33,7 +33,7 @@ extension MigrationCore {
         self.claims[number]?.awaited.insert(peer)
         guard isLast else {
             self.claims[number]?.paging.partialHeads[peer] = head
-            self.claims[number]?.owners[peer] = now + self.settings.ownerTimeout
+            self.claims[number]?.holders[peer] = now + self.settings.holderTimeout
             return actions
         }
         self.noteHolder(number, peer)
@@ -88,7 +88,7 @@ extension MigrationCore {
         self.noteResponse(number, of: peer)
         guard let replicas = self.claims[number]?.replicas else { return }
         self.claims[number]?.replicas = replicas.filter { $0.key.name != peer }
-        self.claims[number]?.owners[peer] = nil
+        self.claims[number]?.holders[peer] = nil
     }
 
     // MARK: Pages

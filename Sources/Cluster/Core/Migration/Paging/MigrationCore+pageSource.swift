@@ -6,7 +6,7 @@ extension MigrationCore {
     package mutating func admitsInline(_ key: ClaimKey, queuedBytes: Int) -> Bool {
         guard queuedBytes >= self.settings.paging.queueBytesMin else { return true }
         var total: Int = queuedBytes
-        for outgoing in self.outgoing.values where outgoing.key.newOwner == key.newOwner {
+        for outgoing in self.outgoing.values where outgoing.key.destination == key.destination {
             total += outgoing.inlineBytes
         }
         guard total < self.settings.paging.inlineBytesMax else { return false }
@@ -35,7 +35,7 @@ extension MigrationCore {
         self.startPagingTimer(now: now)
         // The empty first part makes the destination wait while the head is read from storage.
         let first: MigrationMessage = .paging(claim: key.number, .head(epoch: epoch, isLast: false, ByteBuffer()))
-        let actions: [Action] = [.send(first, to: key.newOwner), .paging(.readHead(key))]
+        let actions: [Action] = [.send(first, to: key.destination), .paging(.readHead(key))]
         return actions + self.reportProgress(of: outgoing.claim.clientID, now: now)
     }
 
@@ -61,7 +61,7 @@ extension MigrationCore {
     mutating func preempt(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let outgoing = self.outgoing[key], outgoing.paging != nil else { return [] }
         let refusal: MigrationMessage = .response(claim: key.number, .refused, epoch: outgoing.claim.epoch)
-        return [Action.send(refusal, to: key.newOwner)] + self.cancel(key, now: now)
+        return [Action.send(refusal, to: key.destination)] + self.cancel(key, now: now)
     }
 
     mutating func onPull(_ key: ClaimKey, bytes: Int, safeThrough: UInt64, now: NIODeadline) -> [Action] {
@@ -82,7 +82,7 @@ extension MigrationCore {
     }
 
     private static func takenBack(_ key: ClaimKey) -> Action {
-        .send(.response(claim: key.number, .none, epoch: 1), to: key.newOwner)
+        .send(.response(claim: key.number, .none, epoch: 1), to: key.destination)
     }
 
     private static func sendParts(
@@ -92,7 +92,7 @@ extension MigrationCore {
     ) -> [Action] {
         let parts: [ByteBuffer] = MigrationMessage.parts(of: bytes)
         return parts.indices.map { (index: Int) -> Action in
-            .send(.paging(claim: key.number, message(parts[index], index == parts.count - 1)), to: key.newOwner)
+            .send(.paging(claim: key.number, message(parts[index], index == parts.count - 1)), to: key.destination)
         }
     }
 }

@@ -23,7 +23,7 @@ extension MigrationCore {
                 + self.onHead(number, epoch: epoch, part, isLast: isLast, from: peer, now: now)
         case .pull(let bytes, let safeThrough):
             return self.onPull(
-                ClaimKey(newOwner: peer, number: number),
+                ClaimKey(destination: peer, number: number),
                 bytes: bytes,
                 safeThrough: safeThrough,
                 now: now
@@ -41,7 +41,7 @@ extension MigrationCore {
             self.onHeard(peer)
             return self.onProgress(number, from: peer, now: now)
         case .keepAlive:
-            return self.onKeepAlive(ClaimKey(newOwner: peer, number: number), now: now)
+            return self.onKeepAlive(ClaimKey(destination: peer, number: number), now: now)
         }
     }
 
@@ -65,7 +65,7 @@ extension MigrationCore {
             held += outgoing.held
             if outgoing.isFencing, !outgoing.isCancelled {
                 self.outgoing[outgoing.key]?.deadline = now + self.settings.giveTimeout
-                held.append((from: outgoing.key.newOwner, claim: outgoing.claim))
+                held.append((from: outgoing.key.destination, claim: outgoing.claim))
             }
         }
         var keys: [ClaimKey] = []
@@ -74,8 +74,8 @@ extension MigrationCore {
         } else {
             keys = self.outgoing.retryKeys(of: clientID)
         }
-        keys += held.map { ClaimKey(newOwner: $0.from, number: $0.claim.number) }
-        return keys.map { Action.send(.paging(claim: $0.number, .progress), to: $0.newOwner) }
+        keys += held.map { ClaimKey(destination: $0.from, number: $0.claim.number) }
+        return keys.map { Action.send(.paging(claim: $0.number, .progress), to: $0.destination) }
     }
 
     private mutating func onProgress(_ number: UInt64, from peer: String, now: NIODeadline) -> [Action] {
@@ -83,7 +83,7 @@ extension MigrationCore {
         guard let claim = self.claims[number], claim.awaited.contains(peer), claim.refusal == nil,
             claim.paging.source == nil, claim.incoming.values.allSatisfy(\.isPartial)
         else { return [] }
-        self.claims[number]?.owners[peer] = now + max(self.settings.ownerTimeout, self.settings.partTimeout)
+        self.claims[number]?.holders[peer] = now + max(self.settings.holderTimeout, self.settings.partTimeout)
         self.claims[number]?.paging.wasHeld = true
         return self.reportProgress(of: claim.message.clientID, after: claim.message.epoch, now: now)
     }

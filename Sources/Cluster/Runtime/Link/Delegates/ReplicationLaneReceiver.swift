@@ -4,12 +4,12 @@ import DunlinClusterCore
 ///
 /// Called on the link loop.
 protocol ReplicationLaneReceiver: AnyObject {
-    func onConnected(_ link: IncomingLink, from owner: String, epoch: UInt64)
+    func onConnected(_ link: IncomingLink, from primary: String, epoch: UInt64)
 
     /// An error closes the connection.
-    func onReplication(_ replication: ReplicationMessage, from owner: String, by link: IncomingLink) throws(LinkError)
+    func onReplication(_ replication: ReplicationMessage, from primary: String, by link: IncomingLink) throws(LinkError)
 
-    func onClocks(_ clocks: LinkClocks, own: LinkClocks, of owner: String)
+    func onClocks(_ clocks: LinkClocks, own: LinkClocks, of primary: String)
 
-    func onClosed(_ link: IncomingLink, from owner: String)
+    func onClosed(_ link: IncomingLink, from primary: String)
 }

@@ -23,11 +23,11 @@ struct AbsentPeer {
     /// How many messages of `sender` the statistics have counted as unsafe.
     var unsafeCounted: UInt64 = 0
     /// For a promoted replica, the primary whose place it has taken.
-    var owner: NodeID?
+    var primary: NodeID?
     var until: NIODeadline
 
     /// Whether it is merely unreachable, and may be alive behind a network partition.
     var isSilent: Bool {
-        self.owner == nil && !self.state.isDead && self.sender != nil && self.until < .distantFuture
+        self.primary == nil && !self.state.isDead && self.sender != nil && self.until < .distantFuture
     }
 }

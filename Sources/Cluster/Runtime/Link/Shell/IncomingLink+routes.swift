@@ -45,7 +45,7 @@ extension IncomingLink {
     /// Whether sessions that have left the peer may be on a node whose table is out of date here.
     func keepsDepartedShares(of peer: LinkPeer) -> Bool {
         // The routes of a promoted replica can pass to its primary, and nothing would release them there.
-        guard peer.outgoing.owner == nil, self.hub.admission?.isMember(peer.name) != false else { return false }
+        guard peer.outgoing.primary == nil, self.hub.admission?.isMember(peer.name) != false else { return false }
         if self.hub.absentPeers.values.contains(where: \.isSilent) { return true }
         return self.hub.peers.values.contains { $0 !== peer && $0.incoming?.isTableCurrent != true }
     }

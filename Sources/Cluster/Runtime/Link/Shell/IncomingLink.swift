@@ -18,7 +18,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private let source: StrangerLimit.Source
     private var peer: LinkPeer?
     /// The primary, if this is a replication connection.
-    private var owner: String?
+    private var primary: String?
     /// The member that relays the link; nil for a direct one.
     private(set) var via: String?
     /// Whether the last heartbeat on this connection confirmed the replica of the peer's table.
@@ -107,7 +107,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     // MARK: Receiving
 
     /// Whether the initiator has been identified as a member.
-    private var isIdentified: Bool { self.peer != nil || self.owner != nil }
+    private var isIdentified: Bool { self.peer != nil || self.primary != nil }
 
     /// Whether the peer's messages are paused. Its bytes still count as a sign of life, and are acknowledged.
     private var isHeld: Bool { self.peer.map { self.hub.held.contains($0.name) } ?? false }
@@ -185,7 +185,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     private func onFrame(_ frame: LinkFrame) throws(LinkError) {
         guard let peer = self.peer else {
-            if let owner = self.owner { return try self.onReplicationFrame(frame, from: owner) }
+            if let primary = self.primary { return try self.onReplicationFrame(frame, from: primary) }
             if case .relay(let call) = frame { return try self.onRelayCall(call) }
             guard case .hello(let hello) = frame else {
                 throw LinkError(.notALink, "the first frame is not a hello frame")
@@ -335,15 +335,15 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         guard let peer else {
             throw LinkError(response.decision.failure, "\(hello.origin.nodeDisplayName): \(response.decision.explanation)")
         }
-        if hello.lane == LinkProtocol.messageLane { self.peer = peer } else { self.owner = peer.name }
+        if hello.lane == LinkProtocol.messageLane { self.peer = peer } else { self.primary = peer.name }
         self.via = hello.via
         self.hub.onIdentified(self.source)
         self.input.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
         if self.peer != nil, response.version == 3 { self.hub.host.setPressure([.allGroupsBusy], of: peer.outlet) }
         self.writeReporter = self.peer.map { WriteReporter(link: self, peer: $0) }
         try self.setUpInput(isCompressed: response.compression == .zstd)
-        guard let owner = self.owner else { return }
-        self.hub.replicationReceiver?.onConnected(self, from: owner, epoch: hello.originEpoch)
+        guard let primary = self.primary else { return }
+        self.hub.replicationReceiver?.onConnected(self, from: primary, epoch: hello.originEpoch)
         self.hub.onConnected()
     }
 
@@ -358,10 +358,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     /// Replication frames have no sequence numbers. The `ReplicationLaneReceiver` confirms them.
-    private func onReplicationFrame(_ frame: LinkFrame, from owner: String) throws(LinkError) {
+    private func onReplicationFrame(_ frame: LinkFrame, from primary: String) throws(LinkError) {
         switch frame {
-        case .replication(let replication): try self.hub.replicationReceiver?.onReplication(replication, from: owner, by: self)
-        case .clocks(let clocks): self.hub.replicationReceiver?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
+        case .replication(let replication): try self.hub.replicationReceiver?.onReplication(replication, from: primary, by: self)
+        case .clocks(let clocks): self.hub.replicationReceiver?.onClocks(clocks, own: self.hub.host.clocks, of: primary)
         case .goodbye(let reason): throw LinkError(.goodbye, reason.explanation)
         case .skipped: break
         default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) on a replication connection")
@@ -468,7 +468,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private func fail(_ error: LinkError) {
         guard !self.isClosed else { return }
         self.peer?.receiver.onFailure(error)
-        self.hub.onFailure(error, peer: self.peer?.name ?? self.owner, address: self.context?.remoteAddress)
+        self.hub.onFailure(error, peer: self.peer?.name ?? self.primary, address: self.context?.remoteAddress)
         if self.isIdentified, error.code != .goodbye, error.code != .silence { self.send(.goodbye(.protocolError)) }
         self.onClosed()
         self.context?.close(promise: nil)
@@ -482,7 +482,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         if !self.isIdentified { self.hub.onIdentified(self.source) }
         if let peer = self.peer, peer.incoming === self { self.hub.host.setPressure([], of: peer.outlet) }
         self.peer?.onIncomingClosed(self)
-        if let owner = self.owner { self.hub.replicationReceiver?.onClosed(self, from: owner) }
+        if let primary = self.primary { self.hub.replicationReceiver?.onClosed(self, from: primary) }
         self.hub.onIncomingClosed(self)
     }
 }

@@ -35,7 +35,7 @@ extension LinkHub {
             takenBefore: absent?.outlet == nil ? sender.taken : absent?.takenBefore ?? 0,
             hub: self
         )
-        outgoing.owner = absent?.owner
+        outgoing.primary = absent?.primary
         self.host.setAway(outlet, false)
         self.observer?.attached(peer: name, slot: outlet.slot)
         self.observer?.memberKnown(name, epoch: epoch)
@@ -128,7 +128,7 @@ extension LinkHub {
             sender: sender,
             outlet: routes.isEmpty ? nil : peer.outlet,
             takenBefore: peer.outgoing.takenBefore,
-            owner: peer.outgoing.owner,
+            primary: peer.outgoing.primary,
             until: self.loop.now + (self.lifecycle?.retentionTime(for: peer.name) ?? self.configuration.absenceGrace)
         )
         self.onProgress()
@@ -200,7 +200,7 @@ extension LinkHub {
                 return self.detach(outlet)
             }
             try self.absentPeers[name]?.sender?.enqueue(records, isBounded: outlet.backing != nil)
-            if let owner = self.absentPeers[name]?.owner { self.keep(records, for: owner) }
+            if let primary = self.absentPeers[name]?.primary { self.keep(records, for: primary) }
         } catch {
             self.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -210,12 +210,12 @@ extension LinkHub {
     }
 
     /// Adds messages that were queued for a gone member's replacement to the member's own backlog, in case it returns.
-    func keep(_ records: ByteBuffer, for owner: NodeID) {
-        guard self.absentPeers[owner.name]?.epoch == owner.epoch else { return }
+    func keep(_ records: ByteBuffer, for primary: NodeID) {
+        guard self.absentPeers[primary.name]?.epoch == primary.epoch else { return }
         // The replacement has these messages, so a full backlog must not count them as lost.
-        guard self.absentPeers[owner.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else { return }
+        guard self.absentPeers[primary.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else { return }
         do throws(LinkError) {
-            try self.absentPeers[owner.name]?.sender?.enqueue(records)
+            try self.absentPeers[primary.name]?.sender?.enqueue(records)
         } catch {
             self.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",

@@ -22,7 +22,7 @@ package final class LinkPeer {
     /// accepts messages.
     var oldRoutes: [TableChange] = []
     /// For a promoted replica, the routes of its primary.
-    var ownerInterests: [[UInt8]: UInt8] = [:]
+    var primaryInterests: [[UInt8]: UInt8] = [:]
     /// Whether it has a data directory; nil until it has said so.
     var hasStorage: Bool?
     /// Its process is proven dead.

@@ -39,7 +39,7 @@ extension OutgoingLink {
     func enqueue(_ records: ByteBuffer) {
         do throws(LinkError) {
             try self.sender.enqueue(records, isBounded: self.outlet.backing != nil)
-            if let owner = self.owner { self.hub.keep(records, for: owner) }
+            if let primary = self.primary { self.hub.keep(records, for: primary) }
         } catch {
             self.hub.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",

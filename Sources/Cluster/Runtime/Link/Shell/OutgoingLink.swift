@@ -24,7 +24,7 @@ package final class OutgoingLink: LinkOpener {
     /// Where the broker collects messages for the peer.
     let outlet: PeerOutlet
     /// For a promoted replica, the primary whose place it has taken.
-    var owner: NodeID?
+    var primary: NodeID?
 
     var phase = Phase.waiting
     var sender: LinkSender

@@ -38,7 +38,7 @@ final class ReplicationShell {
     private var tags: [String: [String: String]] = [:]
     private var members: [ReplicaPlacement.Member] = []
     private var waiting = Deque<Waiting>()
-    private let owner: ReplicaPlacement.Member
+    private let primary: ReplicaPlacement.Member
     private var lastBatch: UInt64 = 0
     private var timer: AlignedTimer?
     private var isStopping = false
@@ -75,12 +75,12 @@ final class ReplicationShell {
         self.wakeStorage = wakeStorage
         self.wanted = configuration.count
         self.withoutReplica = configuration.withoutReplica
-        self.owner = ReplicaPlacement.Member(
+        self.primary = ReplicaPlacement.Member(
             name: hub.configuration.name,
             zone: configuration.zone,
             hasStorage: configuration.hasStorage
         )
-        self.replicaSet = ReplicaSet(owner: self.owner, count: configuration.count, stored: 0)
+        self.replicaSet = ReplicaSet(primary: self.primary, count: configuration.count, stored: 0)
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
         self.timer = hub.timer(every: Self.timerDistance) { bound.value.onTime() }
     }
@@ -93,7 +93,7 @@ final class ReplicationShell {
         self.aloneSince = self.hub.loop.now
         self.lastBatch = stored
         self.replicaSet = ReplicaSet(
-            owner: self.owner,
+            primary: self.primary,
             count: self.wanted,
             mayBeAlone: self.withoutReplica == .degrade,
             stored: stored

@@ -60,9 +60,9 @@ final class HostedReplicas: ReplicationLaneReceiver {
     var spaceMonitor: ReplicaSpaceMonitor
     /// This node's own storage is failing, so primaries must not rely on it.
     var isRefusing: Bool = false {
-        didSet { if self.isRefusing, !oldValue { self.dismissOwners(.diskShort) } }
+        didSet { if self.isRefusing, !oldValue { self.dismissPrimaries(.diskShort) } }
     }
-    private var owners: [String: Kept] = [:]
+    private var primaries: [String: Kept] = [:]
     /// The directories of promoted replicas, by primary.
     private var opened: [String: String] = [:]
     /// The primaries whose replicas are being handed out or deleted. A new replica of the same generation would use the
@@ -97,29 +97,29 @@ final class HostedReplicas: ReplicationLaneReceiver {
     /// Takes over replicas of primaries that have none here.
     func add(_ found: [ReplicaGenerations]) {
         for replicas in found {
-            self.owners[replicas.owner] = Kept(replicas, epoch: 0, of: self)
+            self.primaries[replicas.primary] = Kept(replicas, epoch: 0, of: self)
         }
     }
 
-    var stores: [ReplicaStore] { self.owners.values.map(\.store) + self.draining.values }
+    var stores: [ReplicaStore] { self.primaries.values.map(\.store) + self.draining.values }
 
     /// Sorted by primary.
-    var status: [ReplicaStatus.HostedReplica] { self.stores.compactMap(\.status).sorted { $0.owner < $1.owner } }
+    var status: [ReplicaStatus.HostedReplica] { self.stores.compactMap(\.status).sorted { $0.primary < $1.primary } }
 
     // MARK: Events
 
     /// A primary has opened a connection, and waits for this node to report its position.
-    func onConnected(_ link: IncomingLink, from owner: String, epoch: UInt64) {
+    func onConnected(_ link: IncomingLink, from primary: String, epoch: UInt64) {
         // The primary reconnects at once.
-        guard !self.takingOut.contains(owner) else { return link.close(.superseded) }
+        guard !self.takingOut.contains(primary) else { return link.close(.superseded) }
         let kept =
-            self.owners[owner]
+            self.primaries[primary]
             ?? Kept(
-                ReplicaGenerations(of: owner, in: self.directory, opened: self.opened[owner]),
+                ReplicaGenerations(of: primary, in: self.directory, opened: self.opened[primary]),
                 epoch: epoch,
                 of: self
             )
-        self.owners[owner] = kept
+        self.primaries[primary] = kept
         let earlier = kept.link
         kept.link = link
         kept.linkEpoch = epoch
@@ -143,18 +143,18 @@ final class HostedReplicas: ReplicationLaneReceiver {
         )
     }
 
-    func onClosed(_ link: IncomingLink, from owner: String) {
-        guard let kept = self.owners[owner], kept.link === link else { return }
+    func onClosed(_ link: IncomingLink, from primary: String) {
+        guard let kept = self.primaries[primary], kept.link === link else { return }
         kept.link = nil
     }
 
     /// A primary has sent its clocks.
-    func onClocks(_ clocks: LinkClocks, own: LinkClocks, of owner: String) {
-        self.owners[owner]?.clock.onTold(clocks, own: own)
+    func onClocks(_ clocks: LinkClocks, own: LinkClocks, of primary: String) {
+        self.primaries[primary]?.clock.onTold(clocks, own: own)
     }
 
-    func onReplication(_ message: ReplicationMessage, from owner: String, by link: IncomingLink) throws(LinkError) {
-        guard let kept = self.owners[owner], kept.link === link else { return }
+    func onReplication(_ message: ReplicationMessage, from primary: String, by link: IncomingLink) throws(LinkError) {
+        guard let kept = self.primaries[primary], kept.link === link else { return }
         kept.lastHeard = self.loop.now
         switch try kept.receiver.onMessage(message, shortage: self.spaceMonitor.shortage) {
         case .nothing: break
@@ -191,8 +191,8 @@ final class HostedReplicas: ReplicationLaneReceiver {
     }
 
     /// Tells the primaries that this node accepts no more batches.
-    func dismissOwners(_ refusal: ReplicaRefusal = .unwilling) {
-        for kept in self.owners.values {
+    func dismissPrimaries(_ refusal: ReplicaRefusal = .unwilling) {
+        for kept in self.primaries.values {
             guard let link = kept.link else { continue }
             link.send(.replicated(kept.receiver.onFailed(refusal)))
         }
@@ -202,7 +202,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
     /// reconnects.
     func onHeartbeat() {
         guard self.spaceMonitor.shortage == .diskShort else { return }
-        for kept in self.owners.values where kept.receiver.isComplete {
+        for kept in self.primaries.values where kept.receiver.isComplete {
             kept.link?.send(.replicated(kept.receiver.onFailed(.diskShort)))
         }
     }
@@ -210,13 +210,13 @@ final class HostedReplicas: ReplicationLaneReceiver {
     // MARK: Promotion
 
     /// The processes of which this node has a complete replica.
-    var replicatedPrimaries: [NodeID] { self.owners.values.filter { !$0.isOutdated }.compactMap(\.store.replicatedPrimary) }
+    var replicatedPrimaries: [NodeID] { self.primaries.values.filter { !$0.isOutdated }.compactMap(\.store.replicatedPrimary) }
 
     /// Records when the primaries were last alive, which shows whether they have continued without their replicas.
     ///
     /// - Parameter lastHeard: when this process was last heard on the link for messages; nil if that is down.
     func notePrimaries(lastHeard: (NodeID) -> NIODeadline?) {
-        for kept in self.owners.values {
+        for kept in self.primaries.values {
             let heard: NIODeadline? = kept.store.replicatedPrimary.flatMap(lastHeard)
             kept.lastHeardOnLink = heard ?? kept.lastHeardOnLink
         }
@@ -224,35 +224,35 @@ final class HostedReplicas: ReplicationLaneReceiver {
 
     /// Whether a primary that has just died was replicating to this node until the end. A primary waits `silenceMax`
     /// for an unresponsive replica node before it continues without it.
-    func wasFollowed(_ owner: String) -> Bool {
-        guard let heard = self.owners[owner]?.lastHeard else { return false }
+    func wasFollowed(_ primary: String) -> Bool {
+        guard let heard = self.primaries[primary]?.lastHeard else { return false }
         return self.loop.now - heard < ReplicaSender.Limits().silenceMax
     }
 
     /// A primary reports that another node has a replica of everything up to this batch.
     ///
     /// - Parameter goesOn: whether it has the sessions of its previous process, and continues that one's batch numbers.
-    func noteOtherReplicaNode(of owner: NodeID, goesOn: Bool, _ batch: UInt64) {
+    func noteOtherReplicaNode(of primary: NodeID, goesOn: Bool, _ batch: UInt64) {
         // While the primary is connected, the replica here is still being updated. The connection of an earlier process
         // does not count: after a power failure it can appear open for minutes.
-        guard let kept = self.owners[owner.name], kept.link == nil || kept.linkEpoch < owner.epoch,
-            let process = kept.store.replicatedPrimary, process == owner || goesOn && process.epoch < owner.epoch,
-            self.batch(of: owner.name) <= batch
+        guard let kept = self.primaries[primary.name], kept.link == nil || kept.linkEpoch < primary.epoch,
+            let process = kept.store.replicatedPrimary, process == primary || goesOn && process.epoch < primary.epoch,
+            self.batch(of: primary.name) <= batch
         else { return }
         RecoveryBranch.supersededReplicaDeleted.mark()
         // Kept on disk, it would be promoted after a restart, with sessions and wills that are long obsolete.
-        self.remove(kept, of: owner.name)
+        self.remove(kept, of: primary.name)
     }
 
     /// The last batch in the complete replica of a primary.
-    func batch(of owner: String) -> UInt64 {
-        self.owners[owner].flatMap { $0.backlog.lastConfirmed ?? $0.store.completeHeader?.position.batch } ?? 0
+    func batch(of primary: String) -> UInt64 {
+        self.primaries[primary].flatMap { $0.backlog.lastConfirmed ?? $0.store.completeHeader?.position.batch } ?? 0
     }
 
     /// Whether the complete replica may lack acknowledged changes: it was found at startup, it was being rebuilt, or
     /// its primary has continued without it.
-    func isOld(_ owner: String) -> Bool {
-        guard let kept: Kept = self.owners[owner], let head: ReplicaHeader = kept.store.completeHeader else { return false }
+    func isOld(_ primary: String) -> Bool {
+        guard let kept: Kept = self.primaries[primary], let head: ReplicaHeader = kept.store.completeHeader else { return false }
         guard !head.isOld, kept.receiver.isComplete else { return true }
         guard let replicated: NIODeadline = kept.lastHeard, let alive: NIODeadline = kept.lastHeardOnLink else {
             return false
@@ -261,37 +261,37 @@ final class HostedReplicas: ReplicationLaneReceiver {
     }
 
     /// The primaries whose complete replicas contain a session for the client.
-    func owners(of clientID: String) -> [NodeID] {
-        guard !self.owners.isEmpty else { return [] }
+    func primaries(of clientID: String) -> [NodeID] {
+        guard !self.primaries.isEmpty else { return [] }
         let client = StableHash.hash(clientID)
-        return self.owners.values.filter {
+        return self.primaries.values.filter {
             !$0.isOutdated && ($0.store.completeClients?.contains(client) == true || $0.backlog.hasSession(of: client))
         }
         .compactMap(\.store.replicatedPrimary)
     }
 
     /// The clients that have sessions in the complete replica of a primary.
-    func clients(of owner: String) -> ClientIndex { self.owners[owner]?.store.completeClients ?? ClientIndex() }
+    func clients(of primary: String) -> ClientIndex { self.primaries[primary]?.store.completeClients ?? ClientIndex() }
 
     /// Hands out a primary's complete replica, which the caller promotes and then deletes. Further frames from that
     /// primary start a new replica.
     ///
     /// - Parameter done: called on the link loop.
-    func takeOut(_ owner: String, _ done: @escaping (StoredReplica?) -> Void) {
-        let isOld: Bool = self.isOld(owner)
-        guard let kept = self.owners.removeValue(forKey: owner) else { return done(nil) }
+    func takeOut(_ primary: String, _ done: @escaping (StoredReplica?) -> Void) {
+        let isOld: Bool = self.isOld(primary)
+        guard let kept = self.primaries.removeValue(forKey: primary) else { return done(nil) }
         kept.link?.close(.superseded)
-        self.takingOut.insert(owner)
-        self.draining[owner] = kept.store
+        self.takingOut.insert(primary)
+        self.draining[primary] = kept.store
         // These clients will be in the replica once the disk has caught up, so their claims must already wait for it.
         for client in kept.backlog.clients { kept.store.completeClients?.add(client) }
         let bound = NIOLoopBound((self, done), eventLoop: self.loop)
         kept.store.takeOut { [lastHeard = kept.lastHeard] replica in
             bound.eventLoop.execute {
                 let (hostedReplicas, done) = bound.value
-                hostedReplicas.takingOut.remove(owner)
-                hostedReplicas.draining[owner] = nil
-                hostedReplicas.opened[owner] = replica?.directory
+                hostedReplicas.takingOut.remove(primary)
+                hostedReplicas.draining[primary] = nil
+                hostedReplicas.opened[primary] = replica?.directory
                 var dated: StoredReplica? = replica
                 dated?.lastContact = lastHeard
                 if isOld { dated?.markOld() }
@@ -301,37 +301,37 @@ final class HostedReplicas: ReplicationLaneReceiver {
     }
 
     /// Deletes the replica of a primary whose sessions other nodes have adopted.
-    func discard(_ owner: String) {
-        guard let kept = self.owners[owner], kept.link == nil else { return }
+    func discard(_ primary: String) {
+        guard let kept = self.primaries[primary], kept.link == nil else { return }
         kept.isOutdated = true
         kept.store.delete {}
     }
 
     /// A replica that was handed out has been deleted.
-    func onDeleted(_ owner: String) {
-        self.opened[owner] = nil
-        if self.owners[owner] == nil { ReplicaGenerations(of: owner, in: self.directory).removeEmptyFolder() }
+    func onDeleted(_ primary: String) {
+        self.opened[primary] = nil
+        if self.primaries[primary] == nil { ReplicaGenerations(of: primary, in: self.directory).removeEmptyFolder() }
     }
 
-    func wasPromoted(_ owner: String) -> Bool { self.owners[owner]?.store.completeHeader?.wasPromoted ?? false }
+    func wasPromoted(_ primary: String) -> Bool { self.primaries[primary]?.store.completeHeader?.wasPromoted ?? false }
 
     /// Deletes outdated and incomplete replicas that their primaries will not replace.
     func removeUnusable(where isAbsent: (String) -> Bool) {
-        for (owner, kept) in self.owners
-        where kept.link == nil && (kept.isOutdated || kept.store.replicatedPrimary == nil) && isAbsent(owner) {
-            self.remove(kept, of: owner)
+        for (primary, kept) in self.primaries
+        where kept.link == nil && (kept.isOutdated || kept.store.replicatedPrimary == nil) && isAbsent(primary) {
+            self.remove(kept, of: primary)
         }
     }
 
-    private func remove(_ kept: Kept, of owner: String) {
-        guard self.takingOut.insert(owner).inserted else { return }
+    private func remove(_ kept: Kept, of primary: String) {
+        guard self.takingOut.insert(primary).inserted else { return }
         kept.isOutdated = true
         kept.link?.close(.superseded)
         let hostedReplicas: NIOLoopBound<HostedReplicas> = NIOLoopBound(self, eventLoop: self.loop)
         kept.store.delete {
             hostedReplicas.eventLoop.execute {
-                hostedReplicas.value.takingOut.remove(owner)
-                hostedReplicas.value.owners.removeValue(forKey: owner)?.store.finish()
+                hostedReplicas.value.takingOut.remove(primary)
+                hostedReplicas.value.primaries.removeValue(forKey: primary)?.store.finish()
             }
         }
     }

@@ -11,7 +11,7 @@ import Foundation
 
 /// The replicas of one primary: the newest and, while that is being filled, the previous complete one.
 struct ReplicaGenerations: Sendable {
-    let owner: String
+    let primary: String
     /// The parent of each replica's directory; nil if they are in memory.
     let directory: String?
     var factory: StoredReplica.StorageFactory?
@@ -24,10 +24,10 @@ struct ReplicaGenerations: Sendable {
     /// - Parameters:
     ///   - root: the parent of each primary's directory; nil if replicas are in memory.
     ///   - opened: the directory of a replica that was handed out, if it is still in use.
-    init(of owner: String, in root: String?, opened: String? = nil) {
-        self.owner = owner
+    init(of primary: String, in root: String?, opened: String? = nil) {
+        self.primary = primary
         self.opened = opened
-        self.directory = root.map { "\($0)/\(Self.fileName(of: owner))" }
+        self.directory = root.map { "\($0)/\(Self.fileName(of: primary))" }
     }
 
     /// The newest complete replica.
@@ -66,7 +66,7 @@ struct ReplicaGenerations: Sendable {
             }
         }
         let position = ReplicaPosition(generation: generation, batch: 0, page: 0)
-        let head = ReplicaHeader(owner: self.owner, epoch: epoch, position: position, isComplete: false)
+        let head = ReplicaHeader(primary: self.primary, epoch: epoch, position: position, isComplete: false)
         self.newest = try await StoredReplica(
             head,
             in: self.directory.map { "\($0)/\(epoch)-\(generation)" },
@@ -153,18 +153,18 @@ struct ReplicaGenerations: Sendable {
 
     /// Sorts replicas by primary. One that was promoted is not superseded by a later one.
     static func group(_ replicas: [StoredReplica], in root: String?, _ logger: Logger) async -> [ReplicaGenerations] {
-        var byOwner: [String: [StoredReplica]] = [:]
+        var byPrimary: [String: [StoredReplica]] = [:]
         for replica in replicas {
             var kept: StoredReplica? = replica
-            if replica.head.wasPromoted, replicas.count(where: { $0.head.owner == replica.head.owner }) > 1 {
+            if replica.head.wasPromoted, replicas.count(where: { $0.head.primary == replica.head.primary }) > 1 {
                 await replica.close()
                 kept = await replica.detached(in: root, logger)
             }
-            if let kept { byOwner[kept.head.owner, default: []].append(kept) }
+            if let kept { byPrimary[kept.head.primary, default: []].append(kept) }
         }
         var found: [ReplicaGenerations] = []
-        for (owner, replicas) in byOwner.sorted(by: { $0.key < $1.key }) {
-            var all: ReplicaGenerations = ReplicaGenerations(of: owner, in: root)
+        for (primary, replicas) in byPrimary.sorted(by: { $0.key < $1.key }) {
+            var all: ReplicaGenerations = ReplicaGenerations(of: primary, in: root)
             await all.take(replicas)
             found.append(all)
         }
@@ -192,9 +192,9 @@ struct ReplicaGenerations: Sendable {
     }
 
     /// A file name that is unique to the primary. A node can have any name, even "..".
-    static func fileName(of owner: String) -> String {
+    static func fileName(of primary: String) -> String {
         var name = ""
-        for byte in owner.utf8 {
+        for byte in primary.utf8 {
             switch byte {
             case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"),
                 UInt8(ascii: "_"):
@@ -205,7 +205,7 @@ struct ReplicaGenerations: Sendable {
             }
         }
         guard name.utf8.count > Self.fileNameMax else { return name }
-        let hash = Array(owner.utf8).withUnsafeBytes { StableHash.hash($0) }
+        let hash = Array(primary.utf8).withUnsafeBytes { StableHash.hash($0) }
         return "\(name.prefix(Self.fileNameMax - 17))%\(String(hash, radix: 16))"
     }
 

@@ -39,7 +39,7 @@ final class ReplicaStore: Sendable {
     /// How often the size of the replica's files is measured.
     private static let statusTime = Duration.seconds(1)
 
-    let owner: String
+    let primary: String
     private let jobs = AsyncStream.makeStream(of: Job.self)
     private let task = Mutex<Task<Void, Never>?>(nil)
     private let lastStatus: Mutex<ReplicaStatus.HostedReplica?>
@@ -59,7 +59,7 @@ final class ReplicaStore: Sendable {
         onCorruption: @escaping @Sendable (SQLiteStorage.Damage) -> Void = { _ in }
     ) {
         self.onCorruption = onCorruption
-        self.owner = replicas.owner
+        self.primary = replicas.primary
         self.lastStatus = Mutex(replicas.best?.status())
         self.lastComplete = Mutex(replicas.complete.map { ($0.head, $0.clients, $0.storage) })
         self.logger = logger
@@ -217,7 +217,7 @@ final class ReplicaStore: Sendable {
                 throw StorageError.failed(reason: damage.reason)
             }
             guard let difference = try await replicas.difference(from: page, epoch: epoch) else { return nil }
-            var metadata: Logger.Metadata = ["owner": "\(self.owner)", "table": "\(page.table)"]
+            var metadata: Logger.Metadata = ["owner": "\(self.primary)", "table": "\(page.table)"]
             switch difference {
             case .missing(let key): metadata["missing"] = "\(key.words)"
             case .surplus(let key): metadata["surplus"] = "\(key.words)"
@@ -234,7 +234,7 @@ final class ReplicaStore: Sendable {
         self.logger.log(
             level: self.hasReported.exchange(true, ordering: .relaxed) ? .debug : .warning,
             "cannot store a replica; its primary must choose a replica node again",
-            metadata: ["owner": "\(self.owner)", "reason": "\(plainDescription(of: error))"]
+            metadata: ["owner": "\(self.primary)", "reason": "\(plainDescription(of: error))"]
         )
     }
 

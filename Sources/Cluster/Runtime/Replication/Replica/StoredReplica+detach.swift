@@ -19,11 +19,11 @@ extension StoredReplica {
     /// - Returns: nil if that fails, which is logged.
     func detached(in root: String?, keepsWills: Bool = false, _ logger: Logger) async -> StoredReplica? {
         var head: ReplicaHeader = self.head
-        head.owner = PromotedReplica.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
+        head.primary = PromotedReplica.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
         do {
             var storage: any Storage = self.storage
             var directory: String?
-            if let old = self.directory, let folder = ReplicaGenerations(of: head.owner, in: root).directory {
+            if let old = self.directory, let folder = ReplicaGenerations(of: head.primary, in: root).directory {
                 let new: String = "\(folder)/\(head.epoch)-\(head.position.generation)"
                 try FileManager.default.createDirectory(
                     atPath: folder,
@@ -45,7 +45,7 @@ extension StoredReplica {
         } catch {
             logger.error(
                 "cannot reopen a promoted replica; messages that only it holds are unavailable; check the disk and restart",
-                metadata: ["owner": "\(self.head.owner)", "reason": "\(plainDescription(of: error))"]
+                metadata: ["owner": "\(self.head.primary)", "reason": "\(plainDescription(of: error))"]
             )
             return nil
         }

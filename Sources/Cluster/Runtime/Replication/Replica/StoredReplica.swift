@@ -12,7 +12,7 @@ import Foundation
 struct ReplicaHeader: Hashable, Sendable {
     static let settingName = "copy"
 
-    var owner: String
+    var primary: String
     /// The primary's boot epoch.
     var epoch: UInt64
     var position: ReplicaPosition
@@ -27,8 +27,8 @@ struct ReplicaHeader: Hashable, Sendable {
     /// The replica was found at startup, and was too large to be checked for corruption. Not stored.
     var isUnverified: Bool = false
 
-    init(owner: String, epoch: UInt64, position: ReplicaPosition, isComplete: Bool, shift: Int64 = 0) {
-        self.owner = owner
+    init(primary: String, epoch: UInt64, position: ReplicaPosition, isComplete: Bool, shift: Int64 = 0) {
+        self.primary = primary
         self.epoch = epoch
         self.position = position
         self.isComplete = isComplete
@@ -36,7 +36,7 @@ struct ReplicaHeader: Hashable, Sendable {
     }
 
     /// The process whose sessions these are.
-    var process: NodeID { NodeID(name: self.owner, epoch: self.epoch) }
+    var process: NodeID { NodeID(name: self.primary, epoch: self.epoch) }
 
     /// Nil if the setting is malformed.
     init?(_ setting: Stored.Setting) {
@@ -44,7 +44,7 @@ struct ReplicaHeader: Hashable, Sendable {
         let numbers = fields.prefix(5).compactMap { UInt64($0) }
         guard numbers.count == 5, fields.count == 7, let shift = Int64(fields[5]) else { return nil }
         self.init(
-            owner: String(fields[6]),
+            primary: String(fields[6]),
             epoch: numbers[0],
             position: ReplicaPosition(generation: numbers[1], batch: numbers[2], page: numbers[3]),
             isComplete: numbers[4] == 1,
@@ -57,7 +57,7 @@ struct ReplicaHeader: Hashable, Sendable {
         let numbers = [self.epoch, position.generation, position.batch, position.page, self.isComplete ? 1 : 0]
         return Stored.Setting(
             name: Self.settingName,
-            value: numbers.map { "\($0)" }.joined(separator: " ") + " \(self.shift) \(self.owner)"
+            value: numbers.map { "\($0)" }.joined(separator: " ") + " \(self.shift) \(self.primary)"
         )
     }
 }
@@ -236,7 +236,7 @@ struct StoredReplica: Sendable {
     /// - Parameter bytes: its size if that is known.
     func status(bytes: UInt64? = nil) -> ReplicaStatus.HostedReplica {
         ReplicaStatus.HostedReplica(
-            owner: self.head.owner,
+            primary: self.head.primary,
             isComplete: self.head.isComplete,
             batch: self.head.position.batch,
             sessions: self.sessions.count,

@@ -6,9 +6,9 @@ import Testing
 @testable import DunlinClusterCore
 
 @Suite("Unresponsive nodes that may have a session")
-struct SilentOwnerTests {
+struct UnresponsiveHolderTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
-    private let timeout = MigrationCore.Settings().ownerTimeout
+    private let timeout = MigrationCore.Settings().holderTimeout
 
     private func after(_ milliseconds: Int64) -> NIODeadline { self.start + .milliseconds(milliseconds) }
 
@@ -26,7 +26,7 @@ struct SilentOwnerTests {
     /// A client that has no session here connects to a peer.
     private func visit(_ client: String, _ peer: String, epoch: UInt64, core: inout MigrationCore) {
         let claim = MigrationMessage.Claim(number: epoch, epoch: epoch, discards: false, clientID: client, userName: nil)
-        let key = ClaimKey(newOwner: peer, number: epoch)
+        let key = ClaimKey(destination: peer, number: epoch)
         #expect(core.onMessage(.claim(claim), from: peer, now: self.start).last == .fence(key, claim))
         _ = core.onFenced(key, .none, now: self.start)
     }
@@ -69,7 +69,7 @@ struct SilentOwnerTests {
                 subscriptions
             )
             let actions = core.onMessage(message, from: "a", now: self.after(4_000))
-            #expect(actions.last == .install(claim, oldOwner: "a", subscriptions))
+            #expect(actions.last == .install(claim, source: "a", subscriptions))
         }
     }
 
@@ -77,9 +77,9 @@ struct SilentOwnerTests {
     func others() {
         var core = self.node()
         let stranger = self.connect("t", to: &core, at: self.start)
-        #expect(core.onTime(self.after(1_000)) == [.finish(stranger, oldOwners: [], nil)])
+        #expect(core.onTime(self.after(1_000)) == [.finish(stranger, sources: [], nil)])
         let clean = self.connect(discards: true, to: &core, at: self.start)
-        #expect(core.onTime(self.after(1_000)) == [.finish(clean, oldOwners: [], nil)])
+        #expect(core.onTime(self.after(1_000)) == [.finish(clean, sources: [], nil)])
     }
 
     @Test("a waiting client is served as soon as the node is declared dead")
@@ -87,7 +87,7 @@ struct SilentOwnerTests {
         var core = self.node()
         let number = self.connect(to: &core, at: self.start)
         _ = core.onTime(self.after(1_000))
-        #expect(core.onPeerAbsent("a", now: self.after(2_600)) == [.finish(number, oldOwners: [], nil)])
+        #expect(core.onPeerAbsent("a", now: self.after(2_600)) == [.finish(number, sources: [], nil)])
         #expect(core.late.count == 0)
     }
 
@@ -101,12 +101,12 @@ struct SilentOwnerTests {
         #expect(core.onTime(end - .milliseconds(1)).isEmpty)
         #expect(
             core.onTime(end) == [
-                .noteSilence(of: "a", isOver: true), .finish(first, oldOwners: [], nil),
-                .finish(second, oldOwners: [], nil),
+                .noteSilence(of: "a", isOver: true), .finish(first, sources: [], nil),
+                .finish(second, sources: [], nil),
             ]
         )
         let third = self.connect("u", to: &core, at: end)
-        #expect(core.onTime(end + .seconds(1)) == [.finish(third, oldOwners: [], nil)])
+        #expect(core.onTime(end + .seconds(1)) == [.finish(third, sources: [], nil)])
         // The node responds after all, so later claims wait for it again.
         _ = core.onMessage(.response(claim: third, .none, epoch: 0), from: "a", now: end + .seconds(2))
         self.visit("u", "a", epoch: 20, core: &core)
@@ -129,14 +129,14 @@ struct SilentOwnerTests {
         let told = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 5)]), from: "a", now: self.after(4_500))
         #expect(told.isEmpty)
         let last = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.after(4_600)).last
-        #expect(last == .finish(number, oldOwners: [], nil))
+        #expect(last == .finish(number, sources: [], nil))
     }
 
     @Test("a claim does not wait for a stalled node once another node has sent the session")
     func found() {
         var core = self.node()
         self.visit("s", "c", epoch: 7, core: &core)
-        #expect(core.directory.owners(of: "s") == .init(last: "c", epoch: 7, previous: "a"))
+        #expect(core.directory.holders(of: "s") == .init(last: "c", epoch: 7, previous: "a"))
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.start)
         let found = MigrationMessage.subscriptions(
             claim: number,
@@ -168,26 +168,26 @@ struct SilentOwnerTests {
             from: "a",
             now: self.start
         )
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 1, now: self.start)
+        _ = core.onInstalled(number, source: "a", tableSequence: 1, now: self.start)
         for node in ["a", "c"] {
             _ = core.onMessage(
-                .marker(ClaimKey(newOwner: "b", number: number), oldOwner: "a"),
+                .marker(ClaimKey(destination: "b", number: number), source: "a"),
                 from: node,
                 now: self.start
             )
         }
-        _ = core.onQuiesced(ClaimKey(newOwner: "b", number: number), oldOwner: "a", now: self.start)
-        let last = core.onComplete(number, oldOwner: "a", isReadable: true, now: self.start)
+        _ = core.onQuiesced(ClaimKey(destination: "b", number: number), source: "a", now: self.start)
+        let last = core.onComplete(number, source: "a", isReadable: true, now: self.start)
         #expect(
             last == [
-                .send(.owned([HeldSession(clientID: "o", epoch: 3)]), to: "c"), .finish(number, oldOwners: ["a"], nil),
+                .send(.owned([HeldSession(clientID: "o", epoch: 3)]), to: "c"), .finish(number, sources: ["a"], nil),
             ]
         )
     }
 
     @Test("a census removes its sender from the entries of ended sessions, and from no others")
     func census() throws {
-        var directory = OwnerDirectory()
+        var directory = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }
         for client in live + (0..<2_000).map({ "ended \($0)" }) { directory.note(client, at: "a", epoch: 1) }
         directory.note("ended 0", at: "b", epoch: 2)
@@ -202,36 +202,36 @@ struct SilentOwnerTests {
             }
             directory.prune("a", by: census)
         }
-        #expect(live.allSatisfy { directory.owners(of: $0)?.last == "a" })
-        #expect(directory.owners(of: "ended 0") == .init(last: "b", epoch: 2, previous: nil))
-        #expect(directory.owners(of: "other") == .init(last: "b", epoch: 3, previous: nil))
+        #expect(live.allSatisfy { directory.holders(of: $0)?.last == "a" })
+        #expect(directory.holders(of: "ended 0") == .init(last: "b", epoch: 2, previous: nil))
+        #expect(directory.holders(of: "other") == .init(last: "b", epoch: 3, previous: nil))
         #expect(directory.count == live.count + 2)
         #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(bytes: [41, 1])) }
     }
 
     @Test("the location table keeps a client's last two nodes, whatever the order of reports, and is bounded")
     func directory() {
-        var directory = OwnerDirectory(countMin: 100)
+        var directory = ClientLocationTable(countMin: 100)
         directory.note("s", at: "a", epoch: 1)
         directory.note("s", at: "c", epoch: 5)
         directory.note("s", at: "b", epoch: 3)
-        #expect(directory.owners(of: "s") == .init(last: "c", epoch: 5, previous: "b"))
+        #expect(directory.holders(of: "s") == .init(last: "c", epoch: 5, previous: "b"))
         directory.note("s", at: "c", epoch: 7)
         directory.note("s", at: "d", epoch: 7)
-        #expect(directory.owners(of: "s") == .init(last: "d", epoch: 7, previous: "c"))
+        #expect(directory.holders(of: "s") == .init(last: "d", epoch: 7, previous: "c"))
         for index in 0..<1_000 {
             directory.note("t\(index)", at: "a", epoch: 1)
             #expect(directory.count <= 200)
         }
-        #expect(directory.owners(of: "s") == nil)
-        for index in 900..<1_000 { #expect(directory.owners(of: "t\(index)")?.last == "a") }
+        #expect(directory.holders(of: "s") == nil)
+        for index in 900..<1_000 { #expect(directory.holders(of: "t\(index)")?.last == "a") }
         directory.forget("t999", upTo: 1)
-        #expect(directory.owners(of: "t999") == nil)
+        #expect(directory.holders(of: "t999") == nil)
         // The client has moved on while its session was migrating here.
         directory.note("t998", at: "b", epoch: 3)
         directory.forget("t998", upTo: 2)
-        #expect(directory.owners(of: "t998") == .init(last: "b", epoch: 3, previous: nil))
+        #expect(directory.holders(of: "t998") == .init(last: "b", epoch: 3, previous: nil))
         for index in 0..<70_000 { directory.note("u", at: "node \(index)", epoch: UInt64(index)) }
-        #expect(directory.owners(of: "u")?.last == "node 69999")
+        #expect(directory.holders(of: "u")?.last == "node 69999")
     }
 }

@@ -6,7 +6,7 @@ import Testing
 @testable import DunlinClusterCore
 
 @Suite("Sources that respond late or fail during a migration")
-struct LateOldOwnerTests {
+struct LateSourceTests {
     private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
     /// Node `b` claims a session from `a` and `c`.
@@ -26,7 +26,7 @@ struct LateOldOwnerTests {
         var (core, number) = self.claiming()
         #expect(core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now).count == 1)
         let deadline = try #require(core.nextDeadline)
-        #expect(core.onTime(deadline) == [.finish(number, oldOwners: [], nil)])
+        #expect(core.onTime(deadline) == [.finish(number, sources: [], nil)])
         #expect(
             core.onMessage(self.subscriptions(of: number), from: "a", now: deadline).suffix(2) == [
                 .send(.cancelled(claim: number), to: "a"),
@@ -47,45 +47,45 @@ struct LateOldOwnerTests {
     }
 
     @Test("a migration continues if its source dies after the subscriptions are installed")
-    func oldOwnerDies() {
+    func sourceDies() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 1, now: self.now)
-        let key = ClaimKey(newOwner: "b", number: number)
-        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
-        #expect(core.onPeerAbsent("a", now: self.now).allSatisfy { $0 != .abandon(number, oldOwner: "a") })
-        let last = core.onMessage(.marker(key, oldOwner: "a"), from: "c", now: self.now).last
-        #expect(last == .finish(number, oldOwners: ["a"], nil))
+        _ = core.onInstalled(number, source: "a", tableSequence: 1, now: self.now)
+        let key = ClaimKey(destination: "b", number: number)
+        _ = core.onQuiesced(key, source: "a", now: self.now)
+        #expect(core.onPeerAbsent("a", now: self.now).allSatisfy { $0 != .abandon(number, source: "a") })
+        let last = core.onMessage(.marker(key, source: "a"), from: "c", now: self.now).last
+        #expect(last == .finish(number, sources: ["a"], nil))
     }
 
     @Test("a migration is abandoned if its source dies before the subscriptions are installed")
-    func oldOwnerDiesEarly() {
+    func sourceDiesEarly() {
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         let actions = core.onPeerAbsent("a", now: self.now)
-        #expect(actions == [.abandon(number, oldOwner: "a"), .finish(number, oldOwners: [], nil)])
+        #expect(actions == [.abandon(number, source: "a"), .finish(number, sources: [], nil)])
     }
 
     @Test("a source that considered the destination dead withdraws the session, and the claim is interrupted")
     func oneSided() throws {
-        var oldOwner = MigrationCore(name: "a", epoch: 0)
-        _ = oldOwner.onLinkUp("b", now: self.now)
+        var source = MigrationCore(name: "a", epoch: 0)
+        _ = source.onLinkUp("b", now: self.now)
         let claim = MigrationMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
-        _ = oldOwner.onMessage(.claim(claim), from: "b", now: self.now)
-        let key = ClaimKey(newOwner: "b", number: 1)
-        _ = oldOwner.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
-        #expect(oldOwner.onPeerAbsent("b", now: self.now).contains(.takeBack(key)))
-        let told = oldOwner.onLinkUp("b", now: self.now)
+        _ = source.onMessage(.claim(claim), from: "b", now: self.now)
+        let key = ClaimKey(destination: "b", number: 1)
+        _ = source.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
+        #expect(source.onPeerAbsent("b", now: self.now).contains(.takeBack(key)))
+        let told = source.onLinkUp("b", now: self.now)
         #expect(told.first == .send(.response(claim: 1, .none, epoch: 1), to: "b"))
 
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 1, now: self.now)
+        _ = core.onInstalled(number, source: "a", tableSequence: 1, now: self.now)
         let actions = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.now)
-        #expect(actions.suffix(2) == [.abandon(number, oldOwner: "a"), .finish(number, oldOwners: [], .interrupted)])
+        #expect(actions.suffix(2) == [.abandon(number, source: "a"), .finish(number, sources: [], .interrupted)])
     }
 
     @Test("a claim is interrupted if the source withdraws before any of the session has arrived")
@@ -93,7 +93,7 @@ struct LateOldOwnerTests {
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         let actions = core.onMessage(.response(claim: number, .none, epoch: 1), from: "a", now: self.now)
-        #expect(actions.last == .finish(number, oldOwners: [], .interrupted))
+        #expect(actions.last == .finish(number, sources: [], .interrupted))
     }
 
     @Test("a client waits for the promoted replica if the source dies early in the migration")
@@ -102,7 +102,7 @@ struct LateOldOwnerTests {
         _ = core.onKnown("a", epoch: 7, now: self.now)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         _ = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        #expect(core.onPeerAbsent("a", hasReplicas: true, now: self.now) == [.abandon(number, oldOwner: "a")])
+        #expect(core.onPeerAbsent("a", hasReplicas: true, now: self.now) == [.abandon(number, source: "a")])
         _ = core.onPromotedReplica("a~7", of: NodeID(name: "a", epoch: 7), now: self.now)
         #expect(
             core.onLinkUp("a~7", now: self.now).contains {
@@ -125,11 +125,11 @@ struct LateOldOwnerTests {
         _ = core.onMessage(.owned([held]), from: wasThere ? "a" : "c", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
-        let isOver = core.onPeerAbsent("a", hasReplicas: true, now: self.now).contains(.finish(number, oldOwners: [], nil))
+        let isOver = core.onPeerAbsent("a", hasReplicas: true, now: self.now).contains(.finish(number, sources: [], nil))
         #expect(isOver == !wasThere)
         // Neither the node nor a promoted replica of it appears.
         let later = core.onTime(self.now + core.settings.promotedReplicaTimeout)
-        #expect(later.contains(.finish(number, oldOwners: [], nil)) == wasThere)
+        #expect(later.contains(.finish(number, sources: [], nil)) == wasThere)
     }
 
     @Test("a session is accepted from a returning node that responds before its link is up again")
@@ -142,7 +142,7 @@ struct LateOldOwnerTests {
         _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        #expect(actions.last == .install(number, oldOwner: "a", ByteBuffer(integer: UInt32(0))))
+        #expect(actions.last == .install(number, source: "a", ByteBuffer(integer: UInt32(0))))
         // The claim is not sent again.
         #expect(!core.onLinkUp("a", now: self.now).contains { if case .send(.claim, _) = $0 { true } else { false } })
     }
@@ -156,14 +156,14 @@ struct LateOldOwnerTests {
         _ = core.onPeerAbsent("a", hasReplicas: true, now: self.now)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onMessage(.response(claim: number, .none, epoch: 3), from: "a", now: self.now)
-        #expect(actions.last == .finish(number, oldOwners: [], .interrupted))
+        #expect(actions.last == .finish(number, sources: [], .interrupted))
     }
 
     @Test("a source that receives a claim again restarts the migration")
     func repeatsRequest() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
-        let key = ClaimKey(newOwner: "b", number: 1)
+        let key = ClaimKey(destination: "b", number: 1)
         let claim = MigrationMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
         for _ in 0..<2 {
             // The second claim cancels the first attempt.
@@ -180,7 +180,7 @@ struct LateOldOwnerTests {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onKnown("b", epoch: 7, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
-        let key = ClaimKey(newOwner: "b", number: 1)
+        let key = ClaimKey(destination: "b", number: 1)
         let claim = MigrationMessage.Claim(number: 1, epoch: 9, discards: false, clientID: "s", userName: nil)
         let held = MigrationCore.Fenced.held(epoch: 3, subscriptions: ByteBuffer())
         let response = MigrationCore.Action.send(.response(claim: 1, .none, epoch: 1), to: "b")
@@ -217,14 +217,14 @@ struct LateOldOwnerTests {
         var (core, number) = self.claiming()
         let first = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         let again = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
-        #expect(again == [first[0], .abandon(number, oldOwner: "a"), first[1]])
+        #expect(again == [first[0], .abandon(number, source: "a"), first[1]])
     }
 
     @Test("a retried claim does not disconnect a client that has connected since")
     func retry() {
         var core = MigrationCore(name: "b", epoch: 0)
         _ = core.onLinkUp("a", now: self.now)
-        let key = ClaimKey(newOwner: "a", number: 1)
+        let key = ClaimKey(destination: "a", number: 1)
         let claim = MigrationMessage.Claim(number: 1, epoch: 8, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "a", now: self.now)
         // The client is about to be connected here: its own claim comes a moment later.
@@ -237,7 +237,7 @@ struct LateOldOwnerTests {
         // A claim for a later connection elsewhere does disconnect the client.
         let later = MigrationMessage.Claim(number: 2, epoch: 10, discards: false, clientID: "s", userName: nil)
         #expect(
-            core.onRetry(later, from: "a", now: self.now) == [.fence(ClaimKey(newOwner: "a", number: 2), later)]
+            core.onRetry(later, from: "a", now: self.now) == [.fence(ClaimKey(destination: "a", number: 2), later)]
         )
     }
 }

@@ -6,8 +6,8 @@ import DunlinClusterTypes
 /// asking: it sees the claim for each connection, and receives the list of a peer's sessions when they link. The
 /// directory is only a hint, because its capacity is limited and a session may have ended since its node's last
 /// `ClientCensus`. `BypassCore` decides when it is complete enough to replace a peer's response.
-package struct OwnerDirectory: Sendable {
-    package struct Owners: Hashable, Sendable {
+package struct ClientLocationTable: Sendable {
+    package struct Holders: Hashable, Sendable {
         /// Where the client connected last.
         package var last: String
         /// The epoch of that connection.
@@ -93,10 +93,10 @@ package struct OwnerDirectory: Sendable {
         }
     }
 
-    package func owners(of clientID: String) -> Owners? {
+    package func holders(of clientID: String) -> Holders? {
         let key = Self.key(clientID)
         guard let entry = self.recent[key] ?? self.older[key] else { return nil }
-        return Owners(
+        return Holders(
             last: self.names[Int(entry.last)],
             epoch: entry.epoch,
             previous: entry.previous == 0 ? nil : self.names[Int(entry.previous)]
@@ -120,7 +120,7 @@ package struct OwnerDirectory: Sendable {
         if let number = self.numbers[node] { return number }
         // Node names change over time. When the numbers are used up, start again with an empty directory.
         if self.names.count > Int(UInt16.max) {
-            self = OwnerDirectory(countMin: self.countMin)
+            self = ClientLocationTable(countMin: self.countMin)
             self.hasEvicted = true
         }
         let number = UInt16(self.names.count)
