@@ -44,11 +44,11 @@ extension MQTTClient {
         do {
             let result = try await body(MQTTMessages(feed: feed))
             feed.finishCurrent()
-            _ = self.mailbox.post(.call { $0.unsubscribe(reader, keeps: options.keeps) })
+            _ = self.mailbox.post(.call { $0.unsubscribe(reader, keepsSubscription: options.keeps) })
             return result
         } catch {
             // Keep the subscription, so that the server can redeliver the message that caused the error.
-            _ = self.mailbox.post(.call { $0.unsubscribe(reader, keeps: true) })
+            _ = self.mailbox.post(.call { $0.unsubscribe(reader, keepsSubscription: true) })
             throw error
         }
     }
@@ -79,7 +79,7 @@ extension MQTTClient {
         } onCancel: {
             receipt.settle(.failure(.cancelled))
         }
-        if case .failure = result { _ = self.mailbox.post(.call { $0.unsubscribe(reader, keeps: false) }) }
+        if case .failure = result { _ = self.mailbox.post(.call { $0.unsubscribe(reader, keepsSubscription: false) }) }
         try result.get()
     }
 }

@@ -116,7 +116,7 @@ public final class MQTTClient: Service, Sendable {
                 [shell] _ in shell.value.onTick(.now())
             }
             defer { ticking.cancel() }
-            try await self.connectAgainAndAgain()
+            try await self.runConnectLoop()
             return .success(())
         } catch {
             return .failure(error)
@@ -137,7 +137,7 @@ public final class MQTTClient: Service, Sendable {
         }
     }
 
-    private func connectAgainAndAgain() async throws(MQTTError) {
+    private func runConnectLoop() async throws(MQTTError) {
         let connector = try Connector(self.configuration, on: self.eventLoop)
         var plan = ServerPlan(self.configuration.servers, self.configuration.reconnect)
         var generator = SystemRandomNumberGenerator()
@@ -156,7 +156,7 @@ public final class MQTTClient: Service, Sendable {
             if ending.isWanted { return }
             if ending.isVersionUnknown, self.configuration.version == .newest, version == .v5 {
                 version = .v311
-                plan.tryAgain(server)
+                plan.retry(server)
                 continue
             }
             // Another server, or this one after a restart, may support the preferred version.

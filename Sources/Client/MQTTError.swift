@@ -49,10 +49,10 @@ extension MQTTError {
 
     /// The error for an operation that the server refused.
     static func refused(_ what: String, _ reason: ReasonCode, _ text: String?) -> MQTTError {
-        let said = text.map { ": \($0)" } ?? ""
+        let detail = text.map { ": \($0)" } ?? ""
         return MQTTError(
             .refused,
-            "the server refused \(what) with reason code \(reason) (\(reason.meaning))\(said)",
+            "the server refused \(what) with reason code \(reason) (\(reason.meaning))\(detail)",
             reason: reason
         )
     }

@@ -28,17 +28,17 @@ struct BridgePeers: BridgeCluster {
     )
 
     let cluster: ClusterService
-    let ring: GossipNode
+    let gossip: GossipNode
     let feed: MemberFeed
     /// The other members from before this node started.
     let storedMembers: Set<String>
 
-    func poll() async -> (responses: [PlacementPeers.Response], absences: PeerHistory.Absences) {
+    func poll() async -> (responses: [PlacementPeers.Response], absences: PeerActivityTracker.AbsentPeers) {
         let peerResponses: [PeerResponse] = await self.cluster.query(Self.request)
         // Membership is read after the request, so that a death during it counts at once.
-        let members: [Member] = await self.ring.members()
-        var absences: PeerHistory.Absences = PeerHistory.Absences(
-            unreachable: Set(await self.ring.missingStoredMembers()),
+        let members: [Member] = await self.gossip.members()
+        var absences: PeerActivityTracker.AbsentPeers = PeerActivityTracker.AbsentPeers(
+            unreachable: Set(await self.gossip.missingStoredMembers()),
             ended: await self.cluster.endedMembers(),
             stored: self.storedMembers
         )
@@ -66,13 +66,16 @@ struct BridgePeers: BridgeCluster {
 
     /// - Returns: nil if the peer did not respond.
     static func reports(in outcome: PeerResponse.Outcome) -> [String: PlacementReport]? {
-        typealias Response = ControlMessage.Response<Request.Response>
+        typealias ResponseMessage = ControlMessage.Response<Request.Response>
         switch outcome {
-        case .silent, .unlinked:
+        case .unresponsive, .unlinked:
             return nil
         case .response(let line):
             // An unreadable response counts as none. Releases without bridges return an error instead of a body.
-            let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(line.readableBytesView))
+            let response: ResponseMessage? = try? JSONDecoder().decode(
+                ResponseMessage.self,
+                from: Data(line.readableBytesView)
+            )
             return response.map { $0.body?.bridges ?? [:] }
         }
     }

@@ -57,11 +57,11 @@ final class ClusterKeyFile: Sendable {
 
     private func replace(_ operation: KeyOperation) throws -> KeyRing {
         let old = try self.text()
-        var ring = try KeyRing(text: old)
-        let before = ring
-        try ring.apply(operation)
-        if ring != before { try AtomicFile.replace(self.path, with: ring.text(inTheFormOf: old)) }
-        return ring
+        var keyRing = try KeyRing(text: old)
+        let before = keyRing
+        try keyRing.apply(operation)
+        if keyRing != before { try AtomicFile.replace(self.path, with: keyRing.text(inTheFormOf: old)) }
+        return keyRing
     }
 
     /// Whether the file is world-readable.

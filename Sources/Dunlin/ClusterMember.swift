@@ -89,7 +89,7 @@ extension ClusterNode {
     ///
     /// The list includes members that recently failed or left. It is empty if gossip is disabled.
     public func members() async -> [ClusterMember] {
-        await self.ring?.members().map(ClusterMember.init) ?? []
+        await self.gossip?.members().map(ClusterMember.init) ?? []
     }
 
     /// Returns future membership changes, until the node stops.

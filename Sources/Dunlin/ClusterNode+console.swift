@@ -20,10 +20,10 @@ extension ClusterNode {
 
     /// The names of the other members, including dead ones, but not those that have left or been forgotten.
     package func otherMemberNames() async -> Set<String> {
-        guard let ring: GossipNode = self.ring else { return [] }
-        let members: [Member] = await ring.members().filter { $0.isReachable && $0.tags["role"] == "dunlin" }
+        guard let gossip: GossipNode = self.gossip else { return [] }
+        let members: [Member] = await gossip.members().filter { $0.isReachable && $0.tags["role"] == "dunlin" }
         var names: Set<String> = Set(members.map(\.name))
-        if let cluster = self.cluster { names.formUnion(await AbsentMembers(ring: ring, cluster: cluster).dead) }
+        if let cluster = self.cluster { names.formUnion(await AbsentMembers(gossip: gossip, cluster: cluster).dead) }
         return names.subtracting([self.name])
     }
 }

@@ -20,7 +20,7 @@ extension ClusterNode {
         else { return }
         var hasLogged: Bool = false
         while try await !NIOThreadPool.singleton.runIfActive({ DiskProbe.succeeds(in: directory) }),
-            await Self.isAnyReachable(broker.keptMembers, on: broker.linkLoop)
+            await Self.isAnyReachable(broker.storedMembers, on: broker.linkLoop)
         {
             if !exchange(&hasLogged, with: true) {
                 configuration.logger.error(
@@ -81,10 +81,10 @@ extension ClusterNode {
                 await self.cluster?.setRefusesReplicas(false)
                 await self.healthService.requestSurvey()
             case .stepAside(let reason):
-                self.fate.fail(.storageFailing(reason))
+                self.fatalErrorLatch.fail(.storageFailing(reason))
                 return false
             case .repair(let reason):
-                self.fate.fail(.storageCorrupt(reason))
+                self.fatalErrorLatch.fail(.storageCorrupt(reason))
                 return false
             }
             if health == .working { return true }
@@ -120,7 +120,7 @@ extension ClusterNode {
         let timer = Task {
             // A disk that does not respond would block the stop forever.
             try await Task.sleep(for: Self.abandonTime)
-            await self.ring?.shutdown()
+            await self.gossip?.shutdown()
             stopped.continuation.finish()
         }
         for await _ in stopped.stream {}

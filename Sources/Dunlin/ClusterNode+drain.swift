@@ -41,7 +41,7 @@ extension ClusterNode {
     ///
     /// - Parameter hint: text for the log that explains how to end the wait.
     func drain(hint: String) async {
-        let servers = self.servers(await self.ring?.members() ?? [])
+        let servers = self.servers(await self.gossip?.members() ?? [])
         guard !servers.isEmpty else {
             await self.broker.finishExchanges(onlyAtVirtualAddress: false)
             return self.handover.finish(

@@ -17,7 +17,7 @@ extension ClusterNode {
         onEvent: @escaping @Sendable (MembershipEvent) -> Void
     ) async throws -> GossipNode? {
         guard let port = configuration.gossipPort else { return nil }
-        var gossip = try configuration.gossipConfiguration(
+        var gossipConfiguration = try configuration.gossipConfiguration(
             name: broker.identity.name,
             port: port,
             keyRing: keyRing,
@@ -25,28 +25,32 @@ extension ClusterNode {
             bootEpoch: broker.identity.bootEpoch
         )
         if cluster != nil, let id: DataDirectoryID = broker.directoryID {
-            gossip.addTagIfItFits(ClusterService.directoryTag, id.description)
+            gossipConfiguration.addTagIfItFits(ClusterService.directoryTag, id.description)
         }
-        gossip.changeKeys = ClusterSecurity(configuration).changeKeys(cluster)
-        if case .directory = configuration.broker.storage { Self.addAcquaintances(to: &gossip, broker) }
-        gossip.prepareListener = { [logger = configuration.logger] in try AcceptPause.add(to: $0, logger: logger) }
-        let ring = try await GossipNode.start(gossip) { event in
+        gossipConfiguration.changeKeys = ClusterSecurity(configuration).changeKeys(cluster)
+        if case .directory = configuration.broker.storage {
+            Self.addRememberedMembers(to: &gossipConfiguration, broker)
+        }
+        gossipConfiguration.prepareListener = { [logger = configuration.logger] in
+            try AcceptPause.add(to: $0, logger: logger)
+        }
+        let gossip = try await GossipNode.start(gossipConfiguration) { event in
             // This must precede the link to the member, over which unauthenticated clients could otherwise reach its
             // topics.
             if configuration.authenticatesLinks, DirectoryService.announcesUsers(event) { broker.onUsersAnnounced() }
             cluster?.onMembership(event)
             onEvent(event)
         }
-        cluster?.follow(ring)
-        Self.addSystemFigures(broker, cluster, ring)
+        cluster?.follow(gossip)
+        Self.addSystemTopicValues(broker, cluster, gossip)
         let listeners = configuration.broker.listeners.map(\.name)
-        broker.addSystemTopics { ClientServers.topics(listeners, members: await ring.members()) }
-        return ring
+        broker.addSystemTopics { ClientServers.topics(listeners, members: await gossip.members()) }
+        return gossip
     }
 
     /// Adds a gossip tag to this node.
     package func addTag(_ name: String, _ value: String) async throws {
-        try await self.ring?.addTag(name, value)
+        try await self.gossip?.addTag(name, value)
     }
 
     /// The gossip tags, which include the ports on which this node accepts clients and links.
@@ -66,32 +70,32 @@ extension ClusterNode {
     }
 
     /// Gives gossip the members that the node knew before its restart, and stores the present ones from now on.
-    private static func addAcquaintances(to configuration: inout GossipConfiguration, _ broker: Broker) {
-        configuration.acquaintances = broker.keptMembers.map {
+    private static func addRememberedMembers(to configuration: inout GossipConfiguration, _ broker: Broker) {
+        configuration.rememberedMembers = broker.storedMembers.map {
             .init(name: $0.name, host: $0.host, port: $0.port, hasLeft: $0.hasLeft)
         }
-        configuration.keepAcquaintances = { acquaintances in
+        configuration.storeRememberedMembers = { rememberedMembers in
             broker.keep(
-                members: acquaintances.map {
+                members: rememberedMembers.map {
                     KnownMember(name: $0.name, host: $0.host, port: $0.port, hasLeft: $0.hasLeft)
                 }
             )
         }
     }
 
-    private static func addSystemFigures(
+    private static func addSystemTopicValues(
         _ broker: Broker,
         _ cluster: ClusterService?,
-        _ ring: GossipNode
+        _ gossip: GossipNode
     ) {
-        broker.addSystemFigures {
-            GossipSection.systemFigures(members: await ring.members(), statistics: await ring.statistics())
+        broker.addSystemTopicValues {
+            GossipSection.systemTopicValues(members: await gossip.members(), statistics: await gossip.statistics())
         }
         guard let cluster else { return }
-        broker.addSystemFigures {
+        broker.addSystemTopicValues {
             let status = await cluster.status()
-            let replicas = status.replicas.map(ReplicasSection.systemFigures) ?? []
-            return LinksSection.systemFigures(status.totals) + replicas
+            let replicas = status.replicas.map(ReplicasSection.systemTopicValues) ?? []
+            return LinksSection.systemTopicValues(status.totals) + replicas
         }
     }
 }

@@ -13,23 +13,24 @@ extension ClusterNode {
 
     /// Waits until this node is in sync with its peers, so that its first clients miss nothing. The wait is bounded,
     /// since the peers may be down.
-    func waitForOthers(_ cluster: ClusterService, _ ring: GossipNode) async {
-        let known = self.broker.keptMembers
+    func waitForOthers(_ cluster: ClusterService, _ gossip: GossipNode) async {
+        let known = self.broker.storedMembers
         let knowsOthers = !self.configuration.join.isEmpty || !known.isEmpty
         // Nobody can know this node yet if the system has just chosen its port.
         let isUnknown: Bool = !knowsOthers && self.configuration.gossipPort == 0
-        let isFirstNode = knowsOthers && known.isEmpty ? await self.staysAloneAsSeed(ring) : false
-        let patience: TimeAmount? =
+        let isFirstNode = knowsOthers && known.isEmpty ? await self.staysAloneAsSeed(gossip) : false
+        let timeout: TimeAmount? =
             isFirstNode
-            ? .milliseconds(1) : knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipProfile.callsAwaited
+            ? .milliseconds(1)
+            : knowsOthers ? nil : isUnknown ? .zero : self.configuration.gossipProfile.rejoinProbeWait
         let loadsSessions: Bool = self.configuration.checksFailoverAtStartup(of: self.broker)
         let isInSync: Bool = await self.untilEnd(cluster) {
-            await self.lifecycle().join(loadsSessions: loadsSessions, patience: patience)
+            await self.lifecycle().join(loadsSessions: loadsSessions, gracePeriod: timeout)
         }
         guard !isUnknown, !self.isEnding else { return }
         await cancelWhenGracefulShutdown { await self.directoryService.awaitFirstExchange() }
         guard !isInSync, !self.isEnding else { return }
-        let isAlone = await !ring.members().contains { !$0.isLocal && $0.isReachable }
+        let isAlone = await !gossip.members().contains { !$0.isLocal && $0.isReachable }
         guard knowsOthers || !isAlone else { return }
         let seconds = NodeLifecycle.syncTimeout.nanoseconds / 1_000_000_000
         self.logger.notice("not in sync with the cluster after \(seconds) s; accepting clients anyway")
@@ -46,10 +47,10 @@ extension ClusterNode {
     /// which needs time to find it.
     ///
     /// - Returns: whether the node is still alone after the wait.
-    private func staysAloneAsSeed(_ ring: GossipNode) async -> Bool {
+    private func staysAloneAsSeed(_ gossip: GossipNode) async -> Bool {
         let start = NIODeadline.now()
         while !self.isEnding {
-            let isLoneSeed = await ring.isLoneSeed()
+            let isLoneSeed = await gossip.isLoneSeed()
             guard isLoneSeed != false else { return false }
             let limit =
                 isLoneSeed == nil ? NodeLifecycle.syncTimeout : self.configuration.gossipProfile.seedDiscoveryTime
@@ -65,7 +66,7 @@ extension ClusterNode {
         _ cluster: ClusterService,
         _ body: @Sendable () async -> Result
     ) async -> Result {
-        self.fate.onError { cluster.endFirstSync() }
+        self.fatalErrorLatch.onError { cluster.endFirstSync() }
         return await withTaskCancellationHandler {
             await withGracefulShutdownHandler(operation: body) { cluster.endFirstSync() }
         } onCancel: {

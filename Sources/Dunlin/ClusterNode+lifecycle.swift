@@ -9,7 +9,7 @@ import Support
 
 extension ClusterNode {
     /// The loops without which the node serves neither its clients nor its cluster.
-    package var eventLoops: [any EventLoop] { self.broker.eventLoops + (self.ring.map { [$0.loop] } ?? []) }
+    package var eventLoops: [any EventLoop] { self.broker.eventLoops + (self.gossip.map { [$0.loop] } ?? []) }
 
     /// - Parameter drainHint: text for the log that explains how to end the wait for a drain.
     func lifecycle(drainHint: String = "") -> NodeLifecycle {
@@ -27,13 +27,13 @@ private struct LifecycleDelegate: NodeLifecycleDelegate {
 
     func didFailToLoadSessions(_ error: any Error) {
         if case .corrupt(let reason)? = self.node.broker.storageStatus?.health {
-            self.node.fate.fail(.storageCorrupt(reason))
+            self.node.fatalErrorLatch.fail(.storageCorrupt(reason))
         }
-        self.node.fate.fail(ClusterNodeError(.cannotLoadSessions, plainDescription(of: error)))
+        self.node.fatalErrorLatch.fail(ClusterNodeError(.cannotLoadSessions, plainDescription(of: error)))
     }
 
     func activePeers() async -> Set<String> {
-        Set(ClientServers.members(await self.node.ring?.members() ?? []).filter { !$0.isLocal }.map(\.name))
+        Set(ClientServers.members(await self.node.gossip?.members() ?? []).filter { !$0.isLocal }.map(\.name))
     }
 
     func announceDrain() async {
@@ -59,8 +59,8 @@ private struct LifecycleDelegate: NodeLifecycleDelegate {
     }
 
     func leaveCluster() async {
-        await self.node.ring?.leave()
+        await self.node.gossip?.leave()
         await self.node.healthService.waitUntilStopped()
-        await self.node.ring?.shutdown()
+        await self.node.gossip?.shutdown()
     }
 }

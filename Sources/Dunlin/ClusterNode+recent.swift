@@ -6,8 +6,8 @@ import Support
 import Synchronization
 
 /// The node's recent events and log lines, kept for later requests.
-package struct RecentHistory: Sendable {
-    package let events = RecentEntries<EventsRequest.Noted>(countMax: 4096, bytesMax: 1 << 20)
+package struct RecentEvents: Sendable {
+    package let events = RecentEntries<EventsRequest.Recorded>(countMax: 4096, bytesMax: 1 << 20)
     /// The recent log lines, if the log handler adds them.
     package let lines: RecentEntries<String>
 
@@ -20,7 +20,7 @@ package struct RecentHistory: Sendable {
 
 extension ClusterNode {
     /// Starts recording events into a history. Does nothing if the node already has one.
-    package func keep(_ history: RecentHistory) {
+    package func keep(_ history: RecentEvents) {
         let isFirst = self.state.withLock { state in
             guard state.history == nil else { return false }
             state.history = history
@@ -48,10 +48,10 @@ extension ClusterNode {
         }
     }
 
-    var history: RecentHistory? { self.state.withLock(\.history) }
+    var history: RecentEvents? { self.state.withLock(\.history) }
 }
 
-extension RecentEntries<EventsRequest.Noted> {
+extension RecentEntries<EventsRequest.Recorded> {
     fileprivate func add(_ event: BrokerEvent) {
         switch event {
         case .refused(let info, let reason):

@@ -8,7 +8,7 @@ import Synchronization
 extension ClusterNode {
     /// The handlers for requests from commands and the HTTP API.
     package var router: ControlRouter {
-        var router = self.reports
+        var router = self.readOnlyRouter
         self.addActions(to: &router)
         let directory: DirectoryService = self.directoryService
         router.add(DirectoryChangeRequest.self) { [broker] in await $0.respond(by: directory, of: broker) }
@@ -40,18 +40,18 @@ extension ClusterNode {
 
     /// Nil if clustering is disabled.
     private var forgetHandler: ForgetRequestHandler? {
-        guard let ring: GossipNode = self.ring else { return nil }
+        guard let gossip: GossipNode = self.gossip else { return nil }
         return ForgetRequestHandler(
             node: self.name,
             broker: self.broker,
-            ring: ring,
+            gossip: gossip,
             cluster: self.cluster,
             logger: self.logger
         )
     }
 
     /// The handlers for read-only requests.
-    private var reports: ControlRouter {
+    private var readOnlyRouter: ControlRouter {
         let status = self.statusCollector
         let (identity, broker) = (status.identity, status.broker)
         var router = ControlRouter(release: identity.release)
@@ -77,30 +77,34 @@ extension ClusterNode {
             return AccessRequest.Response(access: access?.rawValue)
         }
         router.add(MembersRequest.self) { _ in
-            guard let ring = status.ring else { throw ControlFailure.isAlone }
-            let score = await ring.statistics().healthScore
-            var response = MembersRequest.Response(node: identity.name, healthScore: score, members: await ring.members())
+            guard let gossip = status.gossip else { throw ControlFailure.isAlone }
+            let score = await gossip.statistics().healthScore
+            var response = MembersRequest.Response(
+                node: identity.name,
+                healthScore: score,
+                members: await gossip.members()
+            )
             let durable = await status.cluster?.absentDurableMembers() ?? []
-            response.add(await AbsentMembers(ring: ring, cluster: status.cluster), durable: durable)
+            response.add(await AbsentMembers(gossip: gossip, cluster: status.cluster), durable: durable)
             return response
         }
         router.add(BridgesRequest.self) { _ in BridgesRequest.Response(items: await status.bridges()) }
         router.add(BridgeListRequest.self) { _ in await BridgeSurvey.take(from: status).list }
         router.add(DeadMembers.self) { _ in
-            DeadMembers.Response(await AbsentMembers(ring: status.ring, cluster: status.cluster))
+            DeadMembers.Response(await AbsentMembers(gossip: status.gossip, cluster: status.cluster))
         }
         router.add(AccessFilesRequest.self) { _ in broker.accessFileReport() }
         let monitor: AlertMonitor = self.alertMonitor
         let check: (@Sendable () async throws -> CheckRequest.Response)? = self.consistencyCheck
         router.add(AlertsRequest.self) { try await monitor.respond($0, on: status, check: check) }
         router.add(CheckRequest.self) { [weak self] request in
-            if status.ring == nil, request.standalone == true {
+            if status.gossip == nil, request.standalone == true {
                 let alerts: [Alert] = try await monitor.respond(AlertsRequest(), on: status, check: nil).items
                 var response = CheckRequest.Response(standalone: try await status.respond(), alerts: alerts)
                 response.warnings = try await MediumRequest.warnings(of: status)
                 return response
             }
-            guard status.ring != nil else { throw ControlFailure.isAlone }
+            guard status.gossip != nil else { throw ControlFailure.isAlone }
             guard let check else { throw ControlFailure("cluster links are disabled on this node (--link-port off)") }
             let node: ClusterNode? = self
             async let differences: [String]? = node?.differingSettings()
@@ -130,7 +134,7 @@ extension ClusterNode {
 
     /// Compares the nodes for `node check`. Nil without clustering or links.
     var consistencyCheck: (@Sendable () async throws -> CheckRequest.Response)? {
-        guard let ring: GossipNode = self.ring, let cluster: ClusterService = self.cluster else { return nil }
+        guard let gossip: GossipNode = self.gossip, let cluster: ClusterService = self.cluster else { return nil }
         return { [status = self.statusCollector, directory = self.directoryService] in
             async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
             async let files: [CheckRequest.Difference] = AccessFilesRequest.differences(
@@ -140,13 +144,13 @@ extension ClusterNode {
             )
             async let directories: [CheckRequest.Difference] = directory.differences()
             let check: ClusterCheck = await cluster.check()
-            let absent = await AbsentMembers(ring: ring, cluster: cluster)
+            let absent = await AbsentMembers(gossip: gossip, cluster: cluster)
             var response: CheckRequest.Response = CheckRequest.Response(
                 node: status.identity.name,
                 check,
-                members: await ring.members(),
+                members: await gossip.members(),
                 dead: absent.dead,
-                isRejected: await ring.isRejected()
+                isRejected: await gossip.isRejected()
             )
             response.add(absent.differences)
             response.add(await bridges.differences)
@@ -168,8 +172,8 @@ extension ClusterNode {
         let broker = self.broker
         router.add(DisconnectRequest.self) { try await $0.respond(by: broker) }
         guard let stop = self.state.withLock(\.requestStop) else { return }
-        router.add(DrainRequest.self) { [name = self.name, ring = self.ring, weak self] _ in
-            let servers = self?.servers(await ring?.members() ?? []) ?? [:]
+        router.add(DrainRequest.self) { [name = self.name, gossip = self.gossip, weak self] _ in
+            let servers = self?.servers(await gossip?.members() ?? []) ?? [:]
             let clients = try await broker.status().clientsConnected
             stop()
             return DrainRequest.Response(
@@ -210,12 +214,13 @@ extension ClusterNode {
     /// Installs the handlers for requests from other nodes. Most requests that change state are accepted only over
     /// authenticated links.
     func servePeerRequests() {
-        let isProven = self.configuration.authenticatesLinks
-        var router = self.reports
-        if isProven { self.addActions(to: &router) } else { Self.refuseActions(in: &router, of: self.name) }
+        let authenticatesLinks = self.configuration.authenticatesLinks
+        var router = self.readOnlyRouter
+        if authenticatesLinks { self.addActions(to: &router) } else { Self.refuseActions(in: &router, of: self.name) }
         // Responses contain password hashes, so this is not among the actions that commands and the API can reach.
-        if isProven {
-            router.add(DirectorySyncRequest.self) { [directory = self.directoryService] in try await directory.respond($0)
+        if authenticatesLinks {
+            router.add(DirectorySyncRequest.self) { [directory = self.directoryService] in
+                try await directory.respond($0)
             }
         }
         // This request needs no cluster key. It affects only members that this node already considers gone, and without
@@ -224,18 +229,18 @@ extension ClusterNode {
             router.add(ForgetLocallyRequest.self) { await handler.respondLocally($0) }
         }
         router.add(LocalDeadLettersRequest.self) { [name = self.name, handler = self.deadLetterHandler] request in
-            guard isProven || request.request.action == .list else { throw Self.refusal(by: name) }
+            guard authenticatesLinks || request.request.action == .list else { throw Self.refusal(by: name) }
             return await handler(request)
         }
         router.add(LocalQueueRequest.self) { [status = self.statusCollector] request in
-            guard isProven || !request.request.purges else { throw Self.refusal(by: status.identity.name) }
+            guard authenticatesLinks || !request.request.purges else { throw Self.refusal(by: status.identity.name) }
             return try await request.respond(on: status)
         }
         if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.addConsoleHandlers }) { add(&router) }
         self.addBridgePlacement(to: &router)
         self.addVirtualAddressRequests(to: &router)
         self.replayService?.addRequests(to: &router)
-        self.addHealthRequests(to: &router, refusal: isProven ? nil : Self.refusal(by: self.name))
+        self.addHealthRequests(to: &router, refusal: authenticatesLinks ? nil : Self.refusal(by: self.name))
         self.cluster?.handleRequests { [router] request in
             ByteBuffer(
                 bytes: await router.respond(Array(buffer: request), bytesMax: ControlMessage.peerResponseBytesMax)

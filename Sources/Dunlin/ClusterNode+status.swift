@@ -60,7 +60,9 @@ extension ClusterNode {
     package func onReadinessCheck() { self.virtualAddress?.onReadinessCheck() }
 
     /// Whether a mismatched key or certificate excludes the node from its cluster.
-    package func isRejected() async -> Bool { await StatusCollector.isRejected(ring: self.ring, cluster: self.cluster) }
+    package func isRejected() async -> Bool {
+        await StatusCollector.isRejected(gossip: self.gossip, cluster: self.cluster)
+    }
 
     /// The address and port of each open listener by name, including `gossip` and `link`.
     public var addresses: [String: String] {
@@ -70,7 +72,7 @@ extension ClusterNode {
             let address = self.broker.address(ofListener: name)
             addresses[name] = address?.pathname ?? HostPortText.of(address)
         }
-        addresses["gossip"] = self.ring.map { HostPortText.of($0.advertisedAddress.host, $0.boundPort) }
+        addresses["gossip"] = self.gossip.map { HostPortText.of($0.advertisedAddress.host, $0.boundPort) }
         addresses["link"] = HostPortText.of(self.cluster?.linkAddress)
         return addresses.merging(self.state.withLock(\.otherAddresses)) { own, _ in own }
     }
@@ -104,7 +106,7 @@ extension ClusterNode {
             bootEpoch: self.broker.identity.bootEpoch,
             broker: self.broker,
             cluster: self.cluster,
-            ring: self.ring,
+            gossip: self.gossip,
             bridges: { [weak self] in await self?.bridgeItems() ?? [] },
             complete: { [weak self] status in
                 if self?.isLeaving == true { status.node.isLeaving = true }

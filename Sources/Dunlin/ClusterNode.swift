@@ -25,9 +25,9 @@ public final class ClusterNode: Service {
     /// Nil for a node without links.
     package let cluster: ClusterService?
     /// Nil for a standalone node.
-    package let ring: GossipNode?
+    package let gossip: GossipNode?
     let configuration: ClusterNodeConfiguration
-    let fate: NodeFate
+    let fatalErrorLatch: FatalErrorLatch
     let memberFeed: MemberFeed
     let bridgeService: BridgeService
     let directoryService: DirectoryService
@@ -37,7 +37,7 @@ public final class ClusterNode: Service {
     let virtualAddress: VirtualAddressService?
     /// Nil without links or replayed topics.
     let replayService: ReplayService?
-    package let peerHistories = PeerHistories()
+    package let peerHistories = PeerStatisticsRecorder()
     let handover: HandoverResult = HandoverResult()
     let state = Mutex(State())
 
@@ -46,7 +46,7 @@ public final class ClusterNode: Service {
         /// The addresses of the node's services other than its own listeners, by name.
         var otherAddresses: [String: String] = [:]
         /// Nil unless recent events are recorded.
-        var history: RecentHistory?
+        var history: RecentEvents?
         /// Empty if an application created the configuration in code.
         var settings: [SettingsRequest.Item] = []
         /// The node has announced its stop and will soon redirect its clients.
@@ -63,16 +63,16 @@ public final class ClusterNode: Service {
         _ configuration: ClusterNodeConfiguration,
         broker: Broker,
         cluster: ClusterService?,
-        ring: GossipNode?,
-        fate: NodeFate,
+        gossip: GossipNode?,
+        fatalErrorLatch: FatalErrorLatch,
         memberFeed: MemberFeed,
         bridges: [BridgePlan]
     ) {
         self.configuration = configuration
         self.broker = broker
         self.cluster = cluster
-        self.ring = ring
-        self.fate = fate
+        self.gossip = gossip
+        self.fatalErrorLatch = fatalErrorLatch
         self.memberFeed = memberFeed
         let alertFile = AlertFile(directory: configuration.dataPath, logger: configuration.logger)
         self.alertMonitor = AlertMonitor(losses: alertFile.stored.losses, broker: broker, logger: configuration.logger)
@@ -80,7 +80,7 @@ public final class ClusterNode: Service {
         self.directoryService = DirectoryService(
             broker: broker,
             cluster: cluster,
-            ring: ring,
+            gossip: gossip,
             support: configuration.directorySupport,
             logger: configuration.logger
         )
@@ -91,9 +91,9 @@ public final class ClusterNode: Service {
             configuration.failoverReplayFilters.isEmpty
             ? nil : cluster.map { ReplayService(broker: broker, cluster: $0) }
         var peers: BridgePeers?
-        if let cluster, let ring {
-            let stored: Set<String> = Set(broker.keptMembers.map(\.name)).subtracting([broker.identity.name])
-            peers = BridgePeers(cluster: cluster, ring: ring, feed: memberFeed, storedMembers: stored)
+        if let cluster, let gossip {
+            let stored: Set<String> = Set(broker.storedMembers.map(\.name)).subtracting([broker.identity.name])
+            peers = BridgePeers(cluster: cluster, gossip: gossip, feed: memberFeed, storedMembers: stored)
         }
         self.bridgeService = BridgeService(plans: bridges, broker: broker, cluster: peers, logger: configuration.logger)
     }
@@ -114,7 +114,7 @@ public final class ClusterNode: Service {
         let node = try await Self.open(configuration)
         if await node.serve() { return node }
         await node.stop()
-        throw node.fate.error ?? CancellationError()
+        throw node.fatalErrorLatch.error ?? CancellationError()
     }
 
     /// Starts the broker, links and gossip, and announces this node to the cluster. `serve` or `run` must follow.
@@ -142,7 +142,7 @@ public final class ClusterNode: Service {
                 """
             )
         }
-        let fate = NodeFate(logger: configuration.logger)
+        let fatalErrorLatch = FatalErrorLatch(logger: configuration.logger)
         let memberFeed = MemberFeed()
         var cluster: ClusterService?
         do {
@@ -158,22 +158,22 @@ public final class ClusterNode: Service {
                 )
             }
             if let path: String = configuration.dataPath {
-                cluster?.onDataRetired { fate.fail(Self.retireData(in: path)) }
+                cluster?.onDataRetired { fatalErrorLatch.fail(Self.retireData(in: path)) }
             }
             if bindsListeners { try await broker.bindListeners() }
-            let ring = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
-                if let change = ClusterMemberEvent(event) { memberFeed.tell(change) }
+            let gossip = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
+                if let change = ClusterMemberEvent(event) { memberFeed.notify(change) }
                 if case .nameConflict(let name, let holder, _, localIsRefused: true) = event {
-                    fate.fail(.nameTaken(name, holder: holder))
+                    fatalErrorLatch.fail(.nameTaken(name, holder: holder))
                 }
             }
-            if let ring { security.watch(broker, cluster: cluster, ring: ring, logger: configuration.logger) }
+            if let gossip { security.watch(broker, cluster: cluster, gossip: gossip, logger: configuration.logger) }
             let node = ClusterNode(
                 configuration,
                 broker: broker,
                 cluster: cluster,
-                ring: ring,
-                fate: fate,
+                gossip: gossip,
+                fatalErrorLatch: fatalErrorLatch,
                 memberFeed: memberFeed,
                 bridges: bridges
             )
@@ -214,7 +214,7 @@ public final class ClusterNode: Service {
     ///
     /// - Returns: false if the node must stop before it has accepted any.
     package func serve() async -> Bool {
-        if let cluster, let ring { await self.waitForOthers(cluster, ring) }
+        if let cluster, let gossip { await self.waitForOthers(cluster, gossip) }
         if !self.isEnding { await self.replayService?.start(self.configuration, on: self.statusCollector) }
         // Bridges subscribe first, so that they miss no message of the first clients.
         if !self.isEnding { await self.bridgeService.start(unless: { self.isEnding }) }
@@ -233,12 +233,12 @@ public final class ClusterNode: Service {
     }
 
     /// Whether the current task is cancelled or shutting down, or the node has failed.
-    var isEnding: Bool { Task.isShuttingDownGracefully || Task.isCancelled || self.fate.error != nil }
+    var isEnding: Bool { Task.isShuttingDownGracefully || Task.isCancelled || self.fatalErrorLatch.error != nil }
 
     // MARK: Running
 
     /// Hooks through which the caller takes part in `run`.
-    package struct Conduct: Sendable {
+    package struct RunOptions: Sendable {
         /// Called when the node serves clients.
         package var onServing: @Sendable () async -> Void = {}
         /// Runs the drain, and may cancel it to stop waiting.
@@ -259,36 +259,38 @@ public final class ClusterNode: Service {
     ///
     /// - Throws: ``ClusterNodeError`` if another node has this node's name, or its data directory is failing, corrupt
     ///   or retired.
-    public func run() async throws { try await self.run(Conduct()) }
+    public func run() async throws { try await self.run(RunOptions()) }
 
     /// Like `run()`, but first starts serving clients if necessary.
-    package func run(_ conduct: Conduct) async throws {
+    package func run(_ runOptions: RunOptions) async throws {
         var isServing = self.state.withLock(\.isServing)
         if !isServing { isServing = await self.serve() }
-        if isServing { await conduct.onServing() }
+        if isServing { await runOptions.onServing() }
         let watch = Task { await self.watchDisk() }
-        await self.fate.wait()
+        await self.fatalErrorLatch.wait()
         watch.cancel()
         await watch.value
-        if let error = self.fate.error, [.storageFailing, .storageCorrupt, .dataRetired].contains(error.code) {
+        if let error = self.fatalErrorLatch.error,
+            [.storageFailing, .storageCorrupt, .dataRetired].contains(error.code)
+        {
             if error.code == .storageCorrupt { await self.healthService.store() }
-            conduct.onDiskFault(error)
+            runOptions.onDiskFault(error)
             await self.abandon()
             throw error
         }
         // A node that never served clients has none to drain, and keeps its stored sessions. So does a node that has
         // lost its name, because no peer would accept them.
-        if isServing, self.fate.error?.code != .nameTaken {
-            await conduct.drain {
-                await self.announceEnd(hint: conduct.drainHint)
-                await self.drain(hint: conduct.drainHint)
+        if isServing, self.fatalErrorLatch.error?.code != .nameTaken {
+            await runOptions.drain {
+                await self.announceEnd(hint: runOptions.drainHint)
+                await self.drain(hint: runOptions.drainHint)
             }
         }
         await self.lifecycle().closeClients()
         await self.handover.waitUntilReported()
-        await conduct.onClientsDisconnected()
+        await runOptions.onClientsDisconnected()
         await self.stop()
-        if let error = self.fate.error { throw error }
+        if let error = self.fatalErrorLatch.error { throw error }
     }
 
     /// Closes all client connections, leaves the cluster and releases all resources.
@@ -307,7 +309,7 @@ public final class ClusterNode: Service {
     private func end() async {
         await self.lifecycle().stop()
         await self.healthService.store()
-        self.fate.end()
+        self.fatalErrorLatch.end()
         self.memberFeed.end()
     }
 }

@@ -85,11 +85,11 @@ extension ClusterNodeConfiguration {
         for case (let setting, let number?, let range) in numbers where !range.contains(number) {
             throw Self.wrong("\(setting) must be between \(range.lowerBound) and \(range.upperBound), but is \(number)")
         }
-        let least = GossipConfiguration.packetBytesLeast(
+        let least = GossipConfiguration.packetBytesMin(
             isEncrypted: self.hasClusterKey,
             label: self.gossipLabel ?? ""
         )
-        let most = GossipConfiguration.packetBytesMost
+        let most = GossipConfiguration.packetBytesLimit
         guard (least...most).contains(self.gossipPacketBytes) else {
             throw Self.wrong(
                 """

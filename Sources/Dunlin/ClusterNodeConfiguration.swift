@@ -116,10 +116,10 @@ public struct ClusterNodeConfiguration: Sendable {
         /// The CA certificates for verifying other nodes.
         public var authorityFile: String
 
-        public init(certificateFile: String, privateKeyFile: String, authorityFile: String) {
+        public init(certificateFile: String, privateKeyFile: String, authorityFile caFile: String) {
             self.certificateFile = certificateFile
             self.privateKeyFile = privateKeyFile
-            self.authorityFile = authorityFile
+            self.authorityFile = caFile
         }
     }
 }

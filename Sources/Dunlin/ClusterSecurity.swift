@@ -27,7 +27,7 @@ struct ClusterSecurity: Sendable {
         self.keyFile = configuration.clusterKeyFile.map { ClusterKeyFile(path: $0) }
         self.secret = configuration.secret
         self.certificates = configuration.linkCertificates.map {
-            .init(certificate: $0.certificateFile, privateKey: $0.privateKeyFile, authority: $0.authorityFile)
+            .init(certificate: $0.certificateFile, privateKey: $0.privateKeyFile, ca: $0.authorityFile)
         }
     }
 
@@ -80,11 +80,11 @@ struct ClusterSecurity: Sendable {
     }
 
     /// Reads the files again whenever they change.
-    func watch(_ broker: Broker, cluster: ClusterService?, ring: GossipNode, logger: Logger) {
+    func watch(_ broker: Broker, cluster: ClusterService?, gossip: GossipNode, logger: Logger) {
         if let keyFile = self.keyFile {
             broker.watchFiles("cluster keys", [keyFile.path]) {
                 try keyFile.read { keyRing in
-                    try ring.setKeyRing(keyRing)
+                    try gossip.setKeyRing(keyRing)
                     try self.use(keyRing, cluster)
                 }
             }

@@ -12,7 +12,7 @@ final class HandoverResult: Sendable {
     }
 
     /// How long a command that has stopped polling can delay the shutdown.
-    private static let patience: TimeAmount = .seconds(2)
+    private static let timeout: TimeAmount = .seconds(2)
 
     private let state: Mutex<State> = Mutex(State())
 
@@ -29,7 +29,7 @@ final class HandoverResult: Sendable {
                 state.awaitedUntil = .distantPast
                 return HandoverRequest.Response(sessions: handover.sessionsLeft, isOver: true)
             }
-            if count > 0 || state.awaitedUntil != .distantPast { state.awaitedUntil = .now() + Self.patience }
+            if count > 0 || state.awaitedUntil != .distantPast { state.awaitedUntil = .now() + Self.timeout }
             return HandoverRequest.Response(sessions: count, isOver: false)
         }
     }

@@ -13,7 +13,7 @@ final class MemberFeed: Sendable {
 
     private let state = Mutex(State())
 
-    func tell(_ event: ClusterMemberEvent) {
+    func notify(_ event: ClusterMemberEvent) {
         let readers = self.state.withLock(\.readers)
         for reader in readers.values { reader.yield(event) }
     }

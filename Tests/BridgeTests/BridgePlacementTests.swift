@@ -26,10 +26,10 @@ extension PlacementReport {
 /// Node `m`, which polls once a second. A nil report stands for no response.
 struct PlacementDriver {
     var placement = BridgePlacement(node: "m")
-    var history = PeerHistory()
+    var history = PeerActivityTracker()
     var peers = PlacementPeers()
     var own = PlacementReport.standby
-    var absences = PeerHistory.Absences()
+    var absences = PeerActivityTracker.AbsentPeers()
     var epoch: UInt64 = 1
     var now = NIODeadline.uptimeNanoseconds(0)
 

@@ -58,13 +58,13 @@ struct ClientTests {
                 ]
                 for (listener, transport) in transports {
                     var configuration = server.client("c", listener: listener, over: transport)
-                    configuration.tls.trustFile = certificates.authorityFile
+                    configuration.tls.trustFile = certificates.caFile
                     try await Self.talk(configuration)
                 }
                 // A server whose certificate has no trusted CA is rejected.
-                var stranger = server.client("c", listener: "tls", over: .tls)
-                stranger.reconnect.isOn = false
-                let error = await #expect(throws: MQTTError.self) { try await Self.talk(stranger) }
+                var untrusting = server.client("c", listener: "tls", over: .tls)
+                untrusting.reconnect.isOn = false
+                let error = await #expect(throws: MQTTError.self) { try await Self.talk(untrusting) }
                 #expect(error?.code == .notConnected)
                 #expect(error?.description.contains("certificate verify failed") == true)
             }
@@ -79,7 +79,7 @@ struct ClientTests {
                 privateKeyFile: certificates.keyFile
             )
             tls.clientCertificates = .required
-            tls.authorityFile = certificates.authorityFile
+            tls.authorityFile = certificates.caFile
             let signed = try certificates.sign("press-4")
             try certificates.write(signed.certificatePEM, to: "client.pem")
             try certificates.write(signed.keyPEM, to: "client-key.pem")
@@ -87,7 +87,7 @@ struct ClientTests {
                 $0.listeners[0].tls = tls
             } _: { server in
                 var configuration = server.client("c", over: .tls)
-                configuration.tls.trustFile = certificates.authorityFile
+                configuration.tls.trustFile = certificates.caFile
                 configuration.reconnect.isOn = false
                 // Without a certificate, the connection fails.
                 await #expect(throws: MQTTError.self) { try await Self.talk(configuration) }
@@ -290,7 +290,9 @@ struct ClientTests {
                     try await withThrowingTaskGroup { group in
                         for number in 0..<50 {
                             group.addTask {
-                                let response = try await requester.request(Message("sum", "\(number)+1", qos: .atLeastOnce))
+                                let response = try await requester.request(
+                                    Message("sum", "\(number)+1", qos: .atLeastOnce)
+                                )
                                 #expect(response.text == "\(number + 1)")
                             }
                         }
@@ -355,7 +357,7 @@ struct ClientTests {
     }
 
     @Test("the client sends its queued messages before DISCONNECT")
-    func goodbye() async throws {
+    func disconnect() async throws {
         try await TestServer.run { server in
             try await MQTTClient.withClient(server.client("c")) { client in
                 // QoS 0 is refused until there is a connection, so wait for one with a QoS 1 message.

@@ -20,10 +20,10 @@ struct DiskQueueTests {
         try await TemporaryDirectory.with { directory in
             try await TestServer.run { server in
                 let configuration = Self.configuration(server, directory + "/queue")
-                var away = configuration
-                away.servers = ["mqtt://127.0.0.1:1"]
+                var offline = configuration
+                offline.servers = ["mqtt://127.0.0.1:1"]
                 for process in 0..<2 {
-                    try await MQTTClient.withClient(away) { client in
+                    try await MQTTClient.withClient(offline) { client in
                         for number in 0..<100 {
                             try await client.enqueue(Message("a", "\(process * 100 + number)", qos: .exactlyOnce))
                         }

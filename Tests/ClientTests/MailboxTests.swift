@@ -12,13 +12,13 @@ struct MailboxTests {
         let mailbox = Mailbox(OfflineQueue(), on: loop)
         let count = Atomic(0)
         mailbox.setOnWake { count.add(1, ordering: .relaxed) }
-        var wishes: [Mailbox.Wish] = []
+        var commands: [Mailbox.Command] = []
         // A closure that grew with each wake-up would overflow the stack.
         for _ in 0..<200_000 {
             _ = mailbox.post(.call { _ in })
             loop.run()
-            mailbox.take(into: &wishes)
-            mailbox.take(into: &wishes)
+            mailbox.take(into: &commands)
+            mailbox.take(into: &commands)
         }
         #expect(count.load(ordering: .relaxed) == 200_000)
     }

@@ -16,13 +16,13 @@ struct PayloadPageTests {
             payload.withUnsafeBytes { bytes in
                 if page.add(bytes, of: received.count) { return }
                 count += 1
-                page.giveOut(to: &received)
+                page.distribute(to: &received)
                 let isAdded = page.add(bytes, of: received.count)
                 #expect(isAdded)
             }
             received.append(MessageFeed.Item(message: Message("t", ByteBuffer()), incoming: nil))
         }
-        page.giveOut(to: &received)
+        page.distribute(to: &received)
         for (number, item) in received.all.enumerated() {
             #expect(Array(buffer: item.message.payload) == [UInt8](repeating: UInt8(number), count: number % 100))
             #expect(item.message.payload.storageCapacity <= 8192)
@@ -36,7 +36,7 @@ struct PayloadPageTests {
         _ = [1, 2, 3 as UInt8].withUnsafeBufferPointer { page.add(UnsafeRawBufferPointer($0), of: 0) }
         var received = MessageBatches()
         received.append(MessageFeed.Item(message: Message("t", ByteBuffer()), incoming: nil))
-        page.giveOut(to: &received)
+        page.distribute(to: &received)
         #expect(received[0].message.payload.storageCapacity <= 64)
     }
 }

@@ -72,13 +72,13 @@ struct QueueLogTests {
         }
 
         private mutating func connect(hasSession: Bool) throws {
-            let agreement = Agreement(
+            let negotiated = NegotiatedSettings(
                 ConnAck(sessionPresent: hasSession, reason: .success),
                 version: .v5,
                 keepAlive: 0,
                 maximumInflight: 3
             )
-            self.client.onConnected(agreement, hasSession: hasSession)
+            self.client.onConnected(negotiated, hasSession: hasSession)
             try self.server.onConnected(isFirst: !hasSession)
         }
 
@@ -119,7 +119,7 @@ struct QueueLogTests {
     }
 
     @Test("after a crash at any byte of the log, QoS 1 arrives and QoS 2 arrives once, both in order")
-    func torn() throws {
+    func truncated() throws {
         var complete = try Line(Exchange.sent, receives: Exchange.received, killedAfter: 1_000_000)
         let count = try complete.run()
         #expect(complete.read == (0..<6).map { "o\($0)" })

@@ -8,20 +8,20 @@ struct ServerModel {
     /// QoS 2 identifiers that the client has not released.
     private var held: Set<UInt16> = []
     /// The messages for the client that it has not yet acknowledged.
-    private var owed: [Publish]
+    private var unacknowledged: [Publish]
     private var released: Set<UInt16> = []
     private var input = ByteBuffer()
     /// The bytes to send to the client.
     var output = ByteBuffer()
 
     init(sends messages: [Publish]) {
-        self.owed = messages
+        self.unacknowledged = messages
     }
 
-    var isDone: Bool { self.owed.isEmpty && self.held.isEmpty }
+    var isDone: Bool { self.unacknowledged.isEmpty && self.held.isEmpty }
 
     mutating func onConnected(isFirst: Bool) throws {
-        for message in self.owed {
+        for message in self.unacknowledged {
             if self.released.contains(message.packetID) {
                 try self.send(.ack(Ack(.pubRel, packetID: message.packetID)))
             } else {
@@ -60,7 +60,7 @@ struct ServerModel {
             }
         case .ack(let ack):
             switch ack.kind {
-            case .pubAck, .pubComp: self.owed.removeAll { $0.packetID == ack.packetID }
+            case .pubAck, .pubComp: self.unacknowledged.removeAll { $0.packetID == ack.packetID }
             case .pubRec:
                 self.released.insert(ack.packetID)
                 try self.send(.ack(Ack(.pubRel, packetID: ack.packetID)))

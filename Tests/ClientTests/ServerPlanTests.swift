@@ -31,7 +31,7 @@ struct ServerPlanTests {
     }
 
     @Test("there is no pause after a long-lived connection")
-    func lasting() {
+    func stable() {
         var generator = SplitMix64(seed: 1)
         var plan = ServerPlan(Self.servers, Reconnect())
         for _ in 0..<9 { plan.onEnded(plan.next(using: &generator).server, after: nil, reference: nil) }

@@ -68,13 +68,13 @@ struct SessionTests {
         }
 
         private mutating func connect(hasSession: Bool) throws {
-            let agreement = Agreement(
+            let negotiated = NegotiatedSettings(
                 ConnAck(sessionPresent: hasSession, reason: .success),
                 version: .v5,
                 keepAlive: 0,
                 maximumInflight: 4
             )
-            self.client.onConnected(agreement, hasSession: hasSession)
+            self.client.onConnected(negotiated, hasSession: hasSession)
             try self.server.onConnected(isFirst: !hasSession)
         }
 

@@ -13,9 +13,9 @@ struct TestNode: Sendable {
     let name: String
     let broker: Broker
     let cluster: ClusterService
-    let ring: GossipNode
+    let gossip: GossipNode
     /// The peers connect to this node's link port through this proxy.
-    let proxy: CuttingProxy
+    let proxy: PartitioningProxy
 
     static func start(
         _ name: String,
@@ -42,14 +42,14 @@ struct TestNode: Sendable {
         configuration.links.credentials = credentials
         configuration.replicas = replicas
         let cluster = try await ClusterService.start(broker: broker, configuration: configuration)
-        let proxy = CuttingProxy(target: cluster.linkAddress)
+        let proxy = PartitioningProxy(target: cluster.linkAddress)
         let linkPort = try await proxy.start().port ?? 0
-        let ring = try await GossipNode.start(
+        let gossip = try await GossipNode.start(
             GossipConfiguration(
                 name: name,
                 bindAddress: "127.0.0.1",
                 port: 0,
-                seeds: seed.map { [.init(host: "127.0.0.1", port: $0.ring.boundPort)] } ?? [],
+                seeds: seed.map { [.init(host: "127.0.0.1", port: $0.gossip.boundPort)] } ?? [],
                 tags: cluster.replicaTags.merging([ClusterService.linkTag: "\(linkPort)"]) { $1 },
                 profile: profile,
                 bootEpoch: epoch,
@@ -57,10 +57,10 @@ struct TestNode: Sendable {
             ),
             onEvent: { cluster.onMembership($0) }
         )
-        cluster.follow(ring)
+        cluster.follow(gossip)
         try await broker.bindListeners()
         await broker.acceptClients()
-        return TestNode(name: name, broker: broker, cluster: cluster, ring: ring, proxy: proxy)
+        return TestNode(name: name, broker: broker, cluster: cluster, gossip: gossip, proxy: proxy)
     }
 
     func connect(
@@ -94,13 +94,13 @@ struct TestNode: Sendable {
     /// Stops at once without leaving the cluster, like a killed process.
     func kill() async {
         // Gossip stops first. Otherwise it could refute the death that the closed port proves.
-        await self.ring.shutdown()
+        await self.gossip.shutdown()
         self.proxy.stop()
         await self.broker.stop()
     }
 
     func stop() async {
-        await self.ring.leave()
+        await self.gossip.leave()
         await self.cluster.stop()
         await self.kill()
     }
@@ -275,7 +275,7 @@ struct ClusterServiceTests {
                 try await eventually { await a.cluster.statistics().first.map { $0.connects > round } ?? false }
             )
             for number in 0..<20 { publisher.publish("t", "\(round * 20 + number)", qos: UInt8(1 + number % 2)) }
-            b.proxy.cut()
+            b.proxy.dropConnections()
             #expect(try await eventually { subscriber.messages.count >= round * 20 - 100 })
         }
         let total = rounds * 20
@@ -289,7 +289,7 @@ struct ClusterServiceTests {
     }
 
     @Test("a killed node is detected at once, and regains subscriptions and retained messages after a restart")
-    func rebirth() async throws {
+    func restart() async throws {
         // Gossip would take hours to notice the failure, so only the link can detect it.
         var profile = GossipProfile.lan
         profile.probeInterval = .hours(10)

@@ -46,7 +46,7 @@ struct DocumentationTests {
                 LinkHelloResponse(decision: .accepted, version: 3, name: "b", epoch: 2, frameBytesMax: 16 << 20)
             ),
             .position(nextSequence: 1),
-            .clocks(LinkClocks(steady: 0x0000_0193_0000_0000, wall: 0x0000_0193_0000_0001)),
+            .clocks(LinkClocks(monotonic: 0x0000_0193_0000_0000, wall: 0x0000_0193_0000_0001)),
             .tableDelta(firstSequence: 1, changes: [TableChange(filter: filter, interest: 1)]),
             .tableDelta(firstSequence: 2, changes: [TableChange(filter: group, interest: 1, members: 2)]),
             .publish(RecordBatch(count: 1, sequenced: 1, records: records)),
@@ -72,7 +72,7 @@ struct DocumentationTests {
                 )
             ),
             .acknowledgement(sequence: 3, tableSequence: 2),
-            .goodbye(.stopping),
+            .close(.stopping),
         ]
         var encoded = ByteBuffer()
         for frame in expected { frame.encode(into: &encoded) }

@@ -14,7 +14,7 @@ struct ClusterHookTests {
     private struct NoDecision: Error {}
 
     /// What the hook does with the message that has this number.
-    private enum Fate {
+    private enum Outcome {
         case accepted, refused, throwing, hanging
 
         init(_ number: Int) {
@@ -31,7 +31,7 @@ struct ClusterHookTests {
         PublishHook(topics: ["judged/#"]) { message, client in
             let number = try #require(Int(message.text))
             message[userProperty: "from"] = client.clientID
-            switch Fate(number) {
+            switch Outcome(number) {
             case .refused: return .refuse(.quotaExceeded)
             case .throwing: throw NoDecision()
             case .hanging: try await Task.sleep(for: .seconds(60))
@@ -123,7 +123,7 @@ struct ClusterHookTests {
             }
             guard case .ack(let response)? = try await publisher.client.next() else { throw TestClient.Failure.closed }
             let expected: ReasonCode =
-                switch Fate(number) {
+                switch Outcome(number) {
                 case .accepted: .success
                 case .refused: .quotaExceeded
                 case .throwing, .hanging: .implementationSpecificError
@@ -131,7 +131,7 @@ struct ClusterHookTests {
             #expect(response.packetID == id)
             #expect(response.reason == expected, "of message \(number)")
         }
-        #expect(try await reading.value == (1...count).filter { Fate($0) == .accepted })
+        #expect(try await reading.value == (1...count).filter { Outcome($0) == .accepted })
 
         var failures: UInt64 = 0
         for (node, events) in zip(nodes, events) {
@@ -144,6 +144,6 @@ struct ClusterHookTests {
             }
             #expect(missed > 0 && read == 10)
         }
-        #expect(failures == UInt64((1...count).count { [.throwing, .hanging].contains(Fate($0)) }))
+        #expect(failures == UInt64((1...count).count { [.throwing, .hanging].contains(Outcome($0)) }))
     }
 }

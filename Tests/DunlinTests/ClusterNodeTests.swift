@@ -66,10 +66,10 @@ struct ClusterNodeTests {
         let group = ServiceGroup(services: [second], logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
         let running = Task { try await group.run() }
         await group.triggerGracefulShutdown()
-        guard case .disconnect(let goodbye)? = try await client.next() else { throw TestClient.Failure.closed }
-        #expect(goodbye.reason == .useAnotherServer)
+        guard case .disconnect(let disconnect)? = try await client.next() else { throw TestClient.Failure.closed }
+        #expect(disconnect.reason == .useAnotherServer)
         let port = try #require(first.broker.address(ofListener: "mqtt")?.port)
-        #expect(goodbye.properties.serverReference == "127.0.0.1:\(port)")
+        #expect(disconnect.properties.serverReference == "127.0.0.1:\(port)")
         try await running.value
         await first.stop()
     }

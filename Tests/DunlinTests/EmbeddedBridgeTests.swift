@@ -150,7 +150,7 @@ struct EmbeddedBridgeTests {
             Array(#"{"version":1,"command":"bridge-placement"}"#.utf8)
         )
         #expect(BridgePeers.reports(in: .response(ByteBuffer(bytes: line))) == [:])
-        #expect(BridgePeers.reports(in: .silent) == nil)
+        #expect(BridgePeers.reports(in: .unresponsive) == nil)
         #expect(BridgePeers.reports(in: .response(ByteBuffer(string: "{"))) == nil)
     }
 

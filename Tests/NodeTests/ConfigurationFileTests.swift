@@ -101,10 +101,10 @@ struct ConfigurationFileTests {
             ("max-queued-bytes: 64", "64K or 64M"),
         ]
     )
-    func missingUnit(yaml: String, meant: String) throws {
+    func missingUnit(yaml: String, intended: String) throws {
         let problems = try Self.read(yaml).problems
         #expect(problems.count == 1)
-        #expect(problems.first?.hasSuffix("; did you mean \(meant)?") == true)
+        #expect(problems.first?.hasSuffix("; did you mean \(intended)?") == true)
     }
 
     @Test(

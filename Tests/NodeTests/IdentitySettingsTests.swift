@@ -57,8 +57,8 @@ struct IdentitySettingsTests {
     func authentication(line: String) throws {
         let settings = try Self.settings("\(line) --ws-anonymous=nobody")
         #expect(settings.problems == [])
-        #expect(settings.options.standing["anonymous"] == "nobody")
-        #expect(settings.options.standing["console-anonymous"] == "nobody")
+        #expect(settings.options.effectiveDefaults["anonymous"] == "nobody")
+        #expect(settings.options.effectiveDefaults["console-anonymous"] == "nobody")
     }
 
     @Test("secrets reach the configuration but not the table")

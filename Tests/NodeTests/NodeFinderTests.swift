@@ -25,10 +25,10 @@ struct NodeFinderTests {
             addresses: ["gossip": "10.0.0.1:7946", "mqtt": "[::]:1883"]
         )
         for name in ["n1", "10.0.0.1", "10.0.0.1:7946", "[::]:1883", "10.0.0.1:1883", "localhost:1883"] {
-            #expect(node.goes(by: name), "\(name)")
+            #expect(node.matches(by: name), "\(name)")
         }
         for name in ["n2", "10.0.0.1:1884", "10.0.0.2", "10.0.0.2:7946", "localhost", ""] {
-            #expect(!node.goes(by: name), "\(name)")
+            #expect(!node.matches(by: name), "\(name)")
         }
     }
 }

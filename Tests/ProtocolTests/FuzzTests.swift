@@ -8,7 +8,7 @@ import Testing
 @Suite("Corrupt packets")
 struct FuzzTests {
     @Test("corrupt packets are decoded consistently or refused")
-    func damaged() {
+    func corrupt() {
         let seed = TestEnvironment.number("DUNLIN_FUZZ_SEED") ?? 20_261_123
         let count = TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(20_000, full: 200_000)
         var mutator = Mutator(seed: seed)
@@ -43,12 +43,12 @@ private struct Mutator {
         } else {
             input = []
         }
-        for _ in 0..<Int.random(in: 1...6, using: &self.generator.random) { self.damage(&input) }
+        for _ in 0..<Int.random(in: 1...6, using: &self.generator.random) { self.corrupt(&input) }
         if self.generator.flip() { Self.repairLength(&input) }
         return (input, version, sender)
     }
 
-    private mutating func damage(_ input: inout [UInt8]) {
+    private mutating func corrupt(_ input: inout [UInt8]) {
         guard let index = input.indices.randomElement(using: &self.generator.random) else {
             input = [self.generator.number()]
             return

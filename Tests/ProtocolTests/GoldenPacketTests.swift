@@ -24,7 +24,7 @@ struct GoldenPacketTests {
     }
 
     @Test("a golden packet that is cut short needs more bytes", arguments: GoldenPacket.all)
-    func cutShort(_ golden: GoldenPacket) throws {
+    func truncated(_ golden: GoldenPacket) throws {
         for count in 0..<golden.input.count {
             #expect(try decode(Array(golden.input[..<count]), golden.version, from: golden.sender) == nil)
         }

@@ -16,11 +16,11 @@ struct ClusterSimulationTests {
         return Array(first..<first + max(1, runs))
     }
 
-    private static var weathers: [ClusterSimulation.Weather] {
+    private static var faultProfiles: [ClusterSimulation.FaultProfile] {
         guard let name = TestEnvironment.text("DUNLIN_SIMULATION_WEATHER") else {
-            return ClusterSimulation.Weather.allCases
+            return ClusterSimulation.FaultProfile.allCases
         }
-        return ClusterSimulation.Weather(rawValue: name).map { [$0] } ?? []
+        return ClusterSimulation.FaultProfile(rawValue: name).map { [$0] } ?? []
     }
 
     private static var scripts: [ClusterSimulation.Script] {
@@ -41,10 +41,10 @@ struct ClusterSimulationTests {
     /// - Returns: a failure to rerun with a trace. A survey records failures here instead, and returns nil.
     private static func run(_ simulation: ClusterSimulation, profile: String) -> String? {
         simulation.isSurvey = Self.isSurvey
-        simulation.isTelling = Self.isTracing
+        simulation.recordsTrace = Self.isTracing
         let failure = simulation.run()
         let name = "profile=\(profile) seed=\(simulation.seed)"
-        if Self.isTracing { TestEnvironment.say("TRACE \(name)\n" + simulation.story.joined(separator: "\n")) }
+        if Self.isTracing { TestEnvironment.say("TRACE \(name)\n" + simulation.trace.joined(separator: "\n")) }
         let isVerbose = Self.isSurvey || Self.isTracing
         for finding in simulation.findings where finding.cause == nil || finding.scope == .settled || isVerbose {
             TestEnvironment.say("FINDING \(name) \(finding.line)")
@@ -58,9 +58,9 @@ struct ClusterSimulationTests {
     }
 
     /// Runs a seed again, with words.
-    private static func story(
+    private static func trace(
         _ seed: UInt64,
-        _ weather: ClusterSimulation.Weather,
+        _ profile: ClusterSimulation.FaultProfile,
         secondDeathAfter packets: Int? = nil,
         migratesAtDeath: Bool = false,
         script: ClusterSimulation.Script? = nil
@@ -68,15 +68,15 @@ struct ClusterSimulationTests {
         guard !Self.isTracing else { return "" }
         let simulation = try ClusterSimulation(
             seed: seed,
-            weather: weather,
+            profile: profile,
             secondDeathAfter: packets,
             migratesAtDeath: migratesAtDeath,
             script: script,
-            isTelling: true
+            recordsTrace: true
         )
         let wrong = simulation.run() ?? "nothing: only with SWIFT_DETERMINISTIC_HASHING=1 a seed replays exactly"
         return "\nThe same again, with the words of all nodes; it ended with: \(wrong)\n"
-            + simulation.story.suffix(10_000).joined(separator: "\n")
+            + simulation.trace.suffix(10_000).joined(separator: "\n")
     }
 
     @Test(
@@ -85,33 +85,33 @@ struct ClusterSimulationTests {
     )
     func replays() throws {
         let stories = try (0..<2).map { _ in
-            let simulation = try ClusterSimulation(seed: 3, weather: .all, isTelling: true)
+            let simulation = try ClusterSimulation(seed: 3, profile: .all, recordsTrace: true)
             _ = simulation.run()
-            return simulation.story
+            return simulation.trace
         }
         #expect(stories[0].count > 100 && stories[0] == stories[1])
     }
 
-    @Test("what clients are promised is kept", arguments: Self.weathers)
-    func promises(weather: ClusterSimulation.Weather) throws {
+    @Test("what clients are promised is kept", arguments: Self.faultProfiles)
+    func promises(profile: ClusterSimulation.FaultProfile) throws {
         var tally = Tally()
         var failures: [String] = []
         // In the full suite, a third of all runs are of a pair.
-        let seeds = weather == .pair ? Self.seeds(count: TestEnvironment.scaled(3, full: 350)) : Self.seeds
+        let seeds = profile == .pair ? Self.seeds(count: TestEnvironment.scaled(3, full: 350)) : Self.seeds
         for seed in seeds where failures.count < 10 {
-            let simulation = try ClusterSimulation(seed: seed, weather: weather)
-            if let wrong = Self.run(simulation, profile: weather.rawValue) {
-                failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
+            let simulation = try ClusterSimulation(seed: seed, profile: profile)
+            if let wrong = Self.run(simulation, profile: profile.rawValue) {
+                failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(profile)): \(wrong)\(try Self.trace(seed, profile))")
             }
             tally.add(simulation)
         }
         for failure in failures { Issue.record("\(failure)") }
-        TestEnvironment.say(tally.report(for: weather))
+        TestEnvironment.say(tally.report(for: profile))
         #expect(tally.deliveries.checked > tally.deliveries.excused)
-        #expect(weather != .pair || tally.recoveries.checked >= tally.runs)
-        #expect(weather != .pair || tally.runs < 3 || 2 * tally.wills.checked >= tally.runs)
-        #expect(weather != .machines || tally.runs < 10 || 4 * tally.missingMembers.checked >= tally.runs)
-        #expect(tally.excesses(for: weather) == [])
+        #expect(profile != .pair || tally.recoveries.checked >= tally.runs)
+        #expect(profile != .pair || tally.runs < 3 || 2 * tally.wills.checked >= tally.runs)
+        #expect(profile != .machines || tally.runs < 10 || 4 * tally.missingMembers.checked >= tally.runs)
+        #expect(tally.excesses(for: profile) == [])
     }
 
     @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")
@@ -119,10 +119,10 @@ struct ClusterSimulationTests {
         // Each seed makes some hundred clusters.
         for seed in Self.seeds.prefix(max(1, Self.seeds.count / 100)) {
             for packets in stride(from: 1, to: .max, by: TestEnvironment.scaled(97, full: 1)) {
-                let simulation = try ClusterSimulation(seed: seed, weather: .crashes, secondDeathAfter: packets)
+                let simulation = try ClusterSimulation(seed: seed, profile: .crashes, secondDeathAfter: packets)
                 if let wrong = Self.run(simulation, profile: "secondDeath/\(packets)") {
-                    let story = try Self.story(seed, .crashes, secondDeathAfter: packets)
-                    Issue.record("DUNLIN_SIMULATION_SEED=\(seed) (after \(packets) packets): \(wrong)\(story)")
+                    let trace = try Self.trace(seed, .crashes, secondDeathAfter: packets)
+                    Issue.record("DUNLIN_SIMULATION_SEED=\(seed) (after \(packets) packets): \(wrong)\(trace)")
                 }
                 guard simulation.broken == nil else { break }
                 guard simulation.wasFailoverOver else { continue }
@@ -135,10 +135,10 @@ struct ClusterSimulationTests {
     @Test("sessions that move while a node dies get the wills of its clients, before their next messages")
     func migratesAtDeath() throws {
         for seed in Self.seeds {
-            let simulation = try ClusterSimulation(seed: seed, weather: .crashes, migratesAtDeath: true)
+            let simulation = try ClusterSimulation(seed: seed, profile: .crashes, migratesAtDeath: true)
             guard let wrong = Self.run(simulation, profile: "movesAtDeath") else { continue }
             Issue.record(
-                "DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(try Self.story(seed, .crashes, migratesAtDeath: true))"
+                "DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(try Self.trace(seed, .crashes, migratesAtDeath: true))"
             )
             break
         }
@@ -153,29 +153,29 @@ struct ClusterSimulationTests {
         let count = runsAll ? Self.seeds.count : max(minimum, Self.seeds.count / share)
         let skipped = Self.seeds == [1, 2, 3] && count == 2 ? 1 : 0
         for seed in Self.seeds.prefix(count).dropFirst(skipped) {
-            let simulation = try ClusterSimulation(seed: seed, weather: script.weather, script: script)
+            let simulation = try ClusterSimulation(seed: seed, profile: script.profile, script: script)
             guard let wrong = Self.run(simulation, profile: script.rawValue) else { continue }
-            let story = try Self.story(seed, script.weather, script: script)
-            Issue.record("DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(story)")
+            let trace = try Self.trace(seed, script.profile, script: script)
+            Issue.record("DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(trace)")
             break
         }
     }
 
     @Test("a node that stops in the middle of its work does not take that for a clock that was set")
     func longTick() throws {
-        let simulation = try ClusterSimulation(seed: 1, weather: .pauses, shards: 1, isTelling: true)
-        var story: [String] = []
+        let simulation = try ClusterSimulation(seed: 1, profile: .pauses, shards: 1, recordsTrace: true)
+        var trace: [String] = []
         simulation.time.plan(inMilliseconds: 700) { [unowned simulation] in
             guard let process = simulation.nodes[0].process else { return }
             process.shard.beginTick()
             process.loop.pausedUntil = simulation.time.now + 2_200_000_000
             simulation.time.plan(inMilliseconds: 2_100) {
                 process.shard.watchClocks()
-                story = simulation.story
+                trace = simulation.trace
             }
         }
         _ = simulation.run()
-        #expect(!story.isEmpty && !story.contains { $0.contains("system clock changed") })
+        #expect(!trace.isEmpty && !trace.contains { $0.contains("system clock changed") })
     }
 
 }

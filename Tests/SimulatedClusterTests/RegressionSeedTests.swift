@@ -14,13 +14,13 @@ struct RegressionSeedTests {
             (.all, 1_008_315_895),
             // One fault repeated a whole burst.
             (.partitions, 514_655_187), (.outages, 514_655_179), (.all, 91),
-        ] as [(ClusterSimulation.Weather, UInt64)]
+        ] as [(ClusterSimulation.FaultProfile, UInt64)]
     )
-    func passes(weather: ClusterSimulation.Weather, seed: UInt64) throws {
-        let simulation = try ClusterSimulation(seed: seed, weather: weather)
+    func passes(profile: ClusterSimulation.FaultProfile, seed: UInt64) throws {
+        let simulation = try ClusterSimulation(seed: seed, profile: profile)
         #expect(simulation.run() == nil)
         var tally = Tally()
         tally.add(simulation)
-        #expect(tally.excesses(for: weather) == [])
+        #expect(tally.excesses(for: profile) == [])
     }
 }

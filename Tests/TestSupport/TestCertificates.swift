@@ -7,11 +7,11 @@ package import X509
 /// A certificate authority and the certificates that it has signed, as files for one test.
 package struct TestCertificates {
     package let directory: String
-    package let authority: Signed
+    package let ca: Signed
 
-    package init(directory: String, authority: Signed) {
+    package init(directory: String, ca: Signed) {
         self.directory = directory
-        self.authority = authority
+        self.ca = ca
     }
 
     /// A certificate and its key.
@@ -33,8 +33,8 @@ package struct TestCertificates {
     /// Runs a test with a server certificate of the name `localhost`, and removes the files.
     package static func run(_ body: (TestCertificates) async throws -> Void) async throws {
         try await TemporaryDirectory.with { directory in
-            let certificates = TestCertificates(directory: directory, authority: try Self.makeAuthority("authority"))
-            try certificates.write(certificates.authority.certificatePEM, to: "ca.pem")
+            let certificates = TestCertificates(directory: directory, ca: try Self.makeCA("authority"))
+            try certificates.write(certificates.ca.certificatePEM, to: "ca.pem")
             try certificates.install(certificates.sign("localhost"))
             try await body(certificates)
         }
@@ -42,7 +42,7 @@ package struct TestCertificates {
 
     package var certificateFile: String { self.directory + "/cert.pem" }
     package var keyFile: String { self.directory + "/key.pem" }
-    package var authorityFile: String { self.directory + "/ca.pem" }
+    package var caFile: String { self.directory + "/ca.pem" }
 
     package func path(_ name: String) -> String { self.directory + "/" + name }
 
@@ -56,10 +56,10 @@ package struct TestCertificates {
         try self.write(signed.certificatePEM, to: "cert.pem")
     }
 
-    package static func makeAuthority(_ name: String) throws -> Signed {
+    package static func makeCA(_ name: String) throws -> Signed {
         let key = P256.Signing.PrivateKey()
         let subject = try DistinguishedName { CommonName(name) }
-        let certificate = try Self.make(subject, key, issuer: subject, issuerKey: key, isAuthority: true, daysLeft: 10)
+        let certificate = try Self.make(subject, key, issuer: subject, issuerKey: key, isCA: true, daysLeft: 10)
         return Signed(certificate: certificate, key: key)
     }
 
@@ -73,9 +73,9 @@ package struct TestCertificates {
         let certificate = try Self.make(
             subject,
             key,
-            issuer: self.authority.certificate.subject,
-            issuerKey: self.authority.key,
-            isAuthority: false,
+            issuer: self.ca.certificate.subject,
+            issuerKey: self.ca.key,
+            isCA: false,
             daysLeft: daysLeft
         )
         return Signed(certificate: certificate, key: key)
@@ -86,7 +86,7 @@ package struct TestCertificates {
         _ key: P256.Signing.PrivateKey,
         issuer: DistinguishedName,
         issuerKey: P256.Signing.PrivateKey,
-        isAuthority: Bool,
+        isCA: Bool,
         daysLeft: Double
     ) throws -> Certificate {
         let end = Date() + daysLeft * 86_400
@@ -101,7 +101,7 @@ package struct TestCertificates {
             signatureAlgorithm: .ecdsaWithSHA256,
             extensions: Certificate.Extensions {
                 Critical(
-                    isAuthority
+                    isCA
                         ? BasicConstraints.isCertificateAuthority(maxPathLength: nil) : .notCertificateAuthority
                 )
                 SubjectAlternativeNames([.dnsName("localhost")])

@@ -26,12 +26,13 @@ enum CertificateChain {
     private static let intermediatesMax: Int = 10
 
     /// Adds the intermediate CAs that an ordered chain lacks. The root is left out, because clients must have it already.
-    static func completed(_ chain: [NIOSSLCertificate], from authorities: [NIOSSLCertificate]) -> [NIOSSLCertificate] {
-        guard !authorities.isEmpty, let own: NIOSSLCertificate = chain.first,
+    static func completed(_ chain: [NIOSSLCertificate], from caCertificates: [NIOSSLCertificate]) -> [NIOSSLCertificate]
+    {
+        guard !caCertificates.isEmpty, let own: NIOSSLCertificate = chain.first,
             var current: PeerCertificate = PeerCertificate(own)
         else { return chain }
         // A renewed CA may be listed alongside its expired predecessor.
-        let newestFirst: [NIOSSLCertificate] = authorities.sorted { $0.notValidAfter > $1.notValidAfter }
+        let newestFirst: [NIOSSLCertificate] = caCertificates.sorted { $0.notValidAfter > $1.notValidAfter }
         var candidates: [Candidate] = []
         for certificate in chain + newestFirst {
             guard let fields: PeerCertificate = PeerCertificate(certificate) else { continue }

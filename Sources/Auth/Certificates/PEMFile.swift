@@ -27,7 +27,7 @@ package struct PEMFile {
         /// - Throws: `AccessFileError` with the block's first line if the block is corrupt.
         package func text() throws(AccessFileError) -> String {
             let content: [UInt8] = try self.content()
-            guard content.count <= PEMFile.documentBytesMax else { throw self.damaged }
+            guard content.count <= PEMFile.documentBytesMax else { throw self.corrupt }
             return PEMDocument(type: self.label, derBytes: content).pemString + "\n"
         }
 
@@ -55,16 +55,16 @@ package struct PEMFile {
                 // Decoding in pieces avoids several copies of a large revocation list.
                 guard digits.count == 65_536 || (index == body.endIndex && !digits.isEmpty) else { continue }
                 guard let piece: [UInt8] = Base64.decode(String(decoding: digits, as: UTF8.self)) else {
-                    throw self.damaged
+                    throw self.corrupt
                 }
                 content += piece
                 digits.removeAll(keepingCapacity: true)
             }
-            guard !content.isEmpty else { throw self.damaged }
+            guard !content.isEmpty else { throw self.corrupt }
             return content
         }
 
-        package var damaged: AccessFileError {
+        package var corrupt: AccessFileError {
             AccessFileError(
                 line: self.line,
                 "the PEM block \(self.label) is corrupt or of an unsupported type"

@@ -42,8 +42,8 @@ package struct PeerCertificate: Sendable {
     package var isSelfIssued: Bool { self.issuer.key == self.subjectName.key }
 
     /// If the signature algorithm is not supported, the names alone decide.
-    func isIssued(by authority: PeerCertificate) -> Bool {
-        self.issuer.key == authority.subjectName.key && self.signed.verify(with: authority.publicKey) != .invalid
+    func isIssued(by ca: PeerCertificate) -> Bool {
+        self.issuer.key == ca.subjectName.key && self.signed.verify(with: ca.publicKey) != .invalid
     }
 
     /// The OCTET STRING that wraps the value of an extension; nil if the extension is absent.

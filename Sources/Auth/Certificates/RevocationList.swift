@@ -24,10 +24,10 @@ package struct RevocationList: Sendable {
     private var summaries: [Summary] = []
 
     /// Reads lists in PEM, or one in DER.
-    package init(file path: String, authorities: [PeerCertificate]) throws(TLSFileError) {
+    package init(file path: String, caCertificates: [PeerCertificate]) throws(TLSFileError) {
         self.path = path
         do throws(AccessFileError) {
-            try self.read(FileContents.read(path), authorities)
+            try self.read(FileContents.read(path), caCertificates)
         } catch {
             throw TLSFileError("the revocation list \(path) cannot be used: \(error)")
         }
@@ -49,13 +49,13 @@ package struct RevocationList: Sendable {
         return abridged(warnings)
     }
 
-    private mutating func read(_ bytes: [UInt8], _ authorities: [PeerCertificate]) throws(AccessFileError) {
-        if let list: RevocationDocument = RevocationDocument(der: bytes) { return try self.add(list, authorities) }
+    private mutating func read(_ bytes: [UInt8], _ caCertificates: [PeerCertificate]) throws(AccessFileError) {
+        if let list: RevocationDocument = RevocationDocument(der: bytes) { return try self.add(list, caCertificates) }
         let file: PEMFile = try PEMFile(contents: bytes)
         for block in file.blocks where block.label == "X509 CRL" {
             let content: [UInt8] = try block.content()
-            guard let list: RevocationDocument = RevocationDocument(der: content) else { throw block.damaged }
-            try self.add(list, authorities)
+            guard let list: RevocationDocument = RevocationDocument(der: content) else { throw block.corrupt }
+            try self.add(list, caCertificates)
         }
         guard !self.summaries.isEmpty else {
             throw AccessFileError(
@@ -64,9 +64,9 @@ package struct RevocationList: Sendable {
         }
     }
 
-    private mutating func add(_ list: RevocationDocument, _ authorities: [PeerCertificate]) throws(AccessFileError) {
+    private mutating func add(_ list: RevocationDocument, _ caCertificates: [PeerCertificate]) throws(AccessFileError) {
         let issuer: String = (list.issuer.text ?? "").logged
-        let caveat: String? = try Self.verify(list, issuer: issuer, authorities)
+        let caveat: String? = try Self.verify(list, issuer: issuer, caCertificates)
         self.summaries.append(Summary(issuer: issuer, expirySeconds: list.expirySeconds, caveat: caveat))
         var numbers: Set<[UInt8]> = self.serialNumbers.removeValue(forKey: list.issuer.key) ?? []
         var rest: ArraySlice<UInt8> = list.entries
@@ -89,17 +89,17 @@ package struct RevocationList: Sendable {
     private static func verify(
         _ list: RevocationDocument,
         issuer: String,
-        _ authorities: [PeerCertificate]
+        _ caCertificates: [PeerCertificate]
     ) throws(AccessFileError) -> String? {
         let consequence: String = "it is applied without verifying its signature"
         var tried: Set<ArraySlice<UInt8>> = []
         var isUnsupported: Bool = false
-        for authority in authorities where authority.subjectName.key == list.issuer.key {
-            guard tried.insert(authority.publicKey.encoded).inserted else { continue }
+        for ca in caCertificates where ca.subjectName.key == list.issuer.key {
+            guard tried.insert(ca.publicKey.encoded).inserted else { continue }
             guard tried.count <= Self.signersMax else {
                 return "matches more than \(Self.signersMax) CAs; \(consequence); remove unused CAs from the CA file"
             }
-            switch list.signed.verify(with: authority.publicKey) {
+            switch list.signed.verify(with: ca.publicKey) {
             case .valid: return nil
             case .unsupported: isUnsupported = true
             case .invalid: break

@@ -17,7 +17,7 @@ package enum TLSFiles {
             do {
                 certificates += try NIOSSLCertificate.fromPEMBytes(Array(try block.text().utf8))
             } catch {
-                throw Self.wrong(what, path, (error as? AccessFileError ?? block.damaged).description)
+                throw Self.wrong(what, path, (error as? AccessFileError ?? block.corrupt).description)
             }
         }
         guard !certificates.isEmpty else { throw Self.holdsNo("certificate", what, path, file) }
@@ -28,11 +28,11 @@ package enum TLSFiles {
     ///
     /// Both may be in one file, with several keys, and the certificates in any order.
     ///
-    /// - Parameter authorities: CA certificates that supply any intermediates missing from the chain.
+    /// - Parameter caCertificates: CA certificates that supply any intermediates missing from the chain.
     package static func identity(
         certificateFile: String,
         privateKeyFile: String,
-        authorities: [NIOSSLCertificate] = [],
+        caCertificates: [NIOSSLCertificate] = [],
         what: String
     ) throws(TLSFileError) -> (chain: [NIOSSLCertificate], key: NIOSSLPrivateKey) {
         let certificates = try Self.certificates(certificateFile, what: what)
@@ -43,7 +43,7 @@ package enum TLSFiles {
         for key in keys {
             if let own = certificates.first(where: { Self.belongs(key, to: $0) }) {
                 let chain: [NIOSSLCertificate] = CertificateChain.ordered(certificates, from: own)
-                return (CertificateChain.completed(chain, from: authorities), key)
+                return (CertificateChain.completed(chain, from: caCertificates), key)
             }
         }
         throw TLSFileError(
@@ -80,7 +80,7 @@ package enum TLSFiles {
             do {
                 keys.append(try NIOSSLPrivateKey(bytes: Array(try block.text().utf8), format: .pem))
             } catch {
-                reason = reason ?? (error as? AccessFileError ?? block.damaged).description
+                reason = reason ?? (error as? AccessFileError ?? block.corrupt).description
             }
         }
         if keys.isEmpty, let reason { throw Self.wrong(what, path, reason) }

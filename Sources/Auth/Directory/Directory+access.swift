@@ -22,26 +22,26 @@ extension Directory {
     }
 
     /// What a user's roles allow. Whether the user may log in is a separate question.
-    package func rights(of account: DirectoryAccount, clientID: [UInt8]) -> DirectoryRights {
+    package func permissions(of account: DirectoryAccount, clientID: [UInt8]) -> DirectoryPermissions {
         let name: [UInt8] = Array(account.name.utf8)
-        return DirectoryRights(allowedByAll: account.versions.map { self.rights($0.roles, clientID, name) })
+        return DirectoryPermissions(allowedByAll: account.versions.map { self.permissions($0.roles, clientID, name) })
     }
 
-    package func anonymousRights(clientID: [UInt8]) -> DirectoryRights {
-        self.rights([DirectoryRole.anonymousName], clientID, nil)
+    package func anonymousPermissions(clientID: [UInt8]) -> DirectoryPermissions {
+        self.permissions([DirectoryRole.anonymousName], clientID, nil)
     }
 
-    private func rights(_ roles: [String], _ clientID: [UInt8], _ userName: [UInt8]?) -> DirectoryRights {
-        var parts: [DirectoryRights] = []
+    private func permissions(_ roles: [String], _ clientID: [UInt8], _ userName: [UInt8]?) -> DirectoryPermissions {
+        var parts: [DirectoryPermissions] = []
         for name in roles {
             // A role that has not reached this node yet might deny anything.
-            guard let role = self.index.roles[.role(name)], !role.rules.isEmpty else { return DirectoryRights() }
-            let versions: [DirectoryRights] = role.rules.map {
-                DirectoryRights($0, clientID: clientID, userName: userName)
+            guard let role = self.index.roles[.role(name)], !role.rules.isEmpty else { return DirectoryPermissions() }
+            let versions: [DirectoryPermissions] = role.rules.map {
+                DirectoryPermissions($0, clientID: clientID, userName: userName)
             }
-            parts.append(DirectoryRights(allowedByAll: versions))
+            parts.append(DirectoryPermissions(allowedByAll: versions))
         }
-        return DirectoryRights(combining: parts)
+        return DirectoryPermissions(combining: parts)
     }
 
     /// The cost of the most expensive password hashes.

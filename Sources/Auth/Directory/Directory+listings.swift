@@ -102,7 +102,7 @@ extension Directory {
 
     private static func commonPatterns(_ versions: [[String]]) -> [String] {
         let lists: [[[UInt8]]] = versions.map { patterns in patterns.map { Array($0.utf8) } }
-        let common: [[UInt8]] = lists.dropFirst().reduce(lists.first ?? [], DirectoryRights.intersection)
+        let common: [[UInt8]] = lists.dropFirst().reduce(lists.first ?? [], DirectoryPermissions.intersection)
         return common.map { String(decoding: $0, as: UTF8.self) }
     }
 }

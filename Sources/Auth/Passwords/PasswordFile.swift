@@ -29,7 +29,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
 
     private var lines: [Line] = []
     /// The index in `lines` of each user.
-    private var places: [UserName: Int] = [:]
+    private var lineIndices: [UserName: Int] = [:]
     /// The users whose hashes were unusable when the file was parsed.
     private(set) var lockedOut: [LockedOut] = []
 
@@ -42,7 +42,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
     public init(_ text: String) throws(AccessFileError) {
         let rows: FileLines = FileLines(text)
         var position: Int = 0
-        var indented: [(name: String, place: Int)] = []
+        var indented: [(name: String, lineIndex: Int)] = []
         for row in rows {
             try row.checkLength()
             let start: Int = row.bytes.startIndex
@@ -57,7 +57,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
             let user = beginning.contains(UInt8(ascii: "\t")) ? name : String(decoding: beginning, as: UTF8.self)
             do throws(AccessFileError) {
                 try Self.check(user: user)
-                guard self.places.updateValue(self.lines.count, forKey: UserName(user)) == nil else {
+                guard self.lineIndices.updateValue(self.lines.count, forKey: UserName(user)) == nil else {
                     throw AccessFileError("duplicate user '\(user.logged)'")
                 }
             } catch {
@@ -75,7 +75,9 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         }
         if position < rows.bytes.endIndex { self.lines.append(.other(rows.bytes[position...])) }
         // A name with surrounding whitespace also matches without it, unless the file has that user too.
-        for (name, place) in indented where self.places[UserName(name)] == nil { self.places[UserName(name)] = place }
+        for (name, lineIndex) in indented where self.lineIndices[UserName(name)] == nil {
+            self.lineIndices[UserName(name)] = lineIndex
+        }
     }
 
     private mutating func line(_ number: Int, _ user: String, name: String, _ text: ArraySlice<UInt8>) -> Line {
@@ -114,7 +116,9 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
 
     /// Returns a user's hash, or `nil` if the user does not exist or the hash is unusable.
     public func hash(of user: String) -> PasswordHash? {
-        guard let place = self.places[UserName(user)], case .user(_, let hash) = self.lines[place] else { return nil }
+        guard let lineIndex = self.lineIndices[UserName(user)], case .user(_, let hash) = self.lines[lineIndex] else {
+            return nil
+        }
         return hash
     }
 
@@ -124,12 +128,12 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
     public func setting(user: String, hash: PasswordHash) throws(AccessFileError) -> PasswordFile {
         try Self.check(user: user)
         var file = self
-        if let place = self.places[UserName(user)] {
-            file.lines[place] = .user(user, hash)
-            file.places = file.places.filter { $0.value != place }
-            file.places[UserName(user)] = place
+        if let lineIndex = self.lineIndices[UserName(user)] {
+            file.lines[lineIndex] = .user(user, hash)
+            file.lineIndices = file.lineIndices.filter { $0.value != lineIndex }
+            file.lineIndices[UserName(user)] = lineIndex
         } else {
-            file.places[UserName(user)] = file.lines.count
+            file.lineIndices[UserName(user)] = file.lines.count
             file.lines.append(.user(user, hash))
         }
         return file
@@ -137,16 +141,16 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
 
     /// Returns a copy without the user, or `nil` if the user does not exist.
     public func removing(user: String) -> PasswordFile? {
-        guard let place = self.places[UserName(user)] else { return nil }
+        guard let lineIndex = self.lineIndices[UserName(user)] else { return nil }
         var file = self
-        file.lines.remove(at: place)
-        file.places = file.places.compactMapValues { $0 == place ? nil : $0 > place ? $0 - 1 : $0 }
+        file.lines.remove(at: lineIndex)
+        file.lineIndices = file.lineIndices.compactMapValues { $0 == lineIndex ? nil : $0 > lineIndex ? $0 - 1 : $0 }
         return file
     }
 
     /// The hashes of all users who can log in.
     package var hashes: [UserName: PasswordHash] {
-        self.places.compactMapValues { if case .user(_, let hash) = self.lines[$0] { hash } else { nil } }
+        self.lineIndices.compactMapValues { if case .user(_, let hash) = self.lines[$0] { hash } else { nil } }
     }
 
     private static func check(user: String) throws(AccessFileError) {

@@ -80,10 +80,10 @@ package struct JWTClaims: JWTPayload {
     private var grant: TopicGrant? {
         get throws(AccessFileError) {
             var grant = TopicGrant()
-            var isThere = false
+            var isPresent = false
             func filters(_ name: String, _ value: JWTClaimValue?) throws(AccessFileError) -> [String] {
                 guard let value else { return [] }
-                isThere = true
+                isPresent = true
                 guard case .array = value, let filters = value.strings else {
                     throw AccessFileError("the token's '\(name)' claim is not a list of topic filters")
                 }
@@ -92,7 +92,7 @@ package struct JWTClaims: JWTPayload {
             grant.publish = try filters("publ", self.values["publ"])
             grant.subscribe = try filters("subs", self.values["subs"])
             if let acl = self.values["acl"] {
-                if case .array = acl, !isThere {
+                if case .array = acl, !isPresent {
                     do throws(AccessFileError) {
                         return try EMQXRules(names: []).grant(acl)
                     } catch {
@@ -102,7 +102,7 @@ package struct JWTClaims: JWTPayload {
                 guard case .object(let lists) = acl else {
                     throw AccessFileError("the token's 'acl' claim must be an object with 'pub', 'sub' or 'all' lists")
                 }
-                isThere = true
+                isPresent = true
                 let all = try filters("all", lists["all"])
                 grant.publish += try filters("pub", lists["pub"]) + all
                 grant.subscribe += try filters("sub", lists["sub"]) + all
@@ -110,7 +110,7 @@ package struct JWTClaims: JWTPayload {
             if let wrong = grant.invalidFilter {
                 throw AccessFileError("the token contains the invalid topic filter '\(wrong.logged)'")
             }
-            return isThere ? grant : nil
+            return isPresent ? grant : nil
         }
     }
 }

@@ -131,7 +131,7 @@ package struct JWTKeySet: Sendable {
     private static func text(of secret: [UInt8]) -> [UInt8]? {
         var text = FileText.decode(secret).drop(while: \.isWhitespace)
         while text.last?.isWhitespace == true { text.removeLast() }
-        return FileText.isDamaged(text) ? nil : Array(text.utf8)
+        return FileText.isCorrupt(text) ? nil : Array(text.utf8)
     }
 
     private mutating func add(hmac secret: [UInt8]) {

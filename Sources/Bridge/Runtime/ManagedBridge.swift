@@ -8,7 +8,7 @@ import NIOCore
 final class ManagedBridge {
     var plan: BridgePlan
     var placement: BridgePlacement
-    var history: PeerHistory = PeerHistory()
+    var history: PeerActivityTracker = PeerActivityTracker()
     let counters: BridgeCounters = BridgeCounters()
     /// Stays set until the runner has stopped, so that a successor's state messages follow this runner's.
     var runner: BridgeRunner?

@@ -70,7 +70,7 @@ struct SCRAMClient {
     }
 
     /// Whether `v=signature` proves that the server knows the password, too.
-    func isProof(_ message: [UInt8]) -> Bool {
+    func verifies(_ message: [UInt8]) -> Bool {
         let text = String(decoding: message, as: UTF8.self).split(separator: ",").first ?? ""
         guard let serverSignature, text.hasPrefix("v="), let proof = Base64.decode(text.dropFirst(2)) else {
             return false

@@ -22,7 +22,7 @@ final class SCRAMLogin: EnhancedLogin {
     }
 
     func finish(_ data: [UInt8]?) throws {
-        guard self.exchange.withLock({ $0.isProof(data ?? []) }) else {
+        guard self.exchange.withLock({ $0.verifies(data ?? []) }) else {
             throw SCRAMClient.Failure("the server's SCRAM signature is invalid")
         }
     }

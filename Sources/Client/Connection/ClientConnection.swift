@@ -29,7 +29,7 @@ final class ClientConnection: ChannelInboundHandler {
     /// Nil without enhanced authentication.
     private let login: (any EnhancedLogin)?
     private let configuration: MQTTClientConfiguration
-    private let ended: EventLoopPromise<ConnectionEnding>
+    private let ended: EventLoopPromise<DisconnectCause>
     private var state = State.opening
     private var context: ChannelHandlerContext?
     /// Received bytes that do not form a complete packet yet.
@@ -41,7 +41,7 @@ final class ClientConnection: ChannelInboundHandler {
     private var pingTimeout: PingTimeout?
     private var isReading = true
     /// Why the connection ends, if that is known before it is closed.
-    private var ending: ConnectionEnding?
+    private var ending: DisconnectCause?
 
     init(
         _ shell: ClientShell,
@@ -49,7 +49,7 @@ final class ClientConnection: ChannelInboundHandler {
         _ connect: Connect,
         _ login: (any EnhancedLogin)?,
         _ configuration: MQTTClientConfiguration,
-        ended: EventLoopPromise<ConnectionEnding>
+        ended: EventLoopPromise<DisconnectCause>
     ) {
         self.shell = shell
         self.server = server
@@ -80,7 +80,7 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        self.close(ConnectionEnding(ConnectionFailure.text(error)))
+        self.close(DisconnectCause(ConnectionFailure.text(error)))
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
@@ -100,7 +100,7 @@ final class ClientConnection: ChannelInboundHandler {
     func setReading(_ isReading: Bool) {
         guard isReading != self.isReading, let context else { return }
         self.isReading = isReading
-        self.onServerHeard()
+        self.onServerActivity()
         context.channel.setOption(.autoRead, value: isReading).assumeIsolated().whenFailure { _ in }
     }
 
@@ -115,7 +115,7 @@ final class ClientConnection: ChannelInboundHandler {
             self.write(bytes)
         } catch {
             self.close(
-                ConnectionEnding(
+                DisconnectCause(
                     "cannot build a CONNECT packet from the client configuration: \(error)",
                     reason: .clientIdentifierNotValid
                 )
@@ -123,14 +123,14 @@ final class ClientConnection: ChannelInboundHandler {
         }
     }
 
-    private func close(_ ending: ConnectionEnding) {
+    private func close(_ ending: DisconnectCause) {
         if self.ending == nil { self.ending = ending }
         self.context?.close(promise: nil)
     }
 
     private func onClosed() {
         if case .closed = self.state { return }
-        var ending = self.ending ?? ConnectionEnding("the server closed the connection")
+        var ending = self.ending ?? DisconnectCause("the server closed the connection")
         switch self.state {
         case .accepted(let since):
             ending.servedSeconds = Double((NIODeadline.now() - since).nanoseconds) / 1e9
@@ -151,7 +151,7 @@ final class ClientConnection: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = self.unwrapInboundIn(data)
         self.shell.statistics.update { $0.bytesReceived += UInt64(bytes.readableBytes) }
-        self.onServerHeard()
+        self.onServerActivity()
         if case .leaving = self.state { return }
         // Closing TLS takes time, and a late CONNACK must not revive an attempt that has ended.
         if case .waiting = self.state, self.ending != nil { return }
@@ -164,10 +164,10 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if event is InputProgress { self.onServerHeard() }
+        if event is InputProgress { self.onServerActivity() }
     }
 
-    private func onServerHeard() {
+    private func onServerActivity() {
         self.lastReceived = .now()
         self.pingTimeout = nil
     }
@@ -181,7 +181,7 @@ final class ClientConnection: ChannelInboundHandler {
                 for packet in others { self.onPacket(packet) }
             }
         } catch {
-            self.onMistake(error)
+            self.onProtocolError(error)
         }
         if self.buffer.readableBytes == 0 {
             self.buffer = ByteBuffer()
@@ -191,7 +191,7 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     /// Handles a protocol violation by the server.
-    private func onMistake(_ error: ProtocolError) {
+    private func onProtocolError(_ error: ProtocolError) {
         if self.connect.version == .v5, case .accepted = self.state {
             var bytes = ByteBuffer()
             let reason: ReasonCode =
@@ -199,7 +199,7 @@ final class ClientConnection: ChannelInboundHandler {
             ShortPackets.writeDisconnect(reason, version: .v5, into: &bytes)
             self.write(bytes)
         }
-        self.close(ConnectionEnding("the server violated the MQTT protocol: \(error)"))
+        self.close(DisconnectCause("the server violated the MQTT protocol: \(error)"))
     }
 
     /// Reads CONNACK.
@@ -223,7 +223,7 @@ final class ClientConnection: ChannelInboundHandler {
         }
         if connAck.reason.isError || version != self.connect.version {
             let text = connAck.properties.reasonString.map { ": \($0)" } ?? ""
-            var ending = ConnectionEnding(
+            var ending = DisconnectCause(
                 "the server refused the connection with reason code \(connAck.reason) (\(connAck.reason.meaning))\(text)",
                 reason: connAck.reason
             )
@@ -258,7 +258,7 @@ final class ClientConnection: ChannelInboundHandler {
             case .success(let value): then(value)
             case .failure(let error):
                 self.close(
-                    ConnectionEnding(
+                    DisconnectCause(
                         "authentication failed: \(plainDescription(of: error))",
                         reason: .badUserNameOrPassword
                     )
@@ -283,31 +283,31 @@ final class ClientConnection: ChannelInboundHandler {
             try Packet.auth(auth).encode(into: &bytes, version: .v5)
             self.write(bytes)
         } catch {
-            self.close(ConnectionEnding("authentication failed: \(error)", reason: .badAuthenticationMethod))
+            self.close(DisconnectCause("authentication failed: \(error)", reason: .badAuthenticationMethod))
         }
     }
 
     private func onAccepted(_ connAck: ConnAck) {
         self.state = .accepted(since: .now())
-        let agreement = Agreement(
+        let negotiated = NegotiatedSettings(
             connAck,
             version: self.connect.version,
             keepAlive: self.connect.keepAlive,
             maximumInflight: self.configuration.maximumInflight
         )
-        self.keepAlive = .seconds(Int64(agreement.keepAlive))
-        self.shell.onConnected(self, agreement, hasSession: connAck.sessionPresent)
+        self.keepAlive = .seconds(Int64(negotiated.keepAlive))
+        self.shell.onConnected(self, negotiated, hasSession: connAck.sessionPresent)
     }
 
     /// Handles the packets that the session does not process.
     private func onPacket(_ packet: Packet) {
-        guard case .disconnect(let goodbye) = packet else { return }
-        let text = goodbye.properties.reasonString.map { ": \($0)" } ?? ""
-        var ending = ConnectionEnding(
-            "the server disconnected the client with reason code \(goodbye.reason)\(text)",
-            reason: goodbye.reason
+        guard case .disconnect(let disconnect) = packet else { return }
+        let text = disconnect.properties.reasonString.map { ": \($0)" } ?? ""
+        var ending = DisconnectCause(
+            "the server disconnected the client with reason code \(disconnect.reason)\(text)",
+            reason: disconnect.reason
         )
-        ending.reference = goodbye.properties.serverReference
+        ending.reference = disconnect.properties.serverReference
         self.close(ending)
     }
 
@@ -316,7 +316,7 @@ final class ClientConnection: ChannelInboundHandler {
     /// Closes the connection unless the server has accepted the client by now.
     func onConnectDeadline() {
         switch self.state {
-        case .opening, .waiting, .checking: self.close(ConnectionEnding("timed out waiting for CONNACK"))
+        case .opening, .waiting, .checking: self.close(DisconnectCause("timed out waiting for CONNACK"))
         case .accepted, .leaving, .closed: break
         }
     }
@@ -328,7 +328,7 @@ final class ClientConnection: ChannelInboundHandler {
         if self.pingTimeout != nil {
             let acknowledged = TCPStatus(of: channel)?.acknowledgedBytes ?? 0
             if self.pingTimeout?.hasExpired(acknowledgedBytes: acknowledged, now: now) == true {
-                self.close(ConnectionEnding("timed out waiting for PINGRESP"))
+                self.close(DisconnectCause("timed out waiting for PINGRESP"))
             }
             return
         }
@@ -338,12 +338,12 @@ final class ClientConnection: ChannelInboundHandler {
         let isServerIdle: Bool = self.isReading && now - self.lastReceived >= interval
         guard isClientIdle || isServerIdle else { return }
         if self.isReading {
-            let patience: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
+            let timeout: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
             let status = TCPStatus(of: channel)
             let buffered = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
             self.pingTimeout = PingTimeout(
                 // Under backpressure or behind a proxy, delivered messages can still be ahead of PINGREQ.
-                isClientIdle ? patience : max(patience, self.keepAlive),
+                isClientIdle ? timeout : max(timeout, self.keepAlive),
                 acknowledgedBytes: status?.acknowledgedBytes ?? 0,
                 undeliveredBytes: (status?.undeliveredBytes ?? 0) + buffered,
                 now: now
@@ -359,7 +359,7 @@ final class ClientConnection: ChannelInboundHandler {
     /// suppresses the will.
     ///
     /// - Parameter publishesWill: whether the server should publish the will anyway. (MQTT 5)
-    func sayGoodbye(publishesWill: Bool = false) {
+    func sendDisconnect(publishesWill: Bool = false) {
         guard let context, case .accepted(let since) = self.state else { return self.close(.wanted) }
         var bytes = ByteBuffer()
         ShortPackets.writeDisconnect(
@@ -372,8 +372,8 @@ final class ClientConnection: ChannelInboundHandler {
         self.shell.onDisconnected()
         self.setReading(true)
         // The write never completes if the server has stopped reading, but a slow link needs time for earlier messages.
-        let patience: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
-        self.closeLater(in: max(patience, self.keepAlive + self.keepAlive))
+        let timeout: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
+        self.closeLater(in: max(timeout, self.keepAlive + self.keepAlive))
         context.writeAndFlush(self.wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in
             self.closeLater(in: Self.linger)
         }

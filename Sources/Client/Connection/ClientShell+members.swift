@@ -8,9 +8,9 @@ extension ClientShell {
     private static let topic = "$SYS/broker/servers/"
 
     /// Subscribes to the list of members, which the server publishes again when it changes.
-    func requestMembers(_ agreement: Agreement) {
+    func requestMembers(_ negotiated: NegotiatedSettings) {
         // Some servers of MQTT 3 close the connection instead of refusing a subscription.
-        guard self.configuration.learnsServers, agreement.version == .v5, !self.hasRequestedMembers else { return }
+        guard self.configuration.learnsServers, negotiated.version == .v5, !self.hasRequestedMembers else { return }
         self.hasRequestedMembers = true
         self.session.subscriptions.add(
             [Subscription(filter: "\(Self.topic)+", maximumQoS: .atMostOnce)],
@@ -31,7 +31,7 @@ extension ClientShell {
         return listener.flatMap { self.members[$0] }.map { server.others(in: $0) } ?? []
     }
 
-    func learnMembers(_ items: [MessageFeed.Item]) {
+    func updateMembers(_ items: [MessageFeed.Item]) {
         for item in items where item.message.topic.hasPrefix(Self.topic) {
             self.members[String(item.message.topic.dropFirst(Self.topic.count))] = item.message.text
         }

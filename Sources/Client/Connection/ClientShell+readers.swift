@@ -3,9 +3,9 @@ import NIOCore
 import Protocol
 
 /// A QoS 1 or 2 message that currently has no reader. It is not acknowledged while it waits for one.
-struct Stray {
+struct UnclaimedMessage {
     /// How long the program may take to subscribe again after a restart.
-    static let patience = TimeAmount.seconds(10)
+    static let gracePeriod = TimeAmount.seconds(10)
 
     var item: MessageFeed.Item
     /// When to stop waiting for a reader; nil to wait indefinitely.
@@ -26,29 +26,29 @@ extension ClientShell {
         self.session.onReadersChanged()
         self.reportSubscriptions()
         // Deliver the messages that arrived before this reader subscribed.
-        var others: [Stray] = []
+        var others: [UnclaimedMessage] = []
         var found = MessageBatches()
-        for stray in self.strays {
-            let route = self.session.subscriptions.route(Array(stray.item.message.topic.utf8))
+        for held in self.unclaimedMessages {
+            let route = self.session.subscriptions.route(Array(held.item.message.topic.utf8))
             if route.targets.contains(where: { $0.reader == reader }) {
-                found.append(stray.item)
+                found.append(held.item)
             } else {
-                others.append(stray)
+                others.append(held)
             }
         }
-        self.strays = others
-        self.give(&found, to: feed)
+        self.unclaimedMessages = others
+        self.enqueue(&found, to: feed)
     }
 
-    /// - Parameter keeps: whether the messages that the reader has not finished wait for another one.
-    func unsubscribe(_ reader: Int, keeps: Bool) {
+    /// - Parameter keepsSubscription: whether the messages that the reader has not finished wait for another one.
+    func unsubscribe(_ reader: Int, keepsSubscription: Bool) {
         guard let feed = self.feeds.removeValue(forKey: reader) else { return }
         self.subscribing[reader] = nil
-        self.session.subscriptions.remove(reader: reader, keeps: keeps)
+        self.session.subscriptions.remove(reader: reader, keepsSubscription: keepsSubscription)
         self.session.onReadersChanged()
         for item in feed.abandon() {
-            if keeps {
-                self.strays.append(Stray(item: item))
+            if keepsSubscription {
+                self.unclaimedMessages.append(UnclaimedMessage(item: item))
             } else if let incoming = item.incoming {
                 self.session.finish(incoming)
             }
@@ -77,7 +77,7 @@ extension ClientShell {
         swap(&received, &self.session.received)
         // Usually all messages are for one reader.
         if received.receivers.count == 1, received.receivers[0].readers.count == 1 {
-            self.give(&received.items, toReader: received.receivers[0].readers[0])
+            self.enqueue(&received.items, toReader: received.receivers[0].readers[0])
         } else {
             self.spread(&received)
         }
@@ -104,45 +104,47 @@ extension ClientShell {
                 if item.incoming == nil {
                     unclaimed.append(item)
                 } else {
-                    self.strays.append(Stray(item: item, deadline: .now() + Stray.patience))
+                    self.unclaimedMessages.append(
+                        UnclaimedMessage(item: item, deadline: .now() + UnclaimedMessage.gracePeriod)
+                    )
                 }
             }
         }
-        if self.unclaimed.isRead { self.give(&unclaimed, to: self.unclaimed) }
-        for index in lines.indices { self.give(&lines[index].items, toReader: lines[index].reader) }
+        if self.unclaimed.isRead { self.enqueue(&unclaimed, to: self.unclaimed) }
+        for index in lines.indices { self.enqueue(&lines[index].items, toReader: lines[index].reader) }
     }
 
-    private func give(_ items: inout MessageBatches, toReader reader: Int) {
-        if reader == Self.memberReader { self.learnMembers(items.all) }
-        if let feed = self.feeds[reader] { self.give(&items, to: feed) }
+    private func enqueue(_ items: inout MessageBatches, toReader reader: Int) {
+        if reader == Self.memberReader { self.updateMembers(items.all) }
+        if let feed = self.feeds[reader] { self.enqueue(&items, to: feed) }
     }
 
-    private func give(_ items: inout MessageBatches, to feed: MessageFeed) {
+    private func enqueue(_ items: inout MessageBatches, to feed: MessageFeed) {
         for incoming in feed.append(&items) { self.session.finish(incoming) }
     }
 
     /// Drops the QoS 1 strays of earlier connections, which a resumed session redelivers. QoS 2 strays are kept,
     /// because their redeliveries are discarded as duplicates.
-    func dropRepeatedStrays(hasSession: Bool) {
+    func dropRedeliveredUnclaimed(hasSession: Bool) {
         let first = self.session.incomingMessages.first
-        self.strays.removeAll { stray in
-            guard hasSession, let incoming = stray.item.incoming else { return false }
+        self.unclaimedMessages.removeAll { held in
+            guard hasSession, let incoming = held.item.incoming else { return false }
             return incoming.qos == .atLeastOnce && incoming.number < first
         }
     }
 
     /// Handles the strays whose deadline has passed. They go to the reader of unclaimed messages, or else are
     /// acknowledged and dropped.
-    func endStrays(_ now: NIODeadline) {
-        let ended = self.strays.filter { $0.deadline.map { $0 <= now } ?? false }
+    func expireUnclaimed(_ now: NIODeadline) {
+        let ended = self.unclaimedMessages.filter { $0.deadline.map { $0 <= now } ?? false }
         guard !ended.isEmpty else { return }
-        self.strays.removeAll { $0.deadline.map { $0 <= now } ?? false }
+        self.unclaimedMessages.removeAll { $0.deadline.map { $0 <= now } ?? false }
         if self.unclaimed.isRead {
             var items = MessageBatches()
-            for stray in ended { items.append(stray.item) }
-            return self.give(&items, to: self.unclaimed)
+            for held in ended { items.append(held.item) }
+            return self.enqueue(&items, to: self.unclaimed)
         }
-        for stray in ended { if let incoming = stray.item.incoming { self.session.finish(incoming) } }
+        for held in ended { if let incoming = held.item.incoming { self.session.finish(incoming) } }
         self.configuration.logger.warning(
             "dropped session messages that no subscription is reading; subscribe to their topics or read 'unclaimed'",
             metadata: ["count": "\(ended.count)", "topic": "\(ended[0].item.message.topic)"]

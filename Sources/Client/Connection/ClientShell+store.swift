@@ -14,10 +14,10 @@ extension ClientShell {
         self.queue.logsQoS0 = self.configuration.queue.keepsQoS0
         self.queue.begin(QueueLog(clientID: self.configuration.clientID, contents), contents.waiting)
         self.mailbox.onRestored(count: contents.waiting.count, bytes: contents.waiting.reduce(0) { $0 + $1.bytes })
-        if contents.damagedBytes > 0 {
+        if contents.corruptBytes > 0 {
             self.configuration.logger.notice(
                 "the queue log ends with an incomplete record, possibly from a power failure; the record was discarded",
-                metadata: ["bytes": "\(contents.damagedBytes)"]
+                metadata: ["bytes": "\(contents.corruptBytes)"]
             )
         }
         self.work()

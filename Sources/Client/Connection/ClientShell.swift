@@ -18,14 +18,14 @@ final class ClientShell {
     var store: QueueStore?
     /// Callbacks that wait for a store that is not open yet.
     var unstored: [@Sendable (Bool) -> Void] = []
-    private var wishes: [Mailbox.Wish] = []
+    private var commands: [Mailbox.Command] = []
     var feeds: [Int: MessageFeed] = [:]
     /// The callbacks that wait for SUBACK, by reader.
     var subscribing: [Int: @Sendable (Result<Void, MQTTError>) -> Void] = [:]
     /// Receives the messages that match no active subscription.
     let unclaimed: MessageFeed
     /// Messages without a reader.
-    var strays: [Stray] = []
+    var unclaimedMessages: [UnclaimedMessage] = []
     /// Where other members of the server's cluster serve clients, by the names of their listeners.
     var members: [String: String] = [:]
     var hasRequestedMembers = false
@@ -62,19 +62,19 @@ final class ClientShell {
 
     /// Handles the requests in the mailbox.
     func onWake() {
-        self.mailbox.take(into: &self.wishes)
-        guard !self.wishes.isEmpty else { return }
+        self.mailbox.take(into: &self.commands)
+        guard !self.commands.isEmpty else { return }
         // Popping from the end moves each element instead of copying it.
-        self.wishes.reverse()
-        while let wish = self.wishes.popLast() { self.carryOut(wish) }
+        self.commands.reverse()
+        while let command = self.commands.popLast() { self.execute(command) }
         self.work()
         // Requests posted meanwhile have not woken the loop, so check again.
         let shell = NIOLoopBound(self, eventLoop: self.eventLoop)
         self.eventLoop.execute { shell.value.onWake() }
     }
 
-    private func carryOut(_ wish: consuming Mailbox.Wish) {
-        switch consume wish {
+    private func execute(_ command: consuming Mailbox.Command) {
+        switch consume command {
         case .send(let message): self.take([message])
         case .sendAll(let messages): self.take(messages)
         case .finish(let incoming, let reason, let completion):
@@ -115,7 +115,7 @@ final class ClientShell {
             statistics.messagesWaiting = self.queue.count
             statistics.messagesInFlight = self.session.inFlight.count
         }
-        if self.endingSince != nil, self.isIdle { self.sayGoodbye() }
+        if self.endingSince != nil, self.isIdle { self.sendDisconnect() }
     }
 
     /// Whether nothing is queued, in flight or waiting to be written.
@@ -151,27 +151,27 @@ final class ClientShell {
         self.dropWaiting(MQTTError(.expired, "the message expired before it reached the server")) { message in
             message.deadline.map { $0 <= now } ?? false
         }
-        self.endStrays(now)
+        self.expireUnclaimed(now)
         self.connection?.onTick(now)
         if let endingSince, now - endingSince > .seconds(Int64(self.configuration.responseSeconds)) {
-            self.sayGoodbye()
+            self.sendDisconnect()
         }
     }
 
     // MARK: The connection
 
-    func onConnected(_ connection: ClientConnection, _ agreement: Agreement, hasSession: Bool) {
+    func onConnected(_ connection: ClientConnection, _ negotiated: NegotiatedSettings, hasSession: Bool) {
         self.connection = connection
         if self.hasBeenConnected {
-            self.dropRepeatedStrays(hasSession: hasSession)
+            self.dropRedeliveredUnclaimed(hasSession: hasSession)
             for feed in [self.unclaimed] + self.feeds.values {
                 feed.onConnected(hasSession: hasSession, first: self.session.incomingMessages.first)
             }
         }
         self.hasBeenConnected = true
         self.statistics.update { $0.connections += 1 }
-        self.requestMembers(agreement)
-        self.session.onConnected(agreement, hasSession: hasSession)
+        self.requestMembers(negotiated)
+        self.session.onConnected(negotiated, hasSession: hasSession)
         self.onConnectedChange(true)
         self.work()
     }
@@ -218,10 +218,10 @@ final class ClientShell {
         self.isEnding = true
         self.publishesWill = publishesWill
         self.endingSince = .now()
-        if self.connection == nil { self.sayGoodbye() } else { self.work() }
+        if self.connection == nil { self.sendDisconnect() } else { self.work() }
     }
 
-    private func sayGoodbye() {
+    private func sendDisconnect() {
         self.endingSince = nil
         self.interrupt?()
         self.interrupt = nil
@@ -237,8 +237,8 @@ final class ClientShell {
             case .success: .ended
             case .failure(let error): error
             }
-        for wish in self.mailbox.close() {
-            switch wish {
+        for command in self.mailbox.close() {
+            switch command {
             case .send(let message): self.leave([message], error)
             case .sendAll(let messages): self.leave(messages, error)
             case .finish(_, _, let completion): completion?(false)

@@ -8,7 +8,7 @@ final class ConnectionAttempt: TransportDelegate {
     private let connect: Connect
     private let login: (any EnhancedLogin)?
     private let transport: TransportAttempt
-    private let ended: EventLoopPromise<ConnectionEnding>
+    private let ended: EventLoopPromise<DisconnectCause>
     /// Reports its own end.
     private var connection: ClientConnection?
 
@@ -24,15 +24,15 @@ final class ConnectionAttempt: TransportDelegate {
         self.connect = connect
         self.login = login
         self.transport = TransportAttempt(transport, to: server)
-        self.ended = shell.eventLoop.makePromise(of: ConnectionEnding.self)
+        self.ended = shell.eventLoop.makePromise(of: DisconnectCause.self)
     }
 
     /// - Returns: a future that succeeds when the attempt has failed or the resulting connection has ended.
-    func run(_ addresses: ResolvedAddresses) -> EventLoopFuture<ConnectionEnding> {
+    func run(_ addresses: ResolvedAddresses) -> EventLoopFuture<DisconnectCause> {
         self.shell.setInterrupt { self.interrupt() }
         self.transport.start(addresses, on: self.shell.eventLoop, delegate: self)
-        return self.ended.futureResult.assumeIsolated().map { (ending: ConnectionEnding) -> ConnectionEnding in
-            var located: ConnectionEnding = ending
+        return self.ended.futureResult.assumeIsolated().map { (ending: DisconnectCause) -> DisconnectCause in
+            var located: DisconnectCause = ending
             located.address = self.transport.address
             return located
         }.nonisolated()
@@ -56,7 +56,7 @@ final class ConnectionAttempt: TransportDelegate {
     }
 
     func onTransportFailed(_ text: String, in layer: TransportAttempt.Layer) {
-        self.ended.succeed(ConnectionEnding(text))
+        self.ended.succeed(DisconnectCause(text))
     }
 
     func onHandshakeDeadline() {
@@ -64,7 +64,7 @@ final class ConnectionAttempt: TransportDelegate {
     }
 
     private func interrupt() {
-        if let connection { return connection.sayGoodbye(publishesWill: self.shell.publishesWill) }
+        if let connection { return connection.sendDisconnect(publishesWill: self.shell.publishesWill) }
         self.transport.cancel()
         self.ended.succeed(.wanted)
     }

@@ -29,22 +29,22 @@ struct Connector: Sendable {
         _ version: ProtocolVersion,
         isFirst: Bool,
         _ shell: NIOLoopBoundBox<ClientShell>
-    ) async -> ConnectionEnding {
+    ) async -> DisconnectCause {
         var addresses: ResolvedAddresses
         do {
             addresses = try await self.interruptibly(shell) {
                 try await ResolvedAddresses.resolve(server, on: self.eventLoop)
             }
         } catch {
-            return error is Interrupted ? .wanted : ConnectionEnding("cannot connect: \(ConnectionFailure.text(error))")
+            return error is Interrupted ? .wanted : DisconnectCause("cannot connect: \(ConnectionFailure.text(error))")
         }
-        var failure: ConnectionEnding?
+        var failure: DisconnectCause?
         while true {
-            let ending: ConnectionEnding = await self.attempt(server, addresses, version, isFirst: isFirst, shell)
+            let ending: DisconnectCause = await self.attempt(server, addresses, version, isFirst: isFirst, shell)
             if ending.isWanted || ending.servedSeconds != nil || ending.reference != nil { return ending }
             if let reason = ending.reason, self.configuration.reconnect.ends(after: reason) { return ending }
             // The first address that responded explains the failure best, unless another may accept MQTT 3.
-            let reported: ConnectionEnding = ending.isVersionUnknown ? ending : (failure ?? ending)
+            let reported: DisconnectCause = ending.isVersionUnknown ? ending : (failure ?? ending)
             guard let address = ending.address, addresses.remove(address) else { return reported }
             failure = reported
         }
@@ -57,7 +57,7 @@ struct Connector: Sendable {
         _ version: ProtocolVersion,
         isFirst: Bool,
         _ shell: NIOLoopBoundBox<ClientShell>
-    ) async -> ConnectionEnding {
+    ) async -> DisconnectCause {
         let connect: Connect
         let login: (any EnhancedLogin)?
         do {
@@ -66,15 +66,15 @@ struct Connector: Sendable {
             }
         } catch {
             if error is Interrupted { return .wanted }
-            return ConnectionEnding(
+            return DisconnectCause(
                 "cannot obtain credentials: \(plainDescription(of: error))",
                 reason: (error as? MQTTError)?.reason
             )
         }
-        let ended: EventLoopFuture<ConnectionEnding> = self.eventLoop.flatSubmit {
+        let ended: EventLoopFuture<DisconnectCause> = self.eventLoop.flatSubmit {
             ConnectionAttempt(shell.value, server, connect, login, transport: self.transport).run(addresses)
         }
-        return (try? await ended.get()) ?? ConnectionEnding("the event loop has shut down")
+        return (try? await ended.get()) ?? DisconnectCause("the event loop has shut down")
     }
 
     /// Runs work that may ignore cancellation, and throws `Interrupted` as soon as the client is told to end.

@@ -4,7 +4,7 @@ import Synchronization
 
 /// Passes requests from other threads to the client's event loop, which is woken once per batch.
 final class Mailbox: Sendable {
-    enum Wish: Sendable {
+    enum Command: Sendable {
         case send(OutgoingMessage)
         case sendAll([OutgoingMessage])
         /// A reader has finished a message. The closure is told whether the server will get the acknowledgement.
@@ -13,7 +13,7 @@ final class Mailbox: Sendable {
     }
 
     private struct State {
-        var wishes: [Wish] = []
+        var commands: [Command] = []
         var isLoopAwake = false
         var isClosed = false
         /// The number and size of the unsent messages, in the mailbox and in the loop's queue.
@@ -40,19 +40,19 @@ final class Mailbox: Sendable {
     }
 
     /// - Returns: false if the client has stopped, in which case the request is dropped.
-    func post(_ wish: Wish) -> Bool {
-        if case .send(let message) = wish { return self.post(wish, count: 1, bytes: message.bytes) }
-        return self.post(wish, count: 0, bytes: 0)
+    func post(_ command: Command) -> Bool {
+        if case .send(let message) = command { return self.post(command, count: 1, bytes: message.bytes) }
+        return self.post(command, count: 0, bytes: 0)
     }
 
     func post(_ messages: [OutgoingMessage]) -> Bool {
         self.post(.sendAll(messages), count: messages.count, bytes: messages.reduce(0) { $0 + $1.bytes })
     }
 
-    private func post(_ wish: Wish, count: Int, bytes: Int) -> Bool {
+    private func post(_ command: Command, count: Int, bytes: Int) -> Bool {
         let (isOpen, onWake) = self.state.withLock { state -> (Bool, (@Sendable () -> Void)?) in
             guard !state.isClosed else { return (false, nil) }
-            state.wishes.append(wish)
+            state.commands.append(command)
             state.count += count
             state.bytes += bytes
             defer { state.isLoopAwake = true }
@@ -97,11 +97,11 @@ final class Mailbox: Sendable {
     // MARK: The event loop
 
     /// Takes the pending requests. If there are none, the next one wakes the loop.
-    func take(into wishes: inout [Wish]) {
-        wishes.removeAll(keepingCapacity: true)
+    func take(into commands: inout [Command]) {
+        commands.removeAll(keepingCapacity: true)
         self.state.withLock { state in
-            swap(&state.wishes, &wishes)
-            state.isLoopAwake = !wishes.isEmpty
+            swap(&state.commands, &commands)
+            state.isLoopAwake = !commands.isEmpty
         }
     }
 
@@ -128,15 +128,15 @@ final class Mailbox: Sendable {
     /// Rejects further requests.
     ///
     /// - Returns: the requests that were not handled.
-    func close() -> [Wish] {
-        let wishes = self.state.withLock { state in
+    func close() -> [Command] {
+        let commands = self.state.withLock { state in
             state.isClosed = true
-            defer { state.wishes = [] }
-            return state.wishes
+            defer { state.commands = [] }
+            return state.commands
         }
         self.resumeWriters { _ in true }
         // Break the reference cycle: the closure holds the client's shell, which holds this mailbox.
         self.state.withLock { $0.onWake = nil }
-        return wishes
+        return commands
     }
 }

@@ -25,7 +25,7 @@ package struct ServerNameCheck {
 
     /// The configured name can also be a pattern, or a common name such as "MQTT Broker".
     private var isHostName: Bool {
-        HostName.isOne(self.name[...]) && self.name.allSatisfy { $0.isASCII && $0 != "*" }
+        HostName.isValid(self.name[...]) && self.name.allSatisfy { $0.isASCII && $0 != "*" }
     }
 
     package func verify(_ certificate: NIOSSLCertificate?, from peer: SocketAddress?) throws {

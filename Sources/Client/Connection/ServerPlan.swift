@@ -6,7 +6,7 @@ import Support
 /// limit that doubles each round, so that the clients of a failed server do not all reconnect at once.
 struct ServerPlan {
     /// A connection that lasts this many seconds resets the backoff.
-    static let lastingSeconds = 10.0
+    static let stableSeconds = 10.0
     /// Server References are followed without a pause, so their number per round and their length are limited.
     private static let referencesMax: Int = 5
     private static let serversPerReferenceMax: Int = 16
@@ -46,7 +46,7 @@ struct ServerPlan {
     }
 
     /// The next attempt is for the same server.
-    mutating func tryAgain(_ server: ServerAddress) {
+    mutating func retry(_ server: ServerAddress) {
         self.named.append(server)
     }
 
@@ -66,7 +66,7 @@ struct ServerPlan {
             let known = self.servers.map(\.description)
             self.members = members.filter { !known.contains($0.description) }
         }
-        if let seconds, seconds >= Self.lastingSeconds {
+        if let seconds, seconds >= Self.stableSeconds {
             // Begin a new round without a pause.
             self.round = []
             self.references = []
@@ -83,11 +83,11 @@ extension ServerAddress {
     /// certificate name.
     package func others(in text: String) -> [ServerAddress] {
         text.split(separator: " ").compactMap { text in
-            guard let place = HostPort(argument: String(text)) else { return nil }
+            guard let endpoint = HostPort(argument: String(text)) else { return nil }
             var other = ServerAddress(
                 self.transport,
-                host: place.host,
-                port: place.port ?? self.port,
+                host: endpoint.host,
+                port: endpoint.port ?? self.port,
                 path: self.path
             )
             other.certificateName = self.certificateName ?? self.host

@@ -2,7 +2,7 @@ import Protocol
 
 /// The application's outgoing messages. They are kept in memory, and also on disk if there is a log.
 struct ClientQueue: OutgoingQueue {
-    private var messages = MessageLine<OutgoingMessage>()
+    private var messages = ShrinkingDeque<OutgoingMessage>()
     private(set) var bytes = 0
     /// Nil if the queue is only in memory.
     private(set) var log: QueueLog?

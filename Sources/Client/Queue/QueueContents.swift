@@ -24,7 +24,7 @@ struct QueueContents {
     var lastNumber: UInt64 = 0
     var files: [File] = []
     /// The number of bytes outside valid batches, such as a write that was cut short when the process was killed.
-    var damagedBytes = 0
+    var corruptBytes = 0
     /// See `QueueLog`.
     let clockOffset: Int64
 
@@ -69,7 +69,7 @@ struct QueueContents {
             self.files.append(File(number: number, firstMessage: reading.lastNumber + 1))
             var rest = bytes
             while var batch = Self.nextBatch(&rest) { try reading.read(&batch, clientID: clientID) }
-            self.damagedBytes += rest.readableBytes
+            self.corruptBytes += rest.readableBytes
         }
         self.lastNumber = reading.lastNumber
         self.finished = reading.finished
@@ -114,7 +114,8 @@ struct QueueContents {
             switch entry {
             case .header:
                 guard batch.readInteger(as: UInt8.self) == QueueLog.version,
-                    let length = batch.readInteger(as: UInt16.self), let storedClientID = batch.readString(length: Int(length))
+                    let length = batch.readInteger(as: UInt16.self),
+                    let storedClientID = batch.readString(length: Int(length))
                 else { return false }
                 guard storedClientID.utf8.elementsEqual(clientID.utf8) else {
                     throw MQTTError(

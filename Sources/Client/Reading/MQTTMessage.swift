@@ -7,16 +7,16 @@ public struct MQTTMessage: Sendable {
     /// Whether the server lost the session before this message, so that earlier messages may be missing.
     public let followsGap: Bool
     /// Nil at QoS 0.
-    private let owed: (incoming: IncomingMessage, client: Mailbox)?
+    private let pendingAck: (incoming: IncomingMessage, client: Mailbox)?
 
     init(_ item: consuming MessageFeed.Item, followsGap: Bool, client: Mailbox) {
-        self.owed = item.incoming.map { ($0, client) }
+        self.pendingAck = item.incoming.map { ($0, client) }
         self.followsGap = followsGap
         self.message = item.message
     }
 
     /// 0 at QoS 0.
-    package var packetID: UInt16 { self.owed?.incoming.packetID ?? 0 }
+    package var packetID: UInt16 { self.pendingAck?.incoming.packetID ?? 0 }
 
     public subscript<Value>(dynamicMember member: KeyPath<Message, Value>) -> Value { self.message[keyPath: member] }
 
@@ -28,7 +28,7 @@ public struct MQTTMessage: Sendable {
     /// - Returns: `false` if the message's connection has closed, in which case a resumed session redelivers it.
     @discardableResult
     public func acknowledge(_ reason: ReasonCode = .success) async -> Bool {
-        guard let (incoming, client) = self.owed else { return true }
+        guard let (incoming, client) = self.pendingAck else { return true }
         return await withCheckedContinuation { continuation in
             let isPosted = client.post(.finish(incoming, reason) { continuation.resume(returning: $0) })
             if !isPosted { continuation.resume(returning: false) }

@@ -6,7 +6,7 @@ struct MessageBatches {
     static let batchCount = 64
 
     /// Only the last batch is appended to.
-    private var batches: [MessageLine<Item>] = []
+    private var batches: [ShrinkingDeque<Item>] = []
     /// The number of messages appended to the last batch.
     private var lastCount = 0
     private(set) var count = 0
@@ -19,7 +19,7 @@ struct MessageBatches {
         self.count += 1
         if item.incoming == nil { self.countQoS0 += 1 }
         if self.lastCount == Self.batchCount || self.batches.isEmpty {
-            var batch = MessageLine<Item>()
+            var batch = ShrinkingDeque<Item>()
             // If one batch has filled up, the next probably will too.
             if !self.batches.isEmpty { batch.reserveCapacity(Self.batchCount) }
             self.batches.append(batch)
@@ -52,7 +52,7 @@ struct MessageBatches {
     }
 
     /// Takes the first batch, of at most `batchCount` messages. All messages must have QoS 0.
-    mutating func popBatch() -> MessageLine<Item> {
+    mutating func popBatch() -> ShrinkingDeque<Item> {
         let batch = self.batches.removeFirst()
         self.count -= batch.count
         self.countQoS0 -= batch.count

@@ -127,7 +127,7 @@ final class MessageFeed: Sendable {
     /// - Returns: the feed's result if it is empty and has ended.
     func take(into ready: inout ReadyMessages) -> Result<Void, MQTTError>? {
         var finished: IncomingMessage?
-        let (end, goesOn) = self.state.withLock { state -> (Result<Void, MQTTError>?, Bool) in
+        let (end, shouldResume) = self.state.withLock { state -> (Result<Void, MQTTError>?, Bool) in
             // Requesting the next message finishes the previous one.
             finished = state.current.take()?.incoming
             guard !state.items.isEmpty else { return (state.end, false) }
@@ -144,13 +144,13 @@ final class MessageFeed: Sendable {
                     ready.items.append(item)
                 }
             }
-            let goesOn = state.isHolding && state.items.countQoS0 <= self.options.bufferCount / 2
-            if goesOn { state.isHolding = false }
-            return (nil, goesOn)
+            let shouldResume = state.isHolding && state.items.countQoS0 <= self.options.bufferCount / 2
+            if shouldResume { state.isHolding = false }
+            return (nil, shouldResume)
         }
         if let finished { _ = self.client.post(.finish(finished, .success, nil)) }
         // Wake the event loop, so that it resumes reading from the connection.
-        if goesOn { _ = self.client.post(.call { _ in }) }
+        if shouldResume { _ = self.client.post(.call { _ in }) }
         return end
     }
 
@@ -173,7 +173,7 @@ final class MessageFeed: Sendable {
 
 /// The messages that a reader has taken from its feed but not yet consumed.
 struct ReadyMessages {
-    var items = MessageLine<MessageFeed.Item>()
+    var items = ShrinkingDeque<MessageFeed.Item>()
     /// The session was lost before the first one.
     var followsGap = false
 

@@ -18,9 +18,9 @@ extension ClientSession {
         maximumPacketSize: Int,
         _ queue: inout some OutgoingQueue
     ) throws(ProtocolError) -> Int {
-        guard let version = self.agreement?.version else { return start }
+        guard let version = self.negotiated?.version else { return start }
         var offset = start
-        defer { self.payloads.giveOut(to: &self.received.items) }
+        defer { self.payloads.distribute(to: &self.received.items) }
         while let frame = try FrameScanner.next(in: bytes, from: offset, maximumPacketSize: maximumPacketSize) {
             offset = frame.end
             switch frame.type {
@@ -39,10 +39,10 @@ extension ClientSession {
                 switch packet {
                 case .subAck(let response):
                     guard self.requests.remove(response.packetID) != nil, self.subscriptions.onSubAck(response) else {
-                        throw Self.unasked("SUBACK")
+                        throw Self.unsolicited("SUBACK")
                     }
                 case .unsubAck(let response):
-                    guard self.requests.remove(response.packetID) != nil else { throw Self.unasked("UNSUBACK") }
+                    guard self.requests.remove(response.packetID) != nil else { throw Self.unsolicited("UNSUBACK") }
                 default: self.others.append(packet)
                 }
             }
@@ -50,7 +50,7 @@ extension ClientSession {
         return offset
     }
 
-    private static func unasked(_ packet: String) -> ProtocolError {
+    private static func unsolicited(_ packet: String) -> ProtocolError {
         ProtocolError(reason: .protocolError, requirement: "MQTT 4.8", offset: 0, message: "unsolicited \(packet)")
     }
 
@@ -149,7 +149,7 @@ extension ClientSession {
     private mutating func keep(_ payload: UnsafeRawBufferPointer) -> ByteBuffer {
         guard PayloadPage.takes(payload.count) else { return ByteBuffer(bytes: payload) }
         if !self.payloads.add(payload, of: self.received.items.count) {
-            self.payloads.giveOut(to: &self.received.items)
+            self.payloads.distribute(to: &self.received.items)
             _ = self.payloads.add(payload, of: self.received.items.count)
         }
         return Self.nothing
@@ -198,13 +198,13 @@ extension ClientSession {
 
     /// Sends the acknowledgements that are due.
     mutating func sendAcknowledgements() {
-        guard let agreement else { return }
+        guard let negotiated else { return }
         while let ack = self.incomingMessages.nextAcknowledgement() {
             ShortPackets.write(
                 ack.kind,
                 packetID: ack.packetID,
                 reason: ack.reason,
-                version: agreement.version,
+                version: negotiated.version,
                 into: &self.output
             )
         }

@@ -4,12 +4,12 @@ import Protocol
 extension ClientSession {
     /// Sends as many messages as the window allows, beginning with retransmissions from earlier connections.
     mutating func sendWaiting(from queue: inout some OutgoingQueue, _ now: NIODeadline) {
-        guard let agreement else { return }
-        while self.output.readableBytes < Self.outputBytesMax, self.inFlight.sentCount < agreement.sendWindow {
+        guard let negotiated else { return }
+        while self.output.readableBytes < Self.outputBytesMax, self.inFlight.sentCount < negotiated.sendWindow {
             if let entry = self.inFlight.nextRepeated() {
-                self.sendAgain(entry, agreement, &queue, now)
+                self.resend(entry, negotiated, &queue, now)
             } else if let message = queue.next() {
-                self.send(message, agreement, &queue, now)
+                self.send(message, negotiated, &queue, now)
             } else {
                 return
             }
@@ -18,14 +18,14 @@ extension ClientSession {
 
     private mutating func send(
         _ message: OutgoingMessage,
-        _ agreement: Agreement,
+        _ negotiated: NegotiatedSettings,
         _ queue: inout some OutgoingQueue,
         _ now: NIODeadline
     ) {
-        let qos = min(message.message.qos, agreement.maximumQoS)
+        let qos = min(message.message.qos, negotiated.maximumQoS)
         var packetID: UInt16 = 0
         if qos != .atMostOnce { packetID = self.inFlight.newPacketID { self.requests.contains($0) } }
-        if let error = self.encode(message, qos, packetID, isRepeated: false, agreement, now) {
+        if let error = self.encode(message, qos, packetID, isRepeated: false, negotiated, now) {
             queue.dropped(message)
             message.receipt?.settle(.failed(error))
         } else if qos == .atMostOnce {
@@ -37,19 +37,19 @@ extension ClientSession {
         }
     }
 
-    private mutating func sendAgain(
+    private mutating func resend(
         _ entry: InFlightMessages.Entry,
-        _ agreement: Agreement,
+        _ negotiated: NegotiatedSettings,
         _ queue: inout some OutgoingQueue,
         _ now: NIODeadline
     ) {
         if entry.isReleased {
-            ShortPackets.write(.pubRel, packetID: entry.packetID, version: agreement.version, into: &self.output)
+            ShortPackets.write(.pubRel, packetID: entry.packetID, version: negotiated.version, into: &self.output)
             return
         }
-        let qos = min(entry.message.message.qos, agreement.maximumQoS)
+        let qos = min(entry.message.message.qos, negotiated.maximumQoS)
         // The server may already have the message, so a failure here does not mean that it was not delivered.
-        if let error = self.encode(entry.message, qos, entry.packetID, isRepeated: true, agreement, now) {
+        if let error = self.encode(entry.message, qos, entry.packetID, isRepeated: true, negotiated, now) {
             self.inFlight.settle(entry.packetID)?.settle(.failed(error))
             queue.settled(packetID: entry.packetID)
         } else {
@@ -64,11 +64,11 @@ extension ClientSession {
         _ qos: QoS,
         _ packetID: UInt16,
         isRepeated: Bool,
-        _ agreement: Agreement,
+        _ negotiated: NegotiatedSettings,
         _ now: NIODeadline
     ) -> MQTTError? {
         // Read the message in place. Copying it, with its reference counting, took half of the time.
-        let version = agreement.version
+        let version = negotiated.version
         var header = PublishHeader(version: version, qos: qos, dup: isRepeated, retain: outgoing.message.retain)
         header.packetID = packetID
         if let deadline = outgoing.deadline {
@@ -78,7 +78,7 @@ extension ClientSession {
             // Rounded up: 0 would mean that it has expired.
             header.messageExpiryInterval = UInt32((deadline - now).nanoseconds / 1_000_000_000 + 1)
         }
-        if outgoing.message.retain, !agreement.canRetain {
+        if outgoing.message.retain, !negotiated.canRetain {
             return MQTTError(
                 .invalidRequest,
                 "the server does not support retained messages",
@@ -98,16 +98,16 @@ extension ClientSession {
             propertiesLength: properties.readableBytes,
             payloadLength: outgoing.message.payload.readableBytes
         )
-        guard length <= agreement.maximumPacketSize else {
+        guard length <= negotiated.maximumPacketSize else {
             let text =
                 """
                 the message needs a packet of \(length) bytes, but the server's maximum is \
-                \(agreement.maximumPacketSize)
+                \(negotiated.maximumPacketSize)
                 """
             return MQTTError(.invalidRequest, text, reason: .packetTooLarge)
         }
         self.sentCount += 1
-        let hasRoomForAlias: Bool = length + TopicAliases.overheadBytesMax <= agreement.maximumPacketSize
+        let hasRoomForAlias: Bool = length + TopicAliases.overheadBytesMax <= negotiated.maximumPacketSize
         Self.withBytes(of: outgoing.message.topic) { topic in
             let alias = hasRoomForAlias ? self.aliases.alias(of: topic) : nil
             header.topicAlias = alias?.number ?? 0

@@ -51,7 +51,7 @@ struct ClientSession {
     /// Received packets that the connection handles: DISCONNECT and AUTH.
     var others: [Packet] = []
     /// Nil while there is no connection.
-    var agreement: Agreement?
+    var negotiated: NegotiatedSettings?
     var inFlight = InFlightMessages()
     var subscriptions = SubscriptionTable()
     var incomingMessages = IncomingMessages()
@@ -71,15 +71,15 @@ struct ClientSession {
     /// Restores the state that an earlier process stored. Must be called before the first connection.
     mutating func restore(_ contents: QueueContents) {
         self.inFlight.restore(contents.inFlight)
-        self.incomingMessages.finished = FinishedIdentifiers(contents.finished, keepsChanges: true)
+        self.incomingMessages.finished = FinishedIdentifiers(contents.finished, recordsChanges: true)
     }
 
     // MARK: Connections
 
     /// The server has accepted the client.
-    mutating func onConnected(_ agreement: Agreement, hasSession: Bool) {
-        self.agreement = agreement
-        self.aliases = TopicAliases(maximum: agreement.topicAliasMaximum)
+    mutating func onConnected(_ negotiated: NegotiatedSettings, hasSession: Bool) {
+        self.negotiated = negotiated
+        self.aliases = TopicAliases(maximum: negotiated.topicAliasMaximum)
         self.subscriptions.onConnected(hasSession: hasSession)
         if !hasSession {
             self.incomingMessages.onSessionLost()
@@ -89,7 +89,7 @@ struct ClientSession {
     }
 
     mutating func onDisconnected() {
-        self.agreement = nil
+        self.negotiated = nil
         self.output = ByteBuffer()
         self.others = []
         self.requests = []
@@ -101,7 +101,7 @@ struct ClientSession {
 
     /// Sends the pending UNSUBSCRIBE and SUBSCRIBE packets.
     mutating func sendRequests() {
-        guard let agreement else { return }
+        guard let negotiated else { return }
         while true {
             let packetID = self.inFlight.newPacketID { [requests] in requests.contains($0) }
             let packet: Packet
@@ -109,7 +109,7 @@ struct ClientSession {
                 packet = .unsubscribe(ending)
             } else if let request = self.subscriptions.nextRequest(
                 packetID: packetID,
-                agreement: agreement,
+                negotiated: negotiated,
                 countMax: self.filtersPerPacket
             ) {
                 packet = .subscribe(request)
@@ -117,7 +117,7 @@ struct ClientSession {
                 return
             }
             do throws(ProtocolError) {
-                try packet.encode(into: &self.output, version: agreement.version)
+                try packet.encode(into: &self.output, version: negotiated.version)
                 self.requests.insert(packetID)
             } catch {
                 // Filters are checked before they come here.

@@ -10,10 +10,10 @@ struct FinishedIdentifiers {
     /// The changes since the last `takeChanges`; nil if they are not recorded.
     private var changes: [Change]?
 
-    /// - Parameter keepsChanges: whether to record changes, for a queue on disk.
-    init(_ identifiers: Set<UInt16> = [], keepsChanges: Bool = false) {
+    /// - Parameter recordsChanges: whether to record changes, for a queue on disk.
+    init(_ identifiers: Set<UInt16> = [], recordsChanges: Bool = false) {
         self.identifiers = identifiers
-        self.changes = keepsChanges ? [] : nil
+        self.changes = recordsChanges ? [] : nil
     }
 
     func contains(_ packetID: UInt16) -> Bool { self.identifiers.contains(packetID) }

@@ -13,7 +13,7 @@ struct InFlightMessages {
         var isSettled = false
     }
 
-    private var entries = MessageLine<Entry>()
+    private var entries = ShrinkingDeque<Entry>()
     /// The number of messages in flight on the current connection.
     private(set) var sentCount = 0
     /// The index of the first entry that was not sent on the current connection.
@@ -29,13 +29,13 @@ struct InFlightMessages {
 
     /// Returns an identifier that is used by neither a message in flight nor a pending request.
     mutating func newPacketID(besides isTaken: (UInt16) -> Bool) -> UInt16 {
-        var hasMetOne = false
+        var hasReachedOldest = false
         while true {
             self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
             // Identifiers are assigned in sequence, so after wrapping around, the first one in use is the oldest
             // message's.
-            if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID { hasMetOne = true }
-            if hasMetOne, self.offset(of: self.lastPacketID) != nil { continue }
+            if !self.entries.isEmpty, self.entries[0].packetID == self.lastPacketID { hasReachedOldest = true }
+            if hasReachedOldest, self.offset(of: self.lastPacketID) != nil { continue }
             if !isTaken(self.lastPacketID) { return self.lastPacketID }
         }
     }

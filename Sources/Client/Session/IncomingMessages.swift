@@ -21,18 +21,18 @@ struct IncomingMessages {
     }
 
     /// A QoS 2 message of an earlier connection that readers still have.
-    private struct Carried {
+    private struct CarriedOver {
         var number: UInt64
         var readers: Int
         /// The number of its redelivery, whose entry waits to be acknowledged.
-        var again: UInt64?
+        var redelivery: UInt64?
     }
 
     /// The unacknowledged messages of the current connection.
-    private var entries = MessageLine<Entry>()
+    private var entries = ShrinkingDeque<Entry>()
     /// The number of the first of them.
     private(set) var first: UInt64 = 1
-    private var carried: [UInt16: Carried] = [:]
+    private var carriedOver: [UInt16: CarriedOver] = [:]
     /// The identifiers of finished QoS 2 messages.
     var finished = FinishedIdentifiers()
 
@@ -49,8 +49,8 @@ struct IncomingMessages {
                 self.entries.append(Entry(packetID: packetID, qos: qos, readers: 0))
                 return nil
             }
-            if self.carried[packetID] != nil {
-                self.carried[packetID]?.again = number
+            if self.carriedOver[packetID] != nil {
+                self.carriedOver[packetID]?.redelivery = number
                 self.entries.append(Entry(packetID: packetID, qos: qos, readers: 1))
                 return nil
             }
@@ -64,17 +64,17 @@ struct IncomingMessages {
     /// - Returns: false if its connection is gone and the server will send it again.
     mutating func finish(_ incoming: IncomingMessage, reason: ReasonCode) -> Bool {
         if self.finishEntry(incoming.number, reason) { return true }
-        guard incoming.qos == .exactlyOnce, var carried = self.carried[incoming.packetID],
-            carried.number == incoming.number
+        guard incoming.qos == .exactlyOnce, var carriedOver = self.carriedOver[incoming.packetID],
+            carriedOver.number == incoming.number
         else { return false }
-        carried.readers -= 1
-        guard carried.readers == 0 else {
-            self.carried[incoming.packetID] = carried
+        carriedOver.readers -= 1
+        guard carriedOver.readers == 0 else {
+            self.carriedOver[incoming.packetID] = carriedOver
             return true
         }
-        self.carried[incoming.packetID] = nil
+        self.carriedOver[incoming.packetID] = nil
         self.finished.insert(incoming.packetID)
-        if let again = carried.again { _ = self.finishEntry(again, reason) }
+        if let redelivery = carriedOver.redelivery { _ = self.finishEntry(redelivery, reason) }
         return true
     }
 
@@ -106,17 +106,17 @@ struct IncomingMessages {
 
     mutating func onDisconnected() {
         for (offset, entry) in self.entries.all.enumerated() where entry.qos == .exactlyOnce && entry.readers > 0 {
-            guard self.carried[entry.packetID] == nil else { continue }
-            self.carried[entry.packetID] = Carried(number: self.first + UInt64(offset), readers: entry.readers)
+            guard self.carriedOver[entry.packetID] == nil else { continue }
+            self.carriedOver[entry.packetID] = CarriedOver(number: self.first + UInt64(offset), readers: entry.readers)
         }
-        for packetID in self.carried.keys { self.carried[packetID]?.again = nil }
+        for packetID in self.carriedOver.keys { self.carriedOver[packetID]?.redelivery = nil }
         self.first += UInt64(self.entries.count)
         self.entries.removeAll()
     }
 
     /// The server has a new session: it will send none of the old messages again.
     mutating func onSessionLost() {
-        self.carried = [:]
+        self.carriedOver = [:]
         self.finished.removeAll()
     }
 }

@@ -17,7 +17,7 @@ struct PayloadPage {
     static func takes(_ count: Int) -> Bool { count <= Self.payloadBytesMax }
 
     /// - Parameter message: where the message will be in `received`.
-    /// - Returns: false if the page is full. The caller must then call `giveOut` and try again.
+    /// - Returns: false if the page is full. The caller must then call `distribute` and try again.
     mutating func add(_ payload: UnsafeRawBufferPointer, of message: Int) -> Bool {
         guard self.bytes.count + payload.count <= Self.bytesMax else { return false }
         self.payloads.append((message, self.bytes.count, payload.count))
@@ -26,7 +26,7 @@ struct PayloadPage {
     }
 
     /// Gives the messages their payloads, in memory of exactly their size, and begins a new page.
-    mutating func giveOut(to received: inout MessageBatches) {
+    mutating func distribute(to received: inout MessageBatches) {
         guard !self.payloads.isEmpty else { return }
         let page = ByteBuffer(bytes: self.bytes)
         for (message, start, count) in self.payloads {

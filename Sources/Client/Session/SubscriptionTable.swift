@@ -82,15 +82,15 @@ struct SubscriptionTable {
         }
     }
 
-    /// - Parameter keeps: whether the subscriptions remain on the server.
-    mutating func remove(reader: Int, keeps: Bool) {
+    /// - Parameter keepsSubscription: whether the subscriptions remain on the server.
+    mutating func remove(reader: Int, keepsSubscription: Bool) {
         self.routes = [:]
         for (key, entry) in self.entries where entry.readers.contains(reader) {
             let others = entry.readers.filter { $0 != reader }
             self.entries[key]?.readers = others
             guard others.isEmpty else { continue }
             self.entries[key] = nil
-            if !keeps, !entry.isRefused { self.ended.append(entry.subscription.filter) }
+            if !keepsSubscription, !entry.isRefused { self.ended.append(entry.subscription.filter) }
         }
         self.order.removeAll { self.entries[$0] == nil }
     }
@@ -126,7 +126,7 @@ struct SubscriptionTable {
     // MARK: Requests
 
     /// The next SUBSCRIBE, with at most `countMax` filters.
-    mutating func nextRequest(packetID: UInt16, agreement: Agreement, countMax: Int) -> Subscribe? {
+    mutating func nextRequest(packetID: UInt16, negotiated: NegotiatedSettings, countMax: Int) -> Subscribe? {
         var packet = Subscribe(packetID: packetID, subscriptions: [])
         var identifier: UInt32?
         // Fixed header, packet identifier, properties.
@@ -136,14 +136,14 @@ struct SubscriptionTable {
             // A SUBSCRIBE can have only one subscription identifier.
             if let identifier, identifier != entry.identifier { continue }
             bytes += key.count + 3
-            let isFull = packet.subscriptions.count == countMax || bytes > agreement.maximumPacketSize
+            let isFull = packet.subscriptions.count == countMax || bytes > negotiated.maximumPacketSize
             if isFull, !packet.subscriptions.isEmpty { break }
             identifier = entry.identifier
             packet.subscriptions.append(entry.subscription)
             self.entries[key]?.state = .requested(packetID: packetID)
         }
         guard let identifier else { return nil }
-        if agreement.hasSubscriptionIdentifiers { packet.properties.subscriptionIdentifiers = [identifier] }
+        if negotiated.hasSubscriptionIdentifiers { packet.properties.subscriptionIdentifiers = [identifier] }
         return packet
     }
 

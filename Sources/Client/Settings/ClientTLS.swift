@@ -58,8 +58,8 @@ public struct ClientTLS: Hashable, Sendable {
             if Self.isDirectory(trustFile) {
                 configuration.trustRoots = .file(trustFile)
             } else {
-                let authorities = try Self.reading(trustFile) { try NIOSSLCertificate.fromPEMFile(trustFile) }
-                configuration.trustRoots = .certificates(authorities)
+                let caCertificates = try Self.reading(trustFile) { try NIOSSLCertificate.fromPEMFile(trustFile) }
+                configuration.trustRoots = .certificates(caCertificates)
             }
         }
         if let certificateFile {

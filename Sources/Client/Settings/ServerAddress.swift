@@ -58,13 +58,13 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
         let hasPath = transport == .webSocket || transport == .secureWebSocket
         let slash = rest.firstIndex(of: "/") ?? rest.endIndex
         let path = String(rest[slash...])
-        guard let place = HostPort(argument: String(rest[..<slash])) else {
+        guard let endpoint = HostPort(argument: String(rest[..<slash])) else {
             throw Self.invalid(text, "expected \(HostPort.valid)")
         }
         guard hasPath || path.isEmpty || path == "/" else {
             throw Self.invalid(text, "only ws:// and wss:// addresses can have a path")
         }
-        self.init(transport, host: place.host, port: place.port, path: hasPath && path.count > 1 ? path : nil)
+        self.init(transport, host: endpoint.host, port: endpoint.port, path: hasPath && path.count > 1 ? path : nil)
     }
 
     /// Parses a string literal, and traps if it is invalid. Use `init(_:)` for input at run time.
@@ -104,12 +104,12 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
 
     /// The address as text, including its port.
     public var description: String {
-        let place = "\(self.host.contains(":") ? "[\(self.host)]" : self.host):\(self.port)"
+        let endpoint = "\(self.host.contains(":") ? "[\(self.host)]" : self.host):\(self.port)"
         return switch self.transport {
-        case .tcp: "mqtt://\(place)"
-        case .tls: "mqtts://\(place)"
-        case .webSocket: "ws://\(place)\(self.path)"
-        case .secureWebSocket: "wss://\(place)\(self.path)"
+        case .tcp: "mqtt://\(endpoint)"
+        case .tls: "mqtts://\(endpoint)"
+        case .webSocket: "ws://\(endpoint)\(self.path)"
+        case .secureWebSocket: "wss://\(endpoint)\(self.path)"
         case .unixSocket: "unix:\(self.path)"
         }
     }

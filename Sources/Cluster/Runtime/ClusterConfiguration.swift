@@ -36,7 +36,7 @@ package struct ClusterConfiguration: Sendable {
 
 extension ClusterConfiguration {
     /// This configuration for a node that has the sessions of an earlier process.
-    func goingOn(after lastBootEpoch: UInt64, batch: UInt64) -> ClusterConfiguration {
+    func resuming(after lastBootEpoch: UInt64, batch: UInt64) -> ClusterConfiguration {
         var configuration = self
         configuration.replicas.lastBootEpoch = lastBootEpoch
         configuration.replicas.lastBatch = batch

@@ -23,7 +23,7 @@ package final class ClusterService: Sendable {
 
     let loop: any EventLoop
     let state: NIOLoopBound<Links>
-    private let ring: Ring
+    private let gossip: GossipReference
     private let rejection: LinkRejection
     let broker: Broker
     /// The gossip tags that announce this node's replication settings.
@@ -54,7 +54,7 @@ package final class ClusterService: Sendable {
     }
 
     /// The gossip node that is told of members that are proven dead; nil until `follow` is called.
-    fileprivate final class Ring: Sendable {
+    fileprivate final class GossipReference: Sendable {
         private let node = Mutex<GossipNode?>(nil)
 
         func set(_ node: GossipNode?) {
@@ -74,7 +74,7 @@ package final class ClusterService: Sendable {
     private init(
         broker: Broker,
         state: NIOLoopBound<Links>,
-        ring: Ring,
+        gossip: GossipReference,
         rejection: LinkRejection = LinkRejection(),
         linkAddress: SocketAddress,
         replicaTags: [String: String]
@@ -82,7 +82,7 @@ package final class ClusterService: Sendable {
         self.broker = broker
         self.loop = broker.linkLoop
         self.state = state
-        self.ring = ring
+        self.gossip = gossip
         self.rejection = rejection
         self.linkAddress = linkAddress
         self.replicaTags = replicaTags
@@ -95,7 +95,13 @@ package final class ClusterService: Sendable {
         linkAddress: SocketAddress,
         replicaTags: [String: String]
     ) {
-        self.init(broker: broker, state: state, ring: Ring(), linkAddress: linkAddress, replicaTags: replicaTags)
+        self.init(
+            broker: broker,
+            state: state,
+            gossip: GossipReference(),
+            linkAddress: linkAddress,
+            replicaTags: replicaTags
+        )
     }
 
     package var linkPort: Int { self.linkAddress.port ?? 0 }
@@ -122,11 +128,11 @@ package final class ClusterService: Sendable {
         }
         // To its peers, a repaired database is like an empty one, so they promote their replicas of it.
         let lastBootEpoch: UInt64 = broker.isStorageIncomplete ? 0 : broker.lastBootEpoch
-        var adjusted: ClusterConfiguration = configuration.goingOn(after: lastBootEpoch, batch: broker.announcedBatch)
+        var adjusted: ClusterConfiguration = configuration.resuming(after: lastBootEpoch, batch: broker.announcedBatch)
         if transport == nil, adjusted.links.localLinks == nil { adjusted.links.localLinks = LocalLinks() }
         let configuration: ClusterConfiguration = adjusted
         let loop = broker.linkLoop
-        let ring = Ring()
+        let gossip = GossipReference()
         let bound = try await loop.submit {
             Self.makeLinks(
                 of: broker,
@@ -135,7 +141,7 @@ package final class ClusterService: Sendable {
                 transport: transport,
                 generator: generator
             ) { name, epoch in
-                ring.confirmDead(name: name, epoch: epoch)
+                gossip.confirmDead(name: name, epoch: epoch)
             }
         }.get()
         if configuration.replicas.count > 0 { try await Self.beginReplication(of: broker, bound, configuration) }
@@ -148,7 +154,7 @@ package final class ClusterService: Sendable {
             return ClusterService(
                 broker: broker,
                 state: bound,
-                ring: ring,
+                gossip: gossip,
                 rejection: rejection,
                 linkAddress: address,
                 replicaTags: configuration.replicas.tags
@@ -187,14 +193,14 @@ package final class ClusterService: Sendable {
             configuration: configuration.links,
             host: host,
             logger: configuration.logger,
-            turns: broker.linkTurns,
+            scheduler: broker.linkJobScheduler,
             transport: transport,
             generator: generator
         )
         hub.workers = LinkWorkers(loops: broker.shardLoops, broker: broker, limits: configuration.links.offload)
         let (failover, requests): (FailoverCoordinator, PeerRequests) = Self.installDelegates(on: hub)
         for position in broker.peerPositions { hub.restore(position) }
-        failover.firstWords = configuration.lastBootEpoch.map { FirstWords(bootEpoch: $0) }
+        failover.startupCheck = configuration.lastBootEpoch.map { StartupFailoverCheck(bootEpoch: $0) }
         let links = NIOLoopBound(Links(host: host, hub: hub, failover: failover, requests: requests), eventLoop: loop)
         let routes = RouteObserver(loop: loop, links: links)
         var settings = MigrationCore.Settings()
@@ -239,15 +245,15 @@ package final class ClusterService: Sendable {
     }
 
     /// From now on, reports the members that are proven dead to this gossip node.
-    package func follow(_ ring: GossipNode) {
-        self.ring.set(ring)
-        self.loop.execute { [ring = self.ring] in self.state.value.failover.members.onForgotten = ring.forget }
+    package func follow(_ gossip: GossipNode) {
+        self.gossip.set(gossip)
+        self.loop.execute { [gossip = self.gossip] in self.state.value.failover.members.onForgotten = gossip.forget }
     }
 
     /// Sends the queued messages and closes all links gracefully. The replicas receive everything that is stored by
     /// then. The broker must still be running.
     package func stop() async {
-        self.ring.set(nil)
+        self.gossip.set(nil)
         if !self.replicaTags.isEmpty { await self.endPromotedReplicas() }
         // Fails only if the loop is gone, and the links with it.
         try? await self.loop.flatSubmit {
@@ -260,15 +266,15 @@ package final class ClusterService: Sendable {
     /// Learns from the known members whether this node's sessions were adopted while it was down. If no member is known
     /// yet, it waits for the first.
     ///
-    /// - Parameter patience: how long to wait for a first member; nil for `timeout`.
+    /// - Parameter gracePeriod: how long to wait for a first member; nil for `timeout`.
     /// - Returns: the record of the failover in which another node adopted them; nil if there was none.
-    package func firstWords(
+    package func checkForFailover(
         within timeout: TimeAmount,
-        orAloneFor patience: TimeAmount? = nil
+        orAloneFor gracePeriod: TimeAmount? = nil
     ) async -> LinkHello.FailoverRecord? {
         // Fails only if the loop is gone.
         (try? await self.loop.flatSubmit {
-            self.state.value.failover.whenFirstWords(within: timeout, orAloneFor: patience)
+            self.state.value.failover.whenStartupCheckFinishes(within: timeout, orAloneFor: gracePeriod)
         }.get()) ?? nil
     }
 
@@ -280,12 +286,12 @@ package final class ClusterService: Sendable {
     /// Waits until the broker has the subscriptions and retained messages of all members found so far, so that the
     /// clients it serves from then on miss nothing. If there is no member yet, it waits for the first.
     ///
-    /// - Parameter patience: how long to wait for a first member; nil for `timeout`.
+    /// - Parameter gracePeriod: how long to wait for a first member; nil for `timeout`.
     /// - Returns: false after a timeout.
-    package func firstSync(within timeout: TimeAmount, orAloneFor patience: TimeAmount? = nil) async -> Bool {
+    package func firstSync(within timeout: TimeAmount, orAloneFor gracePeriod: TimeAmount? = nil) async -> Bool {
         // Fails only if the loop is gone.
         let isInSync = try? await self.loop.flatScheduleTask(in: .zero) {
-            self.state.value.hub.whenInSync(within: timeout, orAloneFor: patience)
+            self.state.value.hub.whenInSync(within: timeout, orAloneFor: gracePeriod)
         }.futureResult.get()
         guard isInSync == true else { return false }
         await self.broker.peerRoutesApplied()
@@ -295,7 +301,7 @@ package final class ClusterService: Sendable {
     /// Makes `firstSync` return at once, because the node is not going to serve clients.
     package func endFirstSync() {
         self.loop.execute {
-            self.state.value.failover.finishFirstWords()
+            self.state.value.failover.finishStartupCheck()
             self.state.value.hub.finishFirstSync(false)
             self.state.value.hub.isStartAbandoned = true
         }
@@ -384,10 +390,10 @@ extension ClusterService.Links {
 /// An event loop polls its sockets only when no task is ready. If each change were a task, clients on other loops that
 /// keep changing their subscriptions would starve all links. The pause between two passes prevents that.
 final class RouteObserver: BrokerObserver {
-    private static let distance = TimeAmount.milliseconds(1)
+    private static let interval = TimeAmount.milliseconds(1)
     /// Each pass costs a round trip to every peer, so passes are further apart while many clients subscribe at once.
-    private static let busyDistancePerPeer: TimeAmount = .microseconds(500)
-    private static let busyDistanceMax: TimeAmount = .milliseconds(20)
+    private static let busyIntervalPerPeer: TimeAmount = .microseconds(500)
+    private static let busyIntervalMax: TimeAmount = .milliseconds(20)
 
     private struct State {
         var changes: [RouteChange] = []
@@ -398,7 +404,7 @@ final class RouteObserver: BrokerObserver {
         var hasPressureChanged: Bool = false
         var recoveredValues: [[UInt8]] = []
         var isArmed = false
-        var nextPass: NIODeadline = .uptimeNanoseconds(0) + RouteObserver.distance
+        var nextPass: NIODeadline = .uptimeNanoseconds(0) + RouteObserver.interval
     }
 
     private let state = Mutex(State())
@@ -449,11 +455,11 @@ final class RouteObserver: BrokerObserver {
     /// On the link loop.
     private func pass() {
         let hub = self.links.value.hub
-        let scaled: TimeAmount = min(Self.busyDistanceMax, Self.busyDistancePerPeer * hub.peers.count)
-        let busyDistance: TimeAmount = max(Self.distance, scaled)
+        let scaled: TimeAmount = min(Self.busyIntervalMax, Self.busyIntervalPerPeer * hub.peers.count)
+        let busyInterval: TimeAmount = max(Self.interval, scaled)
         let taken = self.state.withLock { state in
             let isBusy: Bool = state.waiting.count > 1 || state.changes.count >= 16
-            defer { state = State(nextPass: self.loop.now + (isBusy ? busyDistance : Self.distance)) }
+            defer { state = State(nextPass: self.loop.now + (isBusy ? busyInterval : Self.interval)) }
             return state
         }
         if !taken.changes.isEmpty { hub.ownTableChanged(taken.changes.map(TableChange.init)) }

@@ -66,31 +66,37 @@ package struct NodeLifecycle: Sendable {
     ///
     /// - Parameters:
     ///   - loadsSessions: the broker has not loaded its stored sessions, because a peer may have adopted them.
-    ///   - patience: how long to wait for a first peer; nil for `syncTimeout`, and zero if none can know this node.
+    ///   - gracePeriod: how long to wait for a first peer; nil for `syncTimeout`, and zero if none can know this node.
     /// - Returns: whether the node is in sync with its peers.
-    package func join(loadsSessions: Bool, patience: TimeAmount?) async -> Bool {
+    package func join(loadsSessions: Bool, gracePeriod: TimeAmount?) async -> Bool {
         guard let cluster = self.cluster, !self.delegate.isTerminated else { return false }
-        if loadsSessions { await self.loadSessions(cluster, patience: patience) }
+        if loadsSessions { await self.loadSessions(cluster, gracePeriod: gracePeriod) }
         guard !self.delegate.isTerminated else { return false }
-        guard patience != .zero else {
+        guard gracePeriod != .zero else {
             await cluster.awaitFailoverRoutes(within: .zero)
             return false
         }
         // A peer that has not appeared by now is not awaited a second time.
         let isInSync: Bool = await cluster.firstSync(
             within: Self.syncTimeout,
-            orAloneFor: loadsSessions ? .zero : patience
+            orAloneFor: loadsSessions ? .zero : gracePeriod
         )
         if !self.delegate.isEnding { await cluster.promoteStoredReplicas(within: Self.syncTimeout) }
         if !self.delegate.isEnding { await cluster.awaitFailoverRoutes(within: Self.failoverTimeout) }
         return isInSync
     }
 
-    private func loadSessions(_ cluster: ClusterService, patience: TimeAmount?) async {
-        let promoted: LinkHello.FailoverRecord? = await cluster.firstWords(within: Self.syncTimeout, orAloneFor: patience)
+    private func loadSessions(_ cluster: ClusterService, gracePeriod: TimeAmount?) async {
+        let promoted: LinkHello.FailoverRecord? = await cluster.checkForFailover(
+            within: Self.syncTimeout,
+            orAloneFor: gracePeriod
+        )
         guard !self.delegate.isEnding else { return }
         do {
-            let count: Int = try await self.broker.loadSessions(taken: promoted?.batch, isOld: promoted?.isOld == true)
+            let count: Int = try await self.broker.loadSessions(
+                taken: promoted?.batch,
+                mayBeStale: promoted?.mayBeStale == true
+            )
             if count > 0 {
                 self.logger.notice(
                     "another node has taken over sessions stored here; discarding the local copies",
@@ -126,7 +132,7 @@ package struct NodeLifecycle: Sendable {
         guard !self.delegate.isTerminated else { return Handover(sessionsLeft: self.broker.sessionCount) }
         let peers = await cluster.destinations(among: self.delegate.activePeers())
         let timeout: TimeAmount = max(deadline - loop.now, Self.handoverTimeout - Self.adoptionTimeout)
-        let (offered, left): (Int, Int) = await cluster.giveSessionsAway(to: peers, within: timeout)
+        let (offered, left): (Int, Int) = await cluster.handOffSessions(to: peers, within: timeout)
         guard offered > 0 || left > 0, !self.delegate.isTerminated else { return Handover(sessionsLeft: left) }
         // When the whole cluster stops, no node is expected to accept the sessions.
         let isLast: Bool = await self.delegate.activePeers().isDisjoint(with: peers)

@@ -50,14 +50,14 @@ extension ClusterNode {
         for listener in self.configuration.broker.listeners {
             self.certificateFiles.set(
                 certificate: listener.tls?.certificateFile,
-                authority: listener.tls?.authorityFile,
+                ca: listener.tls?.authorityFile,
                 of: .listener(listener.name)
             )
         }
         if let files = self.configuration.linkCertificates {
             self.certificateFiles.set(
                 certificate: files.certificateFile,
-                authority: files.authorityFile,
+                ca: files.authorityFile,
                 of: .listener("link")
             )
         }
@@ -69,7 +69,7 @@ extension ClusterNode {
         for bridge in bridges where bridge.mayRun(on: self.name) {
             self.certificateFiles.set(
                 certificate: bridge.certificateFile,
-                authority: bridge.authorityFile,
+                ca: bridge.authorityFile,
                 of: .bridge(bridge.name)
             )
         }
@@ -79,7 +79,7 @@ extension ClusterNode {
     func healthMembers(_ alerts: [Alert]) async -> [ClusterHealth.Member] {
         var versions: [String: String] = [self.name: BrokerVersion.current]
         var states: [String: String] = [self.name: "alive"]
-        for member in await self.ring?.members() ?? [] where member.tags["role"] == "dunlin" {
+        for member in await self.gossip?.members() ?? [] where member.tags["role"] == "dunlin" {
             versions[member.name] = member.tags["version"]
             if member.isReachable { states[member.name] = "alive" }
         }

@@ -20,8 +20,8 @@ actor HealthService {
     private var tracker: AlertTracker
     private var surveys = SurveySchedule(now: .now())
     private var schedule = HealthSchedule()
-    private var countWrites = Allowance(in: HealthService.countInterval)
-    private var lines = Allowance(most: 200, in: .hours(1))
+    private var countWrites = WindowedRateLimit(in: HealthService.countInterval)
+    private var lines = WindowedRateLimit(limit: 200, in: .hours(1))
     private var differences: [Alert] = []
     private var publishedStarts: [String: String]
     private var latest: ClusterHealth?

@@ -8,7 +8,7 @@ extension VirtualAddressService {
     /// Enough for keepalived to move the address after failed readiness checks alone.
     private static let moveTimeMax: TimeAmount = .seconds(6)
     /// Lets the last packets reach the clients, and lets the host answer theirs.
-    private static let farewellTime: Duration = .milliseconds(30)
+    private static let disconnectTime: Duration = .milliseconds(30)
 
     func respond(_ request: SwitchoverRequest, on node: StatusCollector) async throws -> SwitchoverRequest.Response {
         let status = try await node.respond()
@@ -82,7 +82,7 @@ extension VirtualAddressService {
         )
         await self.broker.finishExchanges(onlyAtVirtualAddress: true)
         await self.broker.disconnectVirtualClients()
-        try await Task.sleep(for: Self.farewellTime)
+        try await Task.sleep(for: Self.disconnectTime)
         self.release.request()
         let deadline = NIODeadline.now() + Self.moveTimeMax
         while self.isHeld || !self.isHeld(by: partner) {

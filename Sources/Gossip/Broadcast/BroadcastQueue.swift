@@ -59,7 +59,7 @@ struct BroadcastQueue: Sendable {
 
     mutating func enqueue(_ subject: Subject, _ bytes: [UInt8]) {
         if let known = self.orders[subject] {
-            self.broadcasts.remove(at: self.place(of: known))
+            self.broadcasts.remove(at: self.position(of: known))
         } else if self.broadcasts.count >= self.countMax {
             self.orders[self.broadcasts.removeLast().subject] = nil
         }
@@ -81,19 +81,19 @@ struct BroadcastQueue: Sendable {
     ///   - transmissionsMax: A broadcast that was sent this often is dropped from the queue.
     mutating func take(budget: Int, countMax: Int, transmissionsMax: Int) -> [[UInt8]] {
         var left = budget
-        var places: [Int] = []
+        var positions: [Int] = []
         for index in self.broadcasts.indices {
-            guard places.count < countMax, left > PacketCodec.partOverhead else { break }
+            guard positions.count < countMax, left > PacketCodec.partOverhead else { break }
             let cost = self.broadcasts[index].bytes.count + PacketCodec.partOverhead
             guard cost <= left else { continue }
             left -= cost
-            places.append(index)
+            positions.append(index)
         }
-        let taken = places.map { self.broadcasts[$0] }
+        let taken = positions.map { self.broadcasts[$0] }
         // The leading run of taken messages is removed in one step. The others are removed before it, in reverse order,
         // so that the indexes stay valid.
-        let first = zip(places, 0...).prefix { $0 == $1 }.count
-        for place in places[first...].reversed() { self.broadcasts.remove(at: place) }
+        let first = zip(positions, 0...).prefix { $0 == $1 }.count
+        for position in positions[first...].reversed() { self.broadcasts.remove(at: position) }
         self.broadcasts.removeFirst(first)
         self.putBack(taken, transmissionsMax)
         return taken.map(\.bytes)
@@ -133,11 +133,11 @@ struct BroadcastQueue: Sendable {
 
     private mutating func insert(_ broadcast: Broadcast) {
         self.orders[broadcast.subject] = broadcast.order
-        self.broadcasts.insert(broadcast, at: self.place(of: broadcast.order))
+        self.broadcasts.insert(broadcast, at: self.position(of: broadcast.order))
     }
 
     /// The index at which the broadcast with this sort key is, or would be inserted.
-    private func place(of order: Order) -> Int {
+    private func position(of order: Order) -> Int {
         var low = 0
         var high = self.broadcasts.count
         while low < high {

@@ -3,10 +3,10 @@ internal import NIOCore
 /// An action that the core requests. The shell carries it out and makes no decisions.
 enum Directive: Equatable, Sendable {
     case send([UInt8], to: NodeAddress)
-    /// Open a stream, write the bytes, read one message, close; the outcome goes to `Instance.onStream` under the same
+    /// Open a stream, write the bytes, read one message, close; the outcome goes to `GossipCore.onStream` under the same
     /// number.
     case open(StreamID, to: NodeAddress, [UInt8], timeout: TimeAmount)
-    /// Look a seed up; the outcome goes to `Instance.onResolved`.
+    /// Look a seed up; the outcome goes to `GossipCore.onResolved`.
     case resolve(seed: Int)
     case event(MembershipEvent)
     case notice(Notice)
@@ -25,7 +25,7 @@ enum Notice: Equatable, Sendable {
     /// One attempt has failed.
     case seedFailed(seed: Int, reason: String)
     /// `isPersistent` is false while the seed may still be starting.
-    case seedSilent(seed: Int, attempts: Int, reason: String, isAlone: Bool, isPersistent: Bool)
+    case seedUnresponsive(seed: Int, attempts: Int, reason: String, isAlone: Bool, isPersistent: Bool)
     case seedResponded(seed: Int)
     case respondsOnlyToStreams(name: String, address: String)
     case incompatible(from: String)
@@ -50,7 +50,7 @@ package struct GossipStatistics: Sendable, Equatable {
     /// Packets and streams, or parts of packets, that were not understood.
     package var malformed = 0
     /// Packets, streams and members that were dropped because their address is public and this node has no cluster key.
-    package var strangersDropped = 0
+    package var publicAddressesDropped = 0
     /// Packets and streams that arrived unencrypted although this node has keys.
     package var plaintextDropped = 0
     /// Packets and streams that no key of this node decrypts; without keys, all encrypted ones.

@@ -40,7 +40,7 @@ package struct GossipProfile: Sendable, Equatable {
     /// How many times a broadcast is sent to all members of such a cluster.
     static let allPeersRounds = 3
     /// The minimum time between two rounds that are triggered by new broadcasts rather than by the timer.
-    static let roundDistance = TimeAmount.milliseconds(10)
+    static let roundIntervalMin = TimeAmount.milliseconds(10)
     /// The maximum time that a leaving node takes to notify the other members.
     package static let leaveTimeMax = TimeAmount.seconds(1)
     /// The highest local health score; 0 is healthy.
@@ -98,11 +98,11 @@ package struct GossipProfile: Sendable, Equatable {
     )
 
     /// The time between two rounds of rejoin probes.
-    var callInterval: TimeAmount { self.gossipInterval }
+    var rejoinProbeInterval: TimeAmount { self.gossipInterval }
 
     /// How long a node that knows no members waits for a rejoin probe before it serves clients. By then, the members
-    /// that it knew before its restart have found it, so its clients' messages reach them. See `Absentees`.
-    package var callsAwaited: TimeAmount { self.callInterval.scaled(5) }
+    /// that it knew before its restart have found it, so its clients' messages reach them. See `DepartedMembers`.
+    package var rejoinProbeWait: TimeAmount { self.rejoinProbeInterval.scaled(5) }
 
     /// How long a cluster member waits for a missing seed's response, and then before its next attempt.
     var missingSeedTimeout: TimeAmount { self.probeTimeout * 4 }

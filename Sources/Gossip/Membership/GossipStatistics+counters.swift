@@ -21,7 +21,7 @@ extension GossipStatistics {
     package var dropped: [(name: String, count: Int)] {
         [
             ("malformed", self.malformed),
-            ("strangers-dropped", self.strangersDropped),
+            ("strangers-dropped", self.publicAddressesDropped),
             ("plaintext-dropped", self.plaintextDropped),
             ("undecryptable", self.undecryptable),
             ("wrongly-labelled", self.wronglyLabelled),

@@ -16,8 +16,8 @@ internal import Darwin
 /// members.
 struct Suspicion: Sendable {
     private(set) var start: NIODeadline
-    private let least: TimeAmount
-    private let most: TimeAmount
+    private let minimum: TimeAmount
+    private let maximum: TimeAmount
     /// How many confirmations bring the timeout down to the minimum.
     let expected: Int
     /// The members that accuse the suspect, including the first.
@@ -28,10 +28,10 @@ struct Suspicion: Sendable {
     ///   - isDynamic: If false, the timeout is the minimum from the start, as in plain SWIM.
     init(from accuser: String, members: Int, profile: GossipProfile, isDynamic: Bool = true, now: NIODeadline) {
         let scale = max(1, log10(Double(max(1, members))))
-        let least = Double(profile.suspicionMultiplier) * scale * Double(profile.probeInterval.nanoseconds)
+        let minimum = Double(profile.suspicionMultiplier) * scale * Double(profile.probeInterval.nanoseconds)
         self.start = now
-        self.least = .nanoseconds(Int64(least))
-        self.most = .nanoseconds(Int64(least) * Int64(profile.suspicionMaxMultiplier))
+        self.minimum = .nanoseconds(Int64(minimum))
+        self.maximum = .nanoseconds(Int64(minimum) * Int64(profile.suspicionMaxMultiplier))
         let wanted = isDynamic ? max(0, profile.suspicionMultiplier - 2) : 0
         self.expected = members - 2 < wanted ? 0 : wanted
         self.accusers = [accuser]
@@ -48,12 +48,12 @@ struct Suspicion: Sendable {
     /// - Parameter witnesses: The number of live members that have not accused the suspect yet.
     func deadline(witnesses: Int) -> NIODeadline {
         let expected = min(self.expected, self.confirmations + witnesses)
-        guard self.confirmations < expected else { return self.start + self.least }
-        guard self.confirmations > 0 else { return self.start + self.most }
+        guard self.confirmations < expected else { return self.start + self.minimum }
+        guard self.confirmations > 0 else { return self.start + self.maximum }
         let share = log(Double(self.confirmations + 1)) / log(Double(expected + 1))
-        let span = Double(self.most.nanoseconds - self.least.nanoseconds)
-        let timeout = self.most.nanoseconds - Int64(span * share)
-        return self.start + .nanoseconds(max(self.least.nanoseconds, timeout))
+        let span = Double(self.maximum.nanoseconds - self.minimum.nanoseconds)
+        let timeout = self.maximum.nanoseconds - Int64(span * share)
+        return self.start + .nanoseconds(max(self.minimum.nanoseconds, timeout))
     }
 
     /// Time in which this node was not running does not count against the suspect.

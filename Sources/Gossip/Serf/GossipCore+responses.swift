@@ -2,55 +2,60 @@ internal import NIOCore
 internal import Support
 
 /// This node's responses to queries: acknowledgements, key operations and name conflicts.
-extension Instance {
+extension GossipCore {
     mutating func onQuery(_ query: SerfQuery, _ payload: [UInt8]) {
-        guard !self.serf.queriesTaken.isSpent(self.now) else {
+        guard !self.serf.queriesTaken.isExhausted(self.now) else {
             self.statistics.ignored += 1
             return
         }
         guard self.serf.queries.insert(.init(time: query.time, id: UInt64(query.id))),
             self.serf.queriesTaken.take(self.now)
         else { return }
-        if query.isForOthersToo { self.passOn(.query(time: query.time, id: query.id), payload) }
+        if query.isBroadcast { self.rebroadcast(.query(time: query.time, id: query.id), payload) }
         guard SerfFilter.admit(query.filters, name: self.name, tags: self.tags),
-            let asker = NodeAddress(bytes: query.address, port: query.port), self.canRespond(asker)
+            let requester = NodeAddress(bytes: query.address, port: query.port), self.canRespond(requester)
         else { return }
-        if query.name == SerfMember.queryName { self.onConflict(query, asker) }
-        guard self.isTrusted(asker) else { return }
+        if query.name == SerfMember.queryName { self.onConflict(query, requester) }
+        guard self.isTrusted(requester) else { return }
         if query.wantsAcknowledgement {
             let flags = SerfQuery.acknowledgeFlag
-            self.respond(query, SerfQueryResponse(to: query, from: self.name, flags: flags), to: asker)
+            self.respond(query, SerfQueryResponse(to: query, from: self.name, flags: flags), to: requester)
         }
         do throws(KeyRefusal) {
             guard let operation = try KeyOperation(query: query) else { return }
             let timeout = Int64(clamping: min(query.timeoutNanoseconds, UInt64(Int64.max / 2)))
-            let source = KeyQuery(query: query, asker: asker, deadline: self.now + .nanoseconds(timeout))
+            let source = KeyQuery(query: query, requester: requester, deadline: self.now + .nanoseconds(timeout))
             self.directives.append(.serf(.keys(operation, for: source)))
         } catch {
             let refusal = KeyResponse(refusal: error.description)
-            self.respond(query, SerfQueryResponse(to: query, from: self.name, payload: refusal.encoded()), to: asker)
+            self.respond(
+                query,
+                SerfQueryResponse(to: query, from: self.name, payload: refusal.encoded()),
+                to: requester
+            )
         }
     }
 
-    private func canRespond(_ asker: NodeAddress) -> Bool {
-        self.isAllowed(asker) && !asker.isUnspecified && asker.port != 0 && asker != self.settings.address
+    private func canRespond(_ requester: NodeAddress) -> Bool {
+        self.isAllowed(requester) && !requester.isUnspecified && requester.port != 0
+            && requester != self.settings.address
     }
 
     /// The address in a query may be forged. Without a cluster key anyone can send a query, so only members receive
     /// responses. This keeps an attacker from directing them at a third party.
-    private func isTrusted(_ asker: NodeAddress) -> Bool {
-        self.settings.allowsPublicAddresses || self.peers.values.contains { $0.address == asker }
+    private func isTrusted(_ requester: NodeAddress) -> Bool {
+        self.settings.allowsPublicAddresses || self.peers.values.contains { $0.address == requester }
     }
 
     /// Sends an answer directly, and through as many other members as the query asks for.
-    private mutating func respond(_ query: SerfQuery, _ response: SerfQueryResponse, to asker: NodeAddress) {
+    private mutating func respond(_ query: SerfQuery, _ response: SerfQueryResponse, to requester: NodeAddress) {
         let payload = response.encoded()
-        self.respond(payload, to: asker)
+        self.respond(payload, to: requester)
         guard query.relayFactor > 0 else { return }
-        let relay = SerfRelay(to: asker, named: query.sourceNode, payload).encoded()
+        let relay = SerfRelay(to: requester, named: query.sourceNode, payload).encoded()
         guard relay.count <= self.responseBytesMax else { return }
-        let count = min(Int(query.relayFactor), SerfRelay.waysMax)
-        for peer in self.randomPeers(count, where: { $0.state == .alive && $0.address != asker }) {
+        let count = min(Int(query.relayFactor), SerfRelay.relaysMax)
+        for peer in self.randomPeers(count, where: { $0.state == .alive && $0.address != requester }) {
             self.respond(relay, to: peer.address)
         }
     }
@@ -60,7 +65,7 @@ extension Instance {
             self.statistics.unanswered += 1
             return
         }
-        self.send([Message.user(payload).encoded()], to: address, peer: nil)
+        self.send([GossipMessage.user(payload).encoded()], to: address, peer: nil)
     }
 
     private var responseBytesMax: Int { min(SerfQuery.bytesMax, self.serfBytesMax) }
@@ -68,12 +73,12 @@ extension Instance {
     /// Forwards another member's response to the node that sent the query.
     mutating func onRelay(_ relay: SerfRelay) {
         guard relay.payload.first == SerfMessageType.queryResponse.rawValue, relay.payload.count <= SerfQuery.bytesMax,
-            let asker = relay.target, self.canRespond(asker), self.isTrusted(asker)
+            let requester = relay.target, self.canRespond(requester), self.isTrusted(requester)
         else {
             self.statistics.ignored += 1
             return
         }
-        self.respond(relay.payload, to: asker)
+        self.respond(relay.payload, to: requester)
     }
 
     // MARK: Names
@@ -81,18 +86,18 @@ extension Instance {
     /// Handles the query of an agent that has found another node with its name. The agent asks all members which
     /// address they have for the name, and shuts down if most of them give the other node's. The other node may be
     /// asking too.
-    private mutating func onConflict(_ query: SerfQuery, _ asker: NodeAddress) {
+    private mutating func onConflict(_ query: SerfQuery, _ requester: NodeAddress) {
         let name = String(decoding: query.payload, as: UTF8.self)
         if name == self.name {
-            self.emitConflict(name, holder: self.settings.address, claimant: asker)
+            self.emitConflict(name, holder: self.settings.address, claimant: requester)
             return
         }
         guard let holder = self.peers[name] else { return }
-        if holder.isActive, holder.address != asker {
-            self.emitConflict(name, holder: holder.address, claimant: asker)
+        if holder.isActive, holder.address != requester {
+            self.emitConflict(name, holder: holder.address, claimant: requester)
         }
         // A member knows only one of the two nodes. The other still receives a response, subject to a rate limit.
-        guard self.isTrusted(asker) || self.serf.nonMemberResponseLimit.take(self.now) else {
+        guard self.isTrusted(requester) || self.serf.nonMemberResponseLimit.take(self.now) else {
             self.statistics.unanswered += 1
             return
         }
@@ -102,7 +107,7 @@ extension Instance {
             member.tags = [:]
             response.payload = member.encoded()
         }
-        self.respond(query, response, to: asker)
+        self.respond(query, response, to: requester)
     }
 
     // MARK: Keys
@@ -129,7 +134,7 @@ extension Instance {
             keyResponse.remark = "truncated key list response, showing first \(keyResponse.keys.count) of \(total) keys"
             response.payload = keyResponse.encoded()
         }
-        self.respond(source.query, response, to: source.asker)
+        self.respond(source.query, response, to: source.requester)
         return self.finish()
     }
 }

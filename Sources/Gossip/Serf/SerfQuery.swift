@@ -71,7 +71,7 @@ struct SerfQuery: Equatable, Sendable {
     }
 
     var wantsAcknowledgement: Bool { self.flags & Self.acknowledgeFlag != 0 }
-    var isForOthersToo: Bool { self.flags & Self.noBroadcastFlag == 0 }
+    var isBroadcast: Bool { self.flags & Self.noBroadcastFlag == 0 }
 }
 
 /// A member's answer, sent directly to the node that asked.

@@ -2,7 +2,7 @@
 /// packets can be lost.
 struct SerfRelay: Equatable, Sendable {
     /// The maximum number of relays, regardless of the query.
-    static let waysMax = 5
+    static let relaysMax = 5
 
     /// The node that sent the query; nil if the message has no valid address.
     var target: NodeAddress?

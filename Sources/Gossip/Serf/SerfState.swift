@@ -9,31 +9,31 @@ struct SerfState: Sendable {
     var intents = SeenMessages()
     /// Limits the rate of new messages. Each is gossiped to the whole cluster, so a flood of forged ones would crowd
     /// out membership messages.
-    var queriesTaken = Allowance(most: 64, in: .seconds(1))
-    var eventsTaken = Allowance(most: 64, in: .seconds(1))
-    var intentsTaken = Allowance(most: 64, in: .seconds(1))
+    var queriesTaken = WindowedRateLimit(limit: 64, in: .seconds(1))
+    var eventsTaken = WindowedRateLimit(limit: 64, in: .seconds(1))
+    var intentsTaken = WindowedRateLimit(limit: 64, in: .seconds(1))
     /// Limits the responses of a node without a cluster key, because one forged packet makes the whole cluster respond
     /// to a single member.
-    var responseLimit = Allowance(most: 8, in: .seconds(1))
+    var responseLimit = WindowedRateLimit(limit: 8, in: .seconds(1))
     /// A further limit for responses to non-members.
-    var nonMemberResponseLimit = Allowance(most: 2, in: .seconds(1))
+    var nonMemberResponseLimit = WindowedRateLimit(limit: 2, in: .seconds(1))
     /// This node's own query, while members answer it; one at a time.
     var running: RunningQuery?
 }
 
 /// The actions that the core requests for queries.
 enum SerfDirective: Equatable, Sendable {
-    /// Look at this node's keys or change them; the outcome goes to `Instance.onKeys`.
+    /// Look at this node's keys or change them; the outcome goes to `GossipCore.onKeys`.
     case keys(KeyOperation, for: KeyQuery)
     /// This node's query has ended, with the responses by member name and the names of the members that did not
     /// respond.
-    case queryFinished([String: KeyResponse], silent: [String])
+    case queryFinished([String: KeyResponse], unresponsive: [String])
 }
 
 /// A query of another node about this node's keys.
 struct KeyQuery: Equatable, Sendable {
     let query: SerfQuery
-    let asker: NodeAddress
+    let requester: NodeAddress
     /// The requester ignores responses after this time.
     let deadline: NIODeadline
 }

@@ -29,7 +29,7 @@ package struct GossipConfiguration: Sendable {
     }
 
     /// A member that is remembered across restarts, and its address.
-    package struct Acquaintance: Sendable, Equatable {
+    package struct RememberedMember: Sendable, Equatable {
         package var name: String
         /// An address literal.
         package var host: String
@@ -50,7 +50,7 @@ package struct GossipConfiguration: Sendable {
     /// memberlist's default: it fits into an Ethernet frame with room for a tunnel.
     package static let standardPacketBytesMax = 1_400
     /// The largest payload of UDP over IPv4.
-    package static let packetBytesMost = 65_507
+    package static let packetBytesLimit = 65_507
 
     /// The node's name, which must be unique in the cluster.
     package var name: String
@@ -64,10 +64,10 @@ package struct GossipConfiguration: Sendable {
     package var seeds: [Seed]
     /// Members remembered from the previous run. They are probed for an hour from the start. Entries whose host is not
     /// an address literal are ignored.
-    package var acquaintances: [Acquaintance] = []
+    package var rememberedMembers: [RememberedMember] = []
     /// Stores the members to be remembered at the next start, at most 64. Called on the gossip event loop soon after
     /// they have changed; must not block.
-    package var keepAcquaintances: (@Sendable ([Acquaintance]) -> Void)?
+    package var storeRememberedMembers: (@Sendable ([RememberedMember]) -> Void)?
     /// This node's tags, which must fit into 512 bytes in total. The key `epoch` is reserved.
     package var tags: [String: String]
     package var profile: GossipProfile
@@ -122,11 +122,11 @@ package struct GossipConfiguration: Sendable {
 
     /// Checks the values before anything is opened.
     func validate() throws(GossipError) {
-        guard !self.name.isEmpty, self.name.utf8.count <= Instance.nameBytesMax else { throw .invalidName(self.name) }
+        guard !self.name.isEmpty, self.name.utf8.count <= GossipCore.nameBytesMax else { throw .invalidName(self.name) }
         guard self.label.utf8.count <= Sealing.labelBytesMax else { throw .invalidLabel(self.label) }
-        let least = Self.packetBytesLeast(isEncrypted: self.keyRing != nil, label: self.label)
-        guard (least...Self.packetBytesMost).contains(self.packetBytesMax) else {
-            throw .invalidPacketSize(self.packetBytesMax, least: least)
+        let minimum = Self.packetBytesMin(isEncrypted: self.keyRing != nil, label: self.label)
+        guard (minimum...Self.packetBytesLimit).contains(self.packetBytesMax) else {
+            throw .invalidPacketSize(self.packetBytesMax, minimum: minimum)
         }
         for port in [self.port] + self.seeds.map(\.port) + [self.advertise?.port ?? 1] {
             guard (0...65_535).contains(port) else { throw .invalidPort(port) }
@@ -142,7 +142,7 @@ package struct GossipConfiguration: Sendable {
     }
 
     /// The smallest packet size that fits the largest message with its label and encryption.
-    package static func packetBytesLeast(isEncrypted: Bool, label: String) -> Int {
+    package static func packetBytesMin(isEncrypted: Bool, label: String) -> Int {
         1_000 + (isEncrypted ? KeyRing.overhead : 0) + (label.isEmpty ? 0 : 2 + label.utf8.count)
     }
 
@@ -157,7 +157,7 @@ package struct GossipConfiguration: Sendable {
 package enum GossipError: Error, Equatable, Sendable, CustomStringConvertible {
     case invalidName(String)
     case invalidPort(Int)
-    case invalidPacketSize(Int, least: Int)
+    case invalidPacketSize(Int, minimum: Int)
     case invalidLabel(String)
     /// A node that was started without keys cannot be given any.
     case startedWithoutKeys
@@ -169,10 +169,10 @@ package enum GossipError: Error, Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .invalidName(let name): "the node name '\(name)' must be 1 to \(Instance.nameBytesMax) bytes long"
+        case .invalidName(let name): "the node name '\(name)' must be 1 to \(GossipCore.nameBytesMax) bytes long"
         case .invalidPort(let port): "\(port) is not a valid port"
-        case .invalidPacketSize(let size, let least):
-            "the packet size \(size) is not between \(least) and \(GossipConfiguration.packetBytesMost)"
+        case .invalidPacketSize(let size, let minimum):
+            "the packet size \(size) is not between \(minimum) and \(GossipConfiguration.packetBytesLimit)"
         case .invalidLabel(let label): "the label '\(label)' is longer than \(Sealing.labelBytesMax) bytes"
         case .startedWithoutKeys: "the node was started without cluster keys; restart it to enable encryption"
         case .tagsTooLarge(let bytes): "the tags are \(bytes) bytes long; the maximum is \(SerfTags.bytesMax)"

@@ -21,6 +21,6 @@ extension GossipNode {
     package static func checkSockets(host: String, port: Int, isPortSkipped: Bool) async throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let bind = try await Resolver.addresses(host, port, loop)[0]
-        try await Listener.check(bind, isPortSkipped: isPortSkipped, loop: loop)
+        try await GossipSockets.check(bind, isPortSkipped: isPortSkipped, loop: loop)
     }
 }

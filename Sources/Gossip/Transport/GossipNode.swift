@@ -75,16 +75,16 @@ package final class GossipNode: Sendable {
                 eventLoop: loop
             )
         }.get()
-        let listener = try await Listener.bind(
+        let sockets = try await GossipSockets.bind(
             bind,
             shell: shell,
             loop: loop,
             prepare: configuration.prepareListener
         )
-        let own = try await OwnAddress.find(configuration, bind: bind, port: listener.port, loop: loop)
+        let own = try await OwnAddress.find(configuration, bind: bind, port: sockets.port, loop: loop)
         own.warn(configuration.logger)
         let address = own.address
-        let settings = Instance.Settings(
+        let settings = GossipCore.Settings(
             name: configuration.name,
             address: address,
             bootEpoch: configuration.bootEpoch,
@@ -92,19 +92,19 @@ package final class GossipNode: Sendable {
             incarnation: UInt32(clamping: time(nil)),
             profile: configuration.profile,
             seedCount: configuration.seeds.count,
-            acquaintances: configuration.acquaintances.compactMap { Acquaintance($0) },
+            rememberedMembers: configuration.rememberedMembers.compactMap { RememberedMember($0) },
             packetBytesMax: configuration.packetBytesMax - configuration.sealing.packetOverhead,
             compresses: configuration.compresses,
             allowsPublicAddresses: configuration.keyRing != nil,
             randomSeed: UInt64.random(in: .min ... .max)
         )
-        try await loop.submit { shell.value.begin(listener, settings) }.get()
+        try await loop.submit { shell.value.begin(sockets, settings) }.get()
         return GossipNode(
             group: group,
             shell: shell,
             bootEpoch: configuration.bootEpoch,
             isEncrypted: configuration.keyRing != nil,
-            boundPort: listener.port,
+            boundPort: sockets.port,
             advertisedAddress: (address.host, Int(address.port))
         )
     }
@@ -113,37 +113,37 @@ package final class GossipNode: Sendable {
 
     /// All members that are known, this node first; empty after `shutdown`.
     package func members() async -> [Member] {
-        await self.onLoop { $0.instance?.members ?? [] } ?? []
+        await self.onLoop { $0.core?.members ?? [] } ?? []
     }
 
     /// The members from before this node's restart that had not left and have not responded since.
     package func missingStoredMembers() async -> [String] {
         let names: [String]? = await self.onLoop { (shell: GossipShell) -> [String] in
-            shell.instance?.missingStoredMembers ?? []
+            shell.core?.missingStoredMembers ?? []
         }
         return names ?? []
     }
 
     /// The members that have left gracefully, and have not returned or been forgotten.
     package func stoppedMembers() async -> [String] {
-        await self.onLoop { (shell: GossipShell) -> [String] in shell.instance?.stopped.map(\.name) ?? [] } ?? []
+        await self.onLoop { (shell: GossipShell) -> [String] in shell.core?.stopped.map(\.name) ?? [] } ?? []
     }
 
     /// The seeds, as `HOST:PORT`, if this node has never reached one other than itself.
     package func unreachedSeeds() async -> [String] {
-        await self.onLoop { shell in shell.instance?.unreachedSeeds.map(shell.describe(seed:)) ?? [] } ?? []
+        await self.onLoop { shell in shell.core?.unreachedSeeds.map(shell.describe(seed:)) ?? [] } ?? []
     }
 
     /// Whether this node is alone and has no seed but itself; nil until its seeds have been tried.
     package func isLoneSeed() async -> Bool? {
-        await self.onLoop { shell in shell.instance?.activeCount == 0 ? shell.instance?.isOwnOnlySeed : false } ?? false
+        await self.onLoop { shell in shell.core?.activeCount == 0 ? shell.core?.isOwnOnlySeed : false } ?? false
     }
 
     /// Whether this node is alone because its cluster key does not match the cluster's.
     package func isRejected() async -> Bool {
         let isRejected: Bool? = await self.onLoop { (shell: GossipShell) -> Bool in
-            guard let instance: Instance = shell.instance, instance.activeCount == 0 else { return false }
-            return shell.keyMismatches.isRejected(hasJoined: instance.hasMetOthers, now: .now())
+            guard let core: GossipCore = shell.core, core.activeCount == 0 else { return false }
+            return shell.keyMismatches.isRejected(hasJoined: core.hasMergedPeerState, now: .now())
         }
         return isRejected ?? false
     }
@@ -166,9 +166,9 @@ package final class GossipNode: Sendable {
     ) async throws(GossipError) {
         let refused: [String: String]?? = await self.onLoop { shell in
             var refused: [String: String]?
-            shell.drive { instance, now in
-                let tags: [String: String] = change(instance.tags)
-                guard let directives = instance.setTags(tags, now: now) else {
+            shell.drive { core, now in
+                let tags: [String: String] = change(core.tags)
+                guard let directives = core.setTags(tags, now: now) else {
                     refused = tags
                     return []
                 }
@@ -214,11 +214,11 @@ package final class GossipNode: Sendable {
         }
     }
 
-    package static let memberNameBytesMax: Int = Instance.nameBytesMax
+    package static let memberNameBytesMax: Int = GossipCore.nameBytesMax
 
     package func presence(of name: String) async -> MemberPresence {
         let presence: MemberPresence? = await self.onLoop { (shell: GossipShell) -> MemberPresence in
-            shell.instance?.presence(of: name) ?? .unknown
+            shell.core?.presence(of: name) ?? .unknown
         }
         return presence ?? .unknown
     }
@@ -228,9 +228,9 @@ package final class GossipNode: Sendable {
     /// - Returns: The member's presence before the call.
     package func removeDeparted(_ name: String) async -> MemberPresence {
         let presence: MemberPresence? = await self.onLoop { (shell: GossipShell) -> MemberPresence in
-            let before: MemberPresence = shell.instance?.presence(of: name) ?? .unknown
+            let before: MemberPresence = shell.core?.presence(of: name) ?? .unknown
             shell.drive { $0.removeDeparted(name, now: $1) }
-            shell.keepAcquaintancesNow()
+            shell.storeRememberedMembersNow()
             return before
         }
         return presence ?? .unknown

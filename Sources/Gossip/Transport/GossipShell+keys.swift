@@ -7,17 +7,17 @@ extension GossipShell {
     /// The most operations that may be queued, since each may write a file.
     private static let operationsMax = 16
 
-    func carryOut(_ directive: SerfDirective) {
+    func execute(_ directive: SerfDirective) {
         switch directive {
         case .keys(let operation, let source):
             self.perform(operation, for: source.query.sourceNode).assumeIsolated().whenSuccess { outcome in
                 self.drive { $0.onKeys(operation, outcome, for: source, now: $1) }
             }
-        case .queryFinished(let responses, let silent):
+        case .queryFinished(let responses, let unresponsive):
             guard let query = self.keyQuery else { return }
             self.keyQuery = nil
             let all = responses.merging(query.own) { response, _ in response }
-            query.promise.succeed(KeyReport(responses: all, silent: silent))
+            query.promise.succeed(KeyReport(responses: all, unresponsive: unresponsive))
         }
     }
 
@@ -26,12 +26,12 @@ extension GossipShell {
     /// - Returns: The keys in use afterwards, or the refusal; the future itself never fails.
     private func perform(
         _ operation: KeyOperation,
-        for asker: String
+        for requester: String
     ) -> EventLoopFuture<Result<KeyRing, KeyRefusal>> {
         guard let ring = self.sealing.ring else {
-            let words = operation == .list ? "Keyring is empty" : "No keyring to modify"
+            let text = operation == .list ? "Keyring is empty" : "No keyring to modify"
             // These are the messages of Serf agents, which operators recognise.
-            return self.loop.makeSucceededFuture(.failure(KeyRefusal("\(words) (encryption not enabled)")))
+            return self.loop.makeSucceededFuture(.failure(KeyRefusal("\(text) (encryption not enabled)")))
         }
         guard operation != .list else { return self.loop.makeSucceededFuture(.success(ring)) }
         guard self.keyOperations < Self.operationsMax else {
@@ -44,7 +44,7 @@ extension GossipShell {
         before.assumeIsolated().whenComplete { _ in
             // The keys are read only now, since earlier operations may have changed them.
             self.changed(by: operation, self.sealing.ring ?? ring).assumeIsolated().whenComplete { result in
-                promise.succeed(self.finish(operation, for: asker, result))
+                promise.succeed(self.finish(operation, for: requester, result))
             }
         }
         return promise.futureResult
@@ -63,11 +63,11 @@ extension GossipShell {
 
     private func finish(
         _ operation: KeyOperation,
-        for asker: String,
+        for requester: String,
         _ result: Result<KeyRing, any Error>
     ) -> Result<KeyRing, KeyRefusal> {
         self.keyOperations -= 1
-        var metadata = operation.metadata(asker)
+        var metadata = operation.metadata(requester)
         switch result {
         case .success(let ring):
             self.logger.notice("gossip: key change applied", metadata: metadata)
@@ -83,7 +83,7 @@ extension GossipShell {
     /// Applies an operation here, and if that succeeds asks all members to do the same.
     func performEverywhere(_ operation: KeyOperation) -> EventLoopFuture<KeyReport> {
         guard !self.isClosed else { return self.loop.makeFailedFuture(GossipError.closed) }
-        guard let name = self.instance?.name else { return self.loop.makeFailedFuture(GossipError.closed) }
+        guard let name = self.core?.name else { return self.loop.makeFailedFuture(GossipError.closed) }
         guard self.keyQuery == nil else {
             return self.loop.makeFailedFuture(KeyRefusal("another key operation is in progress; try again"))
         }
@@ -122,13 +122,13 @@ package struct KeyReport: Sendable, Equatable {
     /// By member.
     package var responses: [String: KeyResponse]
     /// Members that did not answer in time.
-    package var silent: [String]
+    package var unresponsive: [String]
 }
 
 extension KeyOperation {
     /// For the log: fingerprints, never keys.
-    fileprivate func metadata(_ asker: String) -> Logger.Metadata {
-        var metadata: Logger.Metadata = ["asked by": "\(asker)"]
+    fileprivate func metadata(_ requester: String) -> Logger.Metadata {
+        var metadata: Logger.Metadata = ["asked by": "\(requester)"]
         switch self {
         case .list: break
         case .add(let key): metadata["add"] = "\(key.fingerprint)"

@@ -40,7 +40,7 @@ extension GossipShell {
                 "seed has not responded yet",
                 metadata: ["seed": "\(self.describe(seed: index))", "reason": "\(reason)"]
             )
-        case .seedSilent(let index, let attempts, let reason, let isAlone, let isPersistent):
+        case .seedUnresponsive(let index, let attempts, let reason, let isAlone, let isPersistent):
             self.logger.log(
                 level: isAlone && isPersistent ? .warning : .notice,
                 isAlone ? "cannot join through seed; retrying" : "seed is unresponsive; retrying",
@@ -105,7 +105,7 @@ extension GossipShell {
         let kind: String
         switch notice {
         // The core itself limits how often these come.
-        case .seedFailed, .seedSilent, .seedResponded: return true
+        case .seedFailed, .seedUnresponsive, .seedResponded: return true
         case .respondsOnlyToStreams: kind = "answersOnlyStreams"
         case .incompatible: kind = "incompatible"
         case .addressRefused: kind = "addressRefused"
@@ -123,18 +123,18 @@ extension GossipShell {
         case .nameConflict, .renumbered: return true
         case .joined, .updated, .suspected, .failed, .left, .replaced: break
         }
-        guard let unsaid = self.memberLines.takeLine(.now()) else { return false }
-        if unsaid > 0 {
+        guard let suppressed = self.memberLines.takeLine(.now()) else { return false }
+        if suppressed > 0 {
             self.logger.warning(
                 "gossip: too many membership changes; log lines were suppressed",
-                metadata: ["unsaid": "\(unsaid)"]
+                metadata: ["unsaid": "\(suppressed)"]
             )
         }
         return true
     }
 
     private func mayLog(kind: String) -> Bool {
-        self.noticeLines[kind, default: Allowance(in: .seconds(10))].take(.now())
+        self.noticeLines[kind, default: WindowedRateLimit(in: .seconds(10))].take(.now())
     }
 }
 

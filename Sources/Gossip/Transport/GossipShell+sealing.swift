@@ -94,7 +94,7 @@ extension WireError {
     }
 
     /// The error response for the peer that opened the stream, in memberlist's familiar wording; nil if none is sent.
-    var response: Message? {
+    var response: GossipMessage? {
         switch self {
         case .encrypted: .error("Remote state is encrypted and encryption is not configured")
         case .notEncrypted: .error("Encryption is configured but remote state is not encrypted")

@@ -12,20 +12,20 @@ final class GossipShell {
     var logger: Logger { self.configuration.logger }
 
     /// nil until the sockets are open and the node knows its own address.
-    private(set) var instance: Instance?
-    private var listener: Listener?
+    private(set) var core: GossipCore?
+    private var sockets: GossipSockets?
     private var datagrams: (any Channel)?
     private var timer: (deadline: NIODeadline, task: Scheduled<Void>)?
     private var leaves: [EventLoopPromise<Void>] = []
     private(set) var isClosed = false
 
-    var keeping = AcquaintanceKeeping()
+    var rememberedState = RememberedMemberState()
     private var inbound = StreamAdmission()
-    private var hasLoggedStranger = false
+    private var hasLoggedPublicAddress = false
     /// The rate limits for log lines, by kind of notice.
-    var noticeLines: [String: Allowance] = [:]
+    var noticeLines: [String: WindowedRateLimit] = [:]
     /// The rate limit for log lines about members.
-    var memberLines = Allowance(most: 500, in: .seconds(10))
+    var memberLines = WindowedRateLimit(limit: 500, in: .seconds(10))
     /// The shell's counters, which supplement the core's.
     var counted = GossipStatistics()
     /// The label and the keys that are in force.
@@ -55,10 +55,10 @@ final class GossipShell {
 
     // MARK: Start and end
 
-    func begin(_ listener: Listener, _ settings: Instance.Settings) {
-        self.listener = listener
-        self.datagrams = listener.datagrams
-        self.instance = Instance(settings, now: .now())
+    func begin(_ sockets: GossipSockets, _ settings: GossipCore.Settings) {
+        self.sockets = sockets
+        self.datagrams = sockets.datagrams
+        self.core = GossipCore(settings, now: .now())
         self.drive { $0.start(now: $1) }
     }
 
@@ -66,7 +66,7 @@ final class GossipShell {
         guard !self.isClosed else { return }
         self.isClosed = true
         self.timer?.task.cancel()
-        self.listener?.streams.close(promise: nil)
+        self.sockets?.streams.close(promise: nil)
         self.datagrams?.close(promise: nil)
         self.finishLeaves()
         self.failKeyQuery()
@@ -75,11 +75,11 @@ final class GossipShell {
     /// Completes when the leave has been announced.
     func leave() -> EventLoopFuture<Void> {
         let promise = self.loop.makePromise(of: Void.self)
-        guard !self.isClosed, let phase = self.instance?.phase, phase != .left, phase != .refused else {
+        guard !self.isClosed, let phase = self.core?.phase, phase != .left, phase != .refused else {
             promise.succeed()
             return promise.futureResult
         }
-        self.keepAcquaintancesNow()
+        self.storeRememberedMembersNow()
         self.leaves.append(promise)
         self.drive { $0.leave(now: $1) }
         return promise.futureResult
@@ -91,12 +91,12 @@ final class GossipShell {
     }
 
     var statistics: GossipStatistics {
-        var sum = self.instance?.statistics ?? GossipStatistics()
+        var sum = self.core?.statistics ?? GossipStatistics()
         sum.packetsReceived += self.counted.packetsReceived
         sum.bytesReceived += self.counted.bytesReceived
         sum.bytesSent += self.counted.bytesSent
         sum.malformed += self.counted.malformed
-        sum.strangersDropped = self.counted.strangersDropped
+        sum.publicAddressesDropped = self.counted.publicAddressesDropped
         sum.plaintextDropped = self.counted.plaintextDropped
         sum.undecryptable = self.counted.undecryptable
         sum.wronglyLabelled = self.counted.wronglyLabelled
@@ -110,18 +110,18 @@ final class GossipShell {
     // MARK: The core
 
     /// Gives the core one input, carries out its directives, and sets the timer anew.
-    func drive(_ body: (inout Instance, NIODeadline) -> [Directive]) {
-        guard self.instance != nil, !self.isClosed else { return }
+    func drive(_ body: (inout GossipCore, NIODeadline) -> [Directive]) {
+        guard self.core != nil, !self.isClosed else { return }
         let now = NIODeadline.now()
-        let directives = self.instance.modify { body(&$0, now) } ?? []
+        let directives = self.core.modify { body(&$0, now) } ?? []
         var hasWritten = false
-        for directive in directives { self.carryOut(directive, &hasWritten) }
+        for directive in directives { self.execute(directive, &hasWritten) }
         if hasWritten { self.datagrams?.flush() }
         self.setTimer()
-        self.keepAcquaintances()
+        self.storeRememberedMembers()
     }
 
-    private func carryOut(_ directive: Directive, _ hasWritten: inout Bool) {
+    private func execute(_ directive: Directive, _ hasWritten: inout Bool) {
         switch directive {
         case .send(let bytes, let address):
             guard let target = self.reachable(address) else { return }
@@ -137,13 +137,13 @@ final class GossipShell {
             self.log(event)
             self.onEvent(event)
         case .notice(let notice): self.log(notice)
-        case .serf(let directive): self.carryOut(directive)
+        case .serf(let directive): self.execute(directive)
         case .leaveFinished: self.finishLeaves()
         }
     }
 
     private func setTimer() {
-        guard let deadline = self.instance?.nextDeadline, deadline != self.timer?.deadline else { return }
+        guard let deadline = self.core?.nextDeadline, deadline != self.timer?.deadline else { return }
         self.timer?.task.cancel()
         self.timer = nil
         guard deadline != .distantFuture else { return }
@@ -197,7 +197,7 @@ final class GossipShell {
 
     /// Reopens the UDP socket. Some send errors, such as a network that is down, close the channel.
     func datagramsClosed(_ channel: any Channel) {
-        guard !self.isClosed, let current = self.datagrams, current === channel, let port = self.listener?.port else {
+        guard !self.isClosed, let current = self.datagrams, current === channel, let port = self.sockets?.port else {
             return
         }
         self.datagrams = nil
@@ -207,7 +207,7 @@ final class GossipShell {
     private func reopenDatagrams(_ port: Int) {
         guard !self.isClosed else { return }
         let shell = NIOLoopBound(self, eventLoop: self.loop)
-        Listener.bindDatagrams(self.bindAddress, port: port, shell: shell, loop: self.loop).assumeIsolated()
+        GossipSockets.bindDatagrams(self.bindAddress, port: port, shell: shell, loop: self.loop).assumeIsolated()
             .whenComplete { result in
                 switch result {
                 case .success(let channel):
@@ -221,10 +221,10 @@ final class GossipShell {
 
     /// Without a cluster key anyone can impersonate a member, so only loopback and private addresses are accepted.
     private func isAllowed(_ source: NodeAddress) -> Bool {
-        if self.instance?.isAllowed(source) ?? source.isPrivate { return true }
-        self.counted.strangersDropped += 1
-        if !self.hasLoggedStranger {
-            self.hasLoggedStranger = true
+        if self.core?.isAllowed(source) ?? source.isPrivate { return true }
+        self.counted.publicAddressesDropped += 1
+        if !self.hasLoggedPublicAddress {
+            self.hasLoggedPublicAddress = true
             self.logger.warning(
                 "gossip: dropped traffic from a public address; set --cluster-key-file or --cluster-secret to allow public addresses",
                 metadata: ["source": "\(source)"]
@@ -239,7 +239,7 @@ final class GossipShell {
 
     /// - Returns: The source of the stream, or nil if it is refused. `streamClosed` must follow for an accepted one.
     func admit(_ remote: SocketAddress?) -> NodeAddress? {
-        guard !self.isClosed, self.instance != nil, let source = remote.flatMap({ NodeAddress($0) }),
+        guard !self.isClosed, self.core != nil, let source = remote.flatMap({ NodeAddress($0) }),
             self.isAllowed(source)
         else { return nil }
         guard self.inbound.open(source) else {
@@ -260,10 +260,10 @@ final class GossipShell {
         self.inbound.hold(source, count)
     }
 
-    func received(_ message: Message, from source: NodeAddress) -> [UInt8]? {
+    func received(_ message: GossipMessage, from source: NodeAddress) -> [UInt8]? {
         var response: [UInt8]?
-        self.drive { instance, now in
-            let result = instance.onStreamMessage(message, from: source, now: now)
+        self.drive { core, now in
+            let result = core.onStreamMessage(message, from: source, now: now)
             response = result.response
             return result.directives
         }

@@ -4,7 +4,7 @@ internal import NIOCore
 /// The address that a node advertises to other members.
 struct OwnAddress: Equatable, Sendable {
     /// Why others may not reach it there.
-    enum Doubt: Equatable, Sendable {
+    enum Warning: Equatable, Sendable {
         /// This host has no other address.
         case loopback
         /// Without a cluster key, other nodes accept only private addresses.
@@ -14,7 +14,7 @@ struct OwnAddress: Equatable, Sendable {
     }
 
     let address: NodeAddress
-    let doubt: Doubt?
+    let warning: Warning?
 
     // MARK: Choosing
 
@@ -32,11 +32,11 @@ struct OwnAddress: Equatable, Sendable {
         isEncrypted: Bool
     ) -> OwnAddress {
         guard bind.isUnspecified else { return Self.evaluate(bind, bind: bind, isEncrypted: isEncrypted) }
-        let known = interfaces.filter { bind.speaks($0) && !$0.isUnspecified }
+        let known = interfaces.filter { bind.canReach($0) && !$0.isUnspecified }
         // An IPv6 link-local address needs a zone, which others cannot be told. An IPv4 one works on its own network.
         let usable = known.filter { !$0.isLoopback && !($0.isLinkLocal && !$0.isIPv4) }
         let preferred = usable.filter { $0.isIPv4 == bind.isIPv4 } + usable.filter { $0.isIPv4 != bind.isIPv4 }
-        let sources = routes.filter { bind.speaks($0) && !$0.isUnspecified }
+        let sources = routes.filter { bind.canReach($0) && !$0.isUnspecified }
         let found =
             sources.first { !$0.isLoopback }
             ?? sources.first
@@ -44,13 +44,13 @@ struct OwnAddress: Equatable, Sendable {
             ?? preferred.first { !$0.isPrivate }
             ?? preferred.first
         if let found { return Self.evaluate(found, bind: bind, isEncrypted: isEncrypted) }
-        return OwnAddress(address: .loopback(ipv4: bind.isIPv4), doubt: .loopback)
+        return OwnAddress(address: .loopback(ipv4: bind.isIPv4), warning: .loopback)
     }
 
     /// Checks whether other nodes may be unable to reach a configured or chosen address.
     static func evaluate(_ address: NodeAddress, bind: NodeAddress, isEncrypted: Bool) -> OwnAddress {
-        if !bind.speaks(address) { return OwnAddress(address: address, doubt: .family) }
-        return OwnAddress(address: address, doubt: address.isPrivate || isEncrypted ? nil : .publicWithoutKey)
+        if !bind.canReach(address) { return OwnAddress(address: address, warning: .family) }
+        return OwnAddress(address: address, warning: address.isPrivate || isEncrypted ? nil : .publicWithoutKey)
     }
 
     // MARK: Finding
@@ -65,7 +65,7 @@ struct OwnAddress: Equatable, Sendable {
         let isEncrypted = configuration.keyRing != nil
         if let advertise = configuration.advertise {
             let addresses = try await Resolver.addresses(advertise.host, advertise.port ?? port, loop)
-            let address = addresses.first(where: bind.speaks) ?? addresses[0]
+            let address = addresses.first(where: bind.canReach) ?? addresses[0]
             return Self.evaluate(address, bind: bind, isEncrypted: isEncrypted)
         }
         let routes = bind.isUnspecified ? await Self.routes(to: configuration.seeds, bind: bind, loop) : []
@@ -75,7 +75,7 @@ struct OwnAddress: Equatable, Sendable {
             interfaces: Resolver.interfaceAddresses(),
             isEncrypted: isEncrypted
         )
-        return OwnAddress(address: chosen.address.with(port: UInt16(clamping: port)), doubt: chosen.doubt)
+        return OwnAddress(address: chosen.address.with(port: UInt16(clamping: port)), warning: chosen.warning)
     }
 
     /// The source addresses of the routes to the seeds, which are all looked up at the same time. A seed that has no
@@ -100,7 +100,7 @@ struct OwnAddress: Equatable, Sendable {
     /// Whether the route to a seed's address shows how other nodes see this one. A loopback route does not, unless the
     /// seed names loopback explicitly, because many hosts resolve their own name to 127.0.1.1.
     static func isRoute(_ address: NodeAddress, of host: String, bind: NodeAddress) -> Bool {
-        guard bind.speaks(address) else { return false }
+        guard bind.canReach(address) else { return false }
         return !address.isLoopback || host == "localhost" || NodeAddress(literal: host, port: 0) != nil
     }
 
@@ -108,7 +108,7 @@ struct OwnAddress: Equatable, Sendable {
 
     func warn(_ logger: Logger) {
         let metadata: Logger.Metadata = ["address": "\(self.address)"]
-        switch self.doubt {
+        switch self.warning {
         case nil: break
         case .loopback:
             logger.notice(
@@ -137,7 +137,7 @@ struct OwnAddress: Equatable, Sendable {
 
 extension NodeAddress {
     /// Whether a socket that is bound to this address can reach the other one.
-    func speaks(_ other: NodeAddress) -> Bool {
+    func canReach(_ other: NodeAddress) -> Bool {
         // A socket that is bound to `::` supports IPv4 too, in mapped form.
         self.isIPv4 == other.isIPv4 || !self.isIPv4 && self.isUnspecified
     }
@@ -145,7 +145,7 @@ extension NodeAddress {
     /// The resolved addresses that a socket bound to this address can reach.
     func usable(of outcome: Result<[NodeAddress], StreamFailure>) -> Result<[NodeAddress], StreamFailure> {
         outcome.flatMap { addresses in
-            let usable = addresses.filter(self.speaks)
+            let usable = addresses.filter(self.canReach)
             guard usable.isEmpty, !addresses.isEmpty else { return .success(usable) }
             let families = self.isIPv4 ? ("IPv6", "IPv4") : ("IPv4", "IPv6")
             return .failure(

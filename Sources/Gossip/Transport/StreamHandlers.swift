@@ -89,7 +89,7 @@ final class OutboundStreamHandler: ChannelInboundHandler {
     private let shell: GossipShell
     private let address: NodeAddress
     private let bytes: [UInt8]
-    private let onOutcome: (Result<Message, StreamFailure>) -> Void
+    private let onOutcome: (Result<GossipMessage, StreamFailure>) -> Void
     private var decoder: StreamDecoder
     private var isDone = false
 
@@ -98,7 +98,7 @@ final class OutboundStreamHandler: ChannelInboundHandler {
         shell: GossipShell,
         address: NodeAddress,
         bytes: [UInt8],
-        onOutcome: @escaping (Result<Message, StreamFailure>) -> Void
+        onOutcome: @escaping (Result<GossipMessage, StreamFailure>) -> Void
     ) {
         self.shell = shell
         self.address = address
@@ -135,7 +135,7 @@ final class OutboundStreamHandler: ChannelInboundHandler {
     }
 
     /// The first outcome counts.
-    func end(_ outcome: Result<Message, StreamFailure>) {
+    func end(_ outcome: Result<GossipMessage, StreamFailure>) {
         guard !self.isDone else { return }
         self.isDone = true
         self.onOutcome(outcome)

@@ -2,7 +2,7 @@ import Support
 
 /// The content of a UDP payload after its layers have been removed.
 struct DecodedPacket: Equatable, Sendable {
-    var messages: [Message] = []
+    var messages: [GossipMessage] = []
     /// The number of compound parts that could not be decoded. The other parts are still used.
     var malformedParts = 0
 }
@@ -59,7 +59,9 @@ enum PacketCodec {
         case .pushPull, .encrypt, .hasCRC, .hasLabel, .error:
             throw .unknownMessageType(typeByte)
         case .ping, .indirectPing, .ack, .suspect, .alive, .dead, .nack:
-            if let message = try Message.decodeBody(type, &reader, limits: limits) { result.messages.append(message) }
+            if let message = try GossipMessage.decodeBody(type, &reader, limits: limits) {
+                result.messages.append(message)
+            }
         }
     }
 

@@ -43,7 +43,7 @@ struct StreamDecoder {
     var bufferedBytes: Int { self.buffer.count }
 
     /// Adds what was read and returns the message once it is complete; nil while more is needed.
-    mutating func receive(_ bytes: some Collection<UInt8>) throws(WireError) -> Message? {
+    mutating func receive(_ bytes: some Collection<UInt8>) throws(WireError) -> GossipMessage? {
         guard self.buffer.count + bytes.count <= self.limits.streamBytes else {
             throw .limitExceeded(.streamBytes)
         }
@@ -51,7 +51,7 @@ struct StreamDecoder {
         return try self.advance()
     }
 
-    private mutating func advance() throws(WireError) -> Message? {
+    private mutating func advance() throws(WireError) -> GossipMessage? {
         while self.buffer.count >= self.needed {
             do throws(WireError) {
                 if let message = try self.step() {
@@ -67,7 +67,7 @@ struct StreamDecoder {
 
     /// Reads one element: the type byte, a map, or a run of raw bytes. Throws `.truncated` and changes nothing if it is
     /// incomplete.
-    private mutating func step() throws(WireError) -> Message? {
+    private mutating func step() throws(WireError) -> GossipMessage? {
         var reader = MessagePackReader(self.buffer, range: self.position..<self.buffer.count)
         switch self.state {
         case .label:
@@ -85,7 +85,7 @@ struct StreamDecoder {
             try self.enterCompressed(&reader)
             return nil
         case .body(let type):
-            return try Message.decodeBody(type, &reader, limits: self.limits)
+            return try GossipMessage.decodeBody(type, &reader, limits: self.limits)
         case .pushPullHeader:
             self.state = .entries(try PushPull.Header(&reader, self.limits), [])
         case .entries(let header, var entries):

@@ -6,7 +6,7 @@ extension BridgeQueue {
     /// Queues the next retained messages. The position is stored with them, so a restart continues from there.
     func queueRetained(through connection: Connection) {
         let missed: MissedRetained = MissedRetained(queue: self)
-        if missed.isPending, self.hasRoomForRetained, connection.isTaking { missed.resend() }
+        if missed.isPending, self.hasRoomForRetained, connection.acceptsMessages { missed.resend() }
         var context = PublishContext()
         for _ in 0..<RetainedDelivery.chunksPerTick {
             guard let index = self.session.state.retained.firstIndex(where: { self.isReady($0, connection) }) else {
@@ -63,12 +63,12 @@ extension BridgeQueue {
     /// Retained messages wait in the store for as long as they would be dropped or could displace the backlog.
     private func isReady(_ replay: RetainedDelivery, _ connection: Connection) -> Bool {
         guard let policy = self.bridge.policy else { return false }
-        guard replay.options.qos > 0 else { return connection.isTaking }
-        return (connection.isTaking || (policy.upgradesQoS && policy.queueBytes > 0)) && self.hasRoomForRetained
+        guard replay.options.qos > 0 else { return connection.acceptsMessages }
+        return (connection.acceptsMessages || (policy.upgradesQoS && policy.queueBytes > 0)) && self.hasRoomForRetained
     }
 
     var hasRoomForRetained: Bool {
-        self.session.state.log.byteCount <= self.bytesMax / 2 && !self.bridge.unstored.isHigh && !self.lacksMemory
+        self.session.state.queue.byteCount <= self.bytesMax / 2 && !self.bridge.unstored.isHigh && !self.lacksMemory
     }
 
     private func nextChunk(of replay: RetainedDelivery) -> RetainedChunk<RetainedCursor> {

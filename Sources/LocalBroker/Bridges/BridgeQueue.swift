@@ -40,7 +40,7 @@ struct BridgeQueue {
 
     /// A queue that is larger than a new limit keeps its size until it has drained, so that a typo deletes nothing.
     private func capacity() -> Int {
-        let (limit, bytes): (Int, Int) = (self.bytesMax, self.session.state.log.byteCount)
+        let (limit, bytes): (Int, Int) = (self.bytesMax, self.session.state.queue.byteCount)
         guard self.session.phase == .present else { return max(limit, bytes) }
         if self.bridge.oversize?.limit != limit || bytes <= limit { self.bridge.oversize = (limit, bytes) }
         return max(limit, self.bridge.oversize?.bytes ?? 0)
@@ -61,7 +61,7 @@ struct BridgeQueue {
     /// The oldest messages must be read to be dropped, so pages grow until that keeps up with the publishers.
     var pageBytes: Int {
         let excess: Int =
-            self.bridge.policy?.dropsOldest == true ? self.session.state.log.byteCount - self.capacity() : 0
+            self.bridge.policy?.dropsOldest == true ? self.session.state.queue.byteCount - self.capacity() : 0
         return self.residentBytes / 2 + min(max(0, excess), Self.excessPageBytesMax)
     }
 
@@ -73,7 +73,7 @@ struct BridgeQueue {
 
     /// Memory pressure stops the growth of a queue that is not on disk, but never shortens it.
     var lacksMemory: Bool {
-        self.shard.limits.memoryLevel > 0 && self.session.state.log.byteCount >= self.shard.limits.queuedBytesMax
+        self.shard.limits.memoryLevel > 0 && self.session.state.queue.byteCount >= self.shard.limits.queuedBytesMax
             && (self.shard.shared.storage == nil || !self.shard.shared.configuration.showsStorage)
     }
 
@@ -190,7 +190,7 @@ struct BridgeQueue {
         let allowed: Int = self.capacity() - MessageRecord.size(of: message)
         func fits(withAllowance: Bool) -> Bool {
             let allowance = withAllowance && allowed >= 0 ? ExpiredMessages.allowance(forBytes: allowed) : 0
-            return self.session.state.log.byteCount - allowance <= allowed
+            return self.session.state.queue.byteCount - allowance <= allowed
         }
         if fits(withAllowance: false) || self.expired.makeRoom(fits: fits) { return true }
         // A message that exceeds the whole queue must not empty it.
@@ -198,7 +198,7 @@ struct BridgeQueue {
         if dropsOldest { self.dropOldest(above: allowed) }
         self.shard.readTail(of: self.session)
         // If the oldest messages are in storage, `trim` drops them when they have been read.
-        if dropsOldest, self.session.state.log.tail.count > 0 || self.session.state.log.byteCount <= allowed {
+        if dropsOldest, self.session.state.queue.tail.count > 0 || self.session.state.queue.byteCount <= allowed {
             return true
         }
         self.noteDropped(Self.fullReason)
@@ -215,7 +215,7 @@ struct BridgeQueue {
     private static let fullReason: String = "its queue is full (setting: queue-size)"
 
     private func dropOldest(above bytes: Int) {
-        while self.session.state.log.byteCount > bytes, let entry = self.session.state.log.nextWaiting() {
+        while self.session.state.queue.byteCount > bytes, let entry = self.session.state.queue.nextWaiting() {
             self.drop(entry)
             self.noteDropped(Self.fullReason)
         }
@@ -223,14 +223,16 @@ struct BridgeQueue {
 
     private var expired: ExpiredMessages { ExpiredMessages(shard: self.shard, session: self.session) }
 
-    func drop(_ oldest: OutboundLog.Entry) {
+    func drop(_ oldest: SessionQueue.Entry) {
         if oldest.retain {
-            self.session.state.log.withBytes(of: oldest) { MessageRecord.read($0).map(MissedRetained(queue: self).add) }
+            self.session.state.queue.withBytes(of: oldest) {
+                MessageRecord.read($0).map(MissedRetained(queue: self).add)
+            }
         }
-        _ = self.session.state.log.dropOldestWaiting()
+        _ = self.session.state.queue.dropOldestWaiting()
         self.shard.storeChanges(of: self.session)
         guard oldest.qos == .exactlyOnce, oldest.packetID != 0, self.bridge.needsRelease(),
-            self.session.state.log.find(oldest.packetID) == nil
+            self.session.state.queue.find(oldest.packetID) == nil
         else { return }
         OwedReleases(shard: self.shard, session: self.session).insert(oldest.packetID)
         if self.isForwarding { self.session.connection?.freePacketID(oldest.packetID) }
@@ -250,7 +252,7 @@ struct BridgeQueue {
 @available(*, unavailable)
 extension BridgeQueue: Sendable {}
 
-extension OutboundLog {
+extension SessionQueue {
     /// The oldest waiting message, if it is in memory. Without `mutating`, each call would copy the log.
     mutating func nextWaiting() -> Entry? {
         self.heldWaitingCount > 0 ? self.entry(self.inFlight + self.dropped) : nil

@@ -24,9 +24,9 @@ final class BridgeSession {
     var isQueuingUnacknowledged: Bool = false
     /// All stored messages from this number on were published at QoS 0.
     var firstUnacknowledged: UInt64 = .max
-    var dropLines: Allowance = Allowance(in: .seconds(60))
+    var dropLines: WindowedRateLimit = WindowedRateLimit(in: .seconds(60))
     /// Storage does not record what was sent, so the remote may hold the identifiers of this many waiting messages.
-    private var possiblySent: Int = BridgeLink.windowMax
+    private var possiblySent: Int = BridgeSessionConnection.windowMax
     private let registry: BridgeRegistry
     private var cachedGeneration: Int = -1
     private var cachedPolicy: BridgeSessionPolicy?

@@ -15,12 +15,21 @@ extension Broker {
     ///
     /// - Parameter handler: reads and writes `ByteBuffer`s. Its `channelActive` is called before this returns.
     /// - Throws: if the broker is stopping.
-    package func connectBridge(name: String, window: Int, handler: any ChannelHandler) throws -> BridgeLink {
-        try BridgeLink(name: name, window: window, handler: handler, shard: self.bridgeShard(for: name).value)
+    package func connectBridge(name: String, window: Int, handler: any ChannelHandler) throws -> BridgeSessionConnection
+    {
+        try BridgeSessionConnection(
+            name: name,
+            window: window,
+            handler: handler,
+            shard: self.bridgeShard(for: name).value
+        )
     }
 
     /// Opens a parked link to a bridge's dead-letter queue, which thereby moves to the shard of its outgoing queue.
-    package func connectDeadLetters(ofBridge name: String, handler: any ChannelHandler) throws -> BridgeLink {
+    package func connectDeadLetters(
+        ofBridge name: String,
+        handler: any ChannelHandler
+    ) throws -> BridgeSessionConnection {
         try self.connectBridge(name: name + BridgeSession.deadLetterSuffix, window: 0, handler: handler)
     }
 
@@ -76,7 +85,7 @@ extension Shard {
     }
 
     fileprivate func bridgeStatuses() -> [BridgeSessionStatus] {
-        self.sessions.bridges.filter { $0.cutover?.isLeft != true }.compactMap { self.bridgeStatus(of: $0) }
+        self.sessions.bridges.filter { $0.cutover?.hasLeft != true }.compactMap { self.bridgeStatus(of: $0) }
     }
 
     private func bridgeStatus(of session: Session) -> BridgeSessionStatus? {
@@ -84,8 +93,8 @@ extension Shard {
         var status: BridgeSessionStatus = BridgeSessionStatus(
             name: bridge.name,
             isConnected: session.connection != nil,
-            queuedMessages: session.state.log.waitingCount + session.state.log.unfinishedCount,
-            queuedBytes: session.state.log.byteCount,
+            queuedMessages: session.state.queue.waitingCount + session.state.queue.unfinishedCount,
+            queuedBytes: session.state.queue.byteCount,
             dropped: self.shared.bridges.dropped(of: bridge.name)
         )
         status.holdsDeadLetters = bridge.holdsDeadLetters

@@ -82,14 +82,14 @@ extension Broker {
         _ respond: @escaping @Sendable ([DeadLetter]) -> Void
     ) {
         var letters: [DeadLetter] = []
-        session.state.log.forEachWaiting { _, record in
+        session.state.queue.forEachWaiting { _, record in
             if letters.count < limit, let letter = DeadLetter(record: record) { letters.append(letter) }
         }
-        guard letters.count < limit, session.state.log.tail.count > 0 else { return respond(letters) }
+        guard letters.count < limit, session.state.queue.tail.count > 0 else { return respond(letters) }
         shard.read(
             TailRead(
                 session: session.state.storedNumber,
-                after: session.state.log.tail.after,
+                after: session.state.queue.tail.after,
                 countMax: limit - letters.count,
                 bytesMax: 16 << 20,
                 includesPostponed: true

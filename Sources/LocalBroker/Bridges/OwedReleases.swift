@@ -18,7 +18,8 @@ struct OwedReleases {
     func onConnected() {
         guard self.session.state.owedReleases.count > 0, !self.session.isBridge else { return }
         let (key, now): (UInt64, NIODeadline) = (self.clientKey, self.shard.now)
-        guard self.shard.shared.unacknowledgedReleases.withLock({ $0.add(key, now: now).count }) > Self.attemptsMax else {
+        guard self.shard.shared.unacknowledgedReleases.withLock({ $0.add(key, now: now).count }) > Self.attemptsMax
+        else {
             return
         }
         for packetID in self.session.state.owedReleases.all { self.remove(packetID) }

@@ -22,7 +22,7 @@ struct RemoteRetained {
         self.firstUnsentStamp = queue.bridge.unconfirmed.reduce(queue.shard.shared.makeStamp().rawValue) {
             min($0, $1.stamp)
         }
-        let log: OutboundLog = queue.session.state.log
+        let log: SessionQueue = queue.session.state.queue
         for entry in log.entries where entry.retain && entry.state != .done {
             log.withBytes(of: entry) { record in
                 if let message = MessageRecord.read(record) { self.queuedTopics.insert(StableHash.hash(message.topic)) }
@@ -59,7 +59,7 @@ struct RemoteRetained {
 extension BridgeQueue {
     /// Whether every retained change that the remote broker lacks is in the part of the queue that is in memory.
     var hasAllChangesInMemory: Bool {
-        self.session.state.log.tail.count == 0 && self.session.sink == nil && self.session.state.retained.isEmpty
+        self.session.state.queue.tail.count == 0 && self.session.sink == nil && self.session.state.retained.isEmpty
             && !MissedRetained(queue: self).isPending
     }
 

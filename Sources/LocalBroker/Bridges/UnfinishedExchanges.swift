@@ -14,7 +14,7 @@ package struct UnfinishedExchanges: Sendable {
 extension UnfinishedExchanges {
     init(of state: SessionState, window: Int, nowMilliseconds: UInt64) {
         self.init()
-        let log: OutboundLog = state.log
+        let log: SessionQueue = state.queue
         var remaining: Int = window
         for entry in log.entries where entry.qos == .exactlyOnce && entry.state != .done && entry.packetID != 0 {
             if entry.state == .waiting {
@@ -36,9 +36,9 @@ extension UnfinishedExchanges {
     }
 
     /// Identifiers are consecutive, except that a failover skips some. Counting from both ends covers one such gap.
-    private mutating func addTail(of log: OutboundLog, window: Int) {
+    private mutating func addTail(of log: SessionQueue, window: Int) {
         let cycle: Int = Int(UInt16.max)
-        // The most entries that `OutboundLog` has in flight, including finished ones.
+        // The most entries that `SessionQueue` has in flight, including finished ones.
         let count: Int = min(log.tail.count, max(1_024, 2 * window))
         let fromHead: Int? = log.entries.last.map { Int($0.packetID) } ?? log.tail.firstPacketID.map { Int($0) - 1 }
         let fromEnd: Int = Int(log.lastPacketID) + cycle - log.tail.count % cycle
@@ -48,7 +48,7 @@ extension UnfinishedExchanges {
     }
 }
 
-extension BridgeLink {
+extension BridgeSessionConnection {
     /// - Parameter window: the largest window that an earlier connection can have had.
     package func unfinishedExchanges(window: Int) -> UnfinishedExchanges {
         guard let session, let queue else {
@@ -61,7 +61,7 @@ extension BridgeLink {
             nowMilliseconds: self.shard.nowMilliseconds
         )
         // A full disk can store the deletion of a dropped message without its `OwedReleases` entry.
-        if queue.mayHaveShrunk(to: session.state.log.byteCount) { exchanges.hasDropped = true }
+        if queue.mayHaveShrunk(to: session.state.queue.byteCount) { exchanges.hasDropped = true }
         return exchanges
     }
 }

@@ -6,11 +6,11 @@ extension SQLiteStorage {
     /// Logs what was wrong with the data directory when it was opened.
     func logFindings(in directory: String, to logger: Logger) {
         let file: String = "\(directory)/\(SQLiteStorage.fileName)"
-        if let damage: Damage = self.damage {
-            let outcome: String = damage.path == file ? "has been repaired in place" : "has been moved aside"
+        if let corruption: Damage = self.damage {
+            let outcome: String = corruption.path == file ? "has been repaired in place" : "has been moved aside"
             logger.error(
-                "the database was corrupt and \(outcome); recovered \(damage.kept) records",
-                metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
+                "the database was corrupt and \(outcome); recovered \(corruption.kept) records",
+                metadata: ["damage": "\(corruption.reason)", "file": "\(corruption.path)"]
             )
         }
         if let name: String = self.missingLog {
@@ -61,16 +61,16 @@ extension Broker {
     }
 
     /// A replica in this node's data directory is corrupt.
-    package func onCorruptReplica(_ damage: SQLiteStorage.Damage) {
+    package func onCorruptReplica(_ corruption: SQLiteStorage.Damage) {
         self.shared.configuration.logger.error(
             "a stored replica is corrupt; it will be written again; check the disk",
-            metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
+            metadata: ["damage": "\(corruption.reason)", "file": "\(corruption.path)"]
         )
-        self.storage?.host.damage.withLockedValue { $0 = damage }
+        self.storage?.host.corruption.withLockedValue { $0 = corruption }
     }
 
     /// An operator has dismissed the alert about corrupt data.
-    package func forgetDamage() {
-        self.storage?.host.damage.withLockedValue { $0 = nil }
+    package func forgetCorruption() {
+        self.storage?.host.corruption.withLockedValue { $0 = nil }
     }
 }

@@ -42,7 +42,7 @@ extension BrokerStorage {
     ) async throws -> Int {
         let nowMilliseconds = self.clock.startMilliseconds
         var wallLead = Int64(clamping: shared.wallClock()) - Int64(clamping: nowMilliseconds)
-        wallLead -= Int64(clamping: self.downtime.disbelievedMilliseconds)
+        wallLead -= Int64(clamping: self.downtime.untrustedMilliseconds)
         if shared.configuration.promotion != nil { wallLead -= PromotionSettings.clockError }
         let promotion: PromotionSettings? = shared.configuration.promotion
         var histories: StoredHistories = StoredHistories()
@@ -109,13 +109,13 @@ extension BrokerStorage {
             )
         }
         let (last, lastOrphan) = try await self.readMessages(into: sessions)
-        let hasHadPeers: Bool = self.hadReplicas || !outbox.settings.isEmpty
+        let hadPeers: Bool = self.hadReplicas || !outbox.settings.isEmpty
         try await self.forEach(.receipts) { value in
             guard case .receipt(let receipt) = value else { return }
             guard let loading: Loading = sessions[receipt.session] else { return self.submit(.delete(value.key)) }
             loading.session.add(receipt)
             // The next process would assume that all stored sessions have the message, even those that arrive later.
-            if hasHadPeers, promotion == nil, loading.session.state.unconfirmed.contains(receipt.packetID) {
+            if hadPeers, promotion == nil, loading.session.state.unconfirmed.contains(receipt.packetID) {
                 self.submit(.delete(value.key))
             }
         }
@@ -139,16 +139,18 @@ extension BrokerStorage {
             outbox.add(loading.session.state)
             sessions[number] = nil
         }
-        var parts = [[(LoadedSession, SessionDirectory.Location)]](repeating: [], count: shards.count)
+        var parts = [[(LoadedSession, SessionShardMap.Location)]](repeating: [], count: shards.count)
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         shared.directory.reserveCapacity(sessions.count)
         var residualQueues: [[LoadedSession]] = Array(repeating: [], count: shards.count)
         // If a client has two sessions, the later one wins: the end of the earlier one was not stored in time. Residual
         // queues come last, and add their messages to the session that has won.
         let ordered: [(key: UInt64, value: Loading)] = sessions.sorted { $0.key > $1.key }
-        for (number, loading) in ordered.filter({ !$0.value.isResidualQueue }) + ordered.filter({ $0.value.isResidualQueue }) {
+        for (number, loading) in ordered.filter({ !$0.value.isResidualQueue })
+            + ordered.filter({ $0.value.isResidualQueue })
+        {
             var session = loading.session
-            let existing: SessionDirectory.Location? = shared.directory.location(of: session.clientID)
+            let existing: SessionShardMap.Location? = shared.directory.location(of: session.clientID)
             if loading.isResidualQueue { Self.noteResidualQueue(session, shared) }
             if loading.isResidualQueue, let existing {
                 residualQueues[existing.shard].append(session)
@@ -156,16 +158,16 @@ extension BrokerStorage {
                 continue
             }
             // Neither the client nor the original session has had a residual queue's messages.
-            let known: OutboundLog = loading.isResidualQueue ? OutboundLog() : session.state.log
+            let known: SessionQueue = loading.isResidualQueue ? SessionQueue() : session.state.queue
             if !loading.wasProvisional || loading.isResidualQueue {
                 // A replica that was promoted before has also queued messages that its primary never had.
                 let wasPromoted: Bool = promotion != nil && self.lastBootEpoch != 0
-                session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? OutboundLog() : known)
+                session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? SessionQueue() : known)
             }
             session.state.history = histories.take(session: number, client: session.clientID)
-            if hasHadPeers || promotion != nil || session.state.history != nil {
+            if hadPeers || promotion != nil || session.state.history != nil {
                 // With stored identifiers, all messages that may have been sent are marked as in flight.
-                session.state.ledger = SessionLedger(restoring: session.identifiers == nil ? known : OutboundLog())
+                session.state.ledger = SessionLedger(restoring: session.identifiers == nil ? known : SessionQueue())
                 session.state.ledger?.addHome(
                     SessionHome(
                         node: promotion?.failedPrimaries.node ?? self.lastBootEpoch,
@@ -191,13 +193,13 @@ extension BrokerStorage {
                 }
                 if session.state.importMark != 0 { marks[ProvisionalSession.settingName(ofSession: number)] = nil }
             } else {
-                for message in session.state.log.storedMessages {
+                for message in session.state.queue.storedMessages {
                     self.submit(.delete(.delivery(session: number, message: message)))
                 }
                 let rows: [JournalEntry] = session.state.history?.takeDeletions(session: number) ?? []
                 for row in rows { self.submit(row) }
                 self.submit(.delete(.setting(StoredIdentifiers.name(session: number))))
-                self.submit(session.state.log.endOfSession(number))
+                self.submit(session.state.queue.endOfSession(number))
             }
         }
         for name in histories.unusedNames + fingerprints.unusedNames { self.submit(.delete(.setting(name))) }
@@ -258,7 +260,7 @@ extension BrokerStorage {
         shared.reconciliation.loadedResidualQueues.withLock { _ = $0.insert(clientID) }
         shared.configuration.logger.debug(
             "session remnant loaded",
-            metadata: ["client": "\(clientID.logged)", "count": "\(residualQueue.state.log.waitingCount)"]
+            metadata: ["client": "\(clientID.logged)", "count": "\(residualQueue.state.queue.waitingCount)"]
         )
     }
 
@@ -284,7 +286,8 @@ extension BrokerStorage {
             }
             let wasConnected = stored.dueAt == 0
             let loading: Loading? = sessions[stored.session].flatMap { $0.session.clientID.holdsJobs ? nil : $0 }
-            if let loading, !loading.wasProvisional, let limit: UInt32 = shared.configuration.promotion?.willsHeldSeconds
+            if let loading, !loading.wasProvisional,
+                let limit: UInt32 = shared.configuration.promotion?.willsHeldSeconds
             {
                 let seconds: UInt32 =
                     shared.configuration.failoverWillDelaySeconds.map { max(1, $0) }
@@ -352,7 +355,7 @@ extension BrokerStorage {
             if loading.session.add(delivery, record: record) { return }
             self.submit(.delete(.delivery(session: delivery.session, message: delivery.message)))
         } isInTail: { session in
-            sessions[session].map { $0.session.state.log.tail.count > 0 } ?? true
+            sessions[session].map { $0.session.state.queue.tail.count > 0 } ?? true
         } onTail: { session, tail in
             for message in tail.messages { counts.add(message) }
             last = max(last, tail.messages.last ?? 0)
@@ -364,9 +367,9 @@ extension BrokerStorage {
                 self.submit(.put(.setting(identifiers.setting(ofSession: number))))
             }
             guard loading.session.receivedThrough != 0 else { continue }
-            let (after, through) = (loading.session.state.log.tail.after, loading.session.receivedThrough)
+            let (after, through) = (loading.session.state.queue.tail.after, loading.session.receivedThrough)
             try await self.forEachMessage(of: number, after: after, through: through) { message in
-                loading.session.state.log.removeFromTail(message.delivery)
+                loading.session.state.queue.removeFromTail(message.delivery)
                 if !loading.session.add(message.delivery, record: message.record) {
                     self.submit(.delete(.delivery(session: number, message: message.delivery.message)))
                 }
@@ -408,7 +411,11 @@ extension BrokerStorage {
             if !wasProvisional, let promotion, promotion.willsHeldSeconds > 0 {
                 let postponedSeconds: UInt32 = max(promotion.willsHeldSeconds, willDelaySeconds ?? 0)
                 session.state.provisional = ProvisionalSession(
-                    original: SessionHome(node: promotion.failedPrimaries.node, number: stored.number, batch: promotion.batch),
+                    original: SessionHome(
+                        node: promotion.failedPrimaries.node,
+                        number: stored.number,
+                        batch: promotion.batch
+                    ),
                     willPostponedSeconds: promotion.willsHeldSeconds,
                     // A session that ended earlier would publish its will.
                     expiryPostponedSeconds: session.wasConnected ? postponedSeconds : 0

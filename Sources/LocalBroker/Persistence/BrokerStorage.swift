@@ -57,7 +57,7 @@ struct BrokerStorage: Sendable {
     let writer: StorageWriter
     let identity: BrokerIdentity
     /// Continues the clock of the previous process.
-    let clock: SteadyClock
+    let clock: MonotonicClock
     let downtime: Downtime
     /// The position that the previous process had reached in each peer's stream.
     let peerPositions: [PeerPosition]
@@ -68,7 +68,7 @@ struct BrokerStorage: Sendable {
     /// The folders with data that was set aside, as of the start.
     let retiredFolders: [String]
     /// The temporary bans that were stored at the start.
-    let keptOut: [StoredKeepOut]
+    let temporaryBans: [StoredTemporaryBan]
     /// The number of the last replication batch that an earlier process has stored; 0 for none.
     let lastBatch: UInt64
     let hadReplicas: Bool
@@ -83,27 +83,27 @@ struct BrokerStorage: Sendable {
     /// The database has been repaired, and no replica has been in sync since. Another node may have what it lacks.
     let isIncomplete: Bool
     /// The last corruption that was found in this database, or in a replica in the same data directory.
-    let damage: NIOLockedValueBox<SQLiteStorage.Damage?>
+    let corruption: NIOLockedValueBox<SQLiteStorage.Damage?>
 
     var status: StorageStatus {
         let health: StorageHealth = (self.storage as? SQLiteStorage)?.health ?? .working
         return StorageStatus(
             isFailing: self.writer.isFailing || health != .working,
             statistics: self.writer.statistics,
-            damage: self.damage.withLockedValue { $0 },
+            corruption: self.corruption.withLockedValue { $0 },
             health: health
         )
     }
 
     /// The storage statistics for `$SYS`.
-    var systemFigures: [(name: String, value: Int)] {
+    var systemTopicValues: [(name: String, value: Int)] {
         let status = self.status
         return [
             ("storage/failing", status.isFailing ? 1 : 0),
             ("storage/writes", Int(clamping: status.statistics.batches)),
             ("storage/changes", Int(clamping: status.statistics.changes)),
             ("storage/failures", Int(clamping: status.statistics.failures)),
-            ("storage/damaged", status.damage == nil ? 0 : 1),
+            ("storage/damaged", status.corruption == nil ? 0 : 1),
         ]
     }
 
@@ -126,14 +126,14 @@ struct BrokerStorage: Sendable {
                 // Loading the sessions comes first.
                 if !storage.isVerified { storage.checkInBackground(afterSeconds: 10) }
                 do {
-                    return try await BrokerStorage(storage, configuration, damage: storage.damage, at: now)
+                    return try await BrokerStorage(storage, configuration, corruption: storage.damage, at: now)
                 } catch {
                     // The first error is the one to report.
                     try? await storage.close()
                     throw error
                 }
             case .custom(let storage):
-                return try await BrokerStorage(storage, configuration, damage: nil, at: now)
+                return try await BrokerStorage(storage, configuration, corruption: nil, at: now)
             }
         } catch {
             throw BrokerError.cannotStore(reason: plainDescription(of: error))
@@ -158,11 +158,11 @@ struct BrokerStorage: Sendable {
     private init(
         _ storage: any Storage,
         _ configuration: BrokerConfiguration,
-        damage: SQLiteStorage.Damage?,
+        corruption: SQLiteStorage.Damage?,
         at now: ClockReading
     ) async throws {
         self.storage = storage
-        self.damage = NIOLockedValueBox(damage)
+        self.corruption = NIOLockedValueBox(corruption)
         self.queueMemoryBytes = configuration.queueMemoryBytes
         var space: SpaceGuard?
         if case .directory = configuration.storage, let database = storage as? SQLiteStorage {
@@ -179,14 +179,14 @@ struct BrokerStorage: Sendable {
             logger: configuration.logger
         )
         var identity = BrokerIdentity(configuration, nowMilliseconds: now.wallMilliseconds)
-        var clock = SteadyClock(startMilliseconds: now.wallMilliseconds, at: now.uptime)
+        var clock = MonotonicClock(startMilliseconds: now.wallMilliseconds, at: now.uptime)
         var downtime = Downtime()
         var positions: [PeerPosition] = []
         var knownMembers: [KnownMember] = []
         var membership = StoredMembership()
         var lastBatch: BatchPosition?
         var lastBootEpoch: UInt64 = 0
-        var keptOut: [StoredKeepOut] = []
+        var temporaryBans: [StoredTemporaryBan] = []
         var use: SessionsUse?
         var hasDirectory: Bool = false
         var isIncomplete: Bool = false
@@ -202,7 +202,7 @@ struct BrokerStorage: Sendable {
                 case Self.nameName: identity.name = configuration.name ?? setting.value
                 case StoredClock.settingName:
                     guard let stored = StoredClock(setting) else { break }
-                    (clock, downtime) = (stored.clock(goingOnAt: now), stored.downtime(until: now))
+                    (clock, downtime) = (stored.clock(resumingAt: now), stored.downtime(until: now))
                 case KnownMember.settingName: knownMembers = KnownMember.read(setting)
                 case Self.sessionsName: use = SessionsUse(setting.value)
                 case Stored.Setting.incompleteMarkName: isIncomplete = true
@@ -210,7 +210,7 @@ struct BrokerStorage: Sendable {
                 default:
                     membership.add(setting)
                     if let position = PeerPosition(setting) { positions.append(position) }
-                    if let row = StoredKeepOut(setting) { keptOut.append(row) }
+                    if let row = StoredTemporaryBan(setting) { temporaryBans.append(row) }
                 }
             }
             key = page.last?.key
@@ -222,7 +222,7 @@ struct BrokerStorage: Sendable {
         self.downtime = downtime
         self.hasDirectory = hasDirectory
         self.peerPositions = positions
-        self.keptOut = keptOut
+        self.temporaryBans = temporaryBans
         self.knownMembers = knownMembers
         // A repaired database may have lost the sessions that it had adopted, so their former node must not discard them.
         if isIncomplete { membership.records = nil }
@@ -249,7 +249,7 @@ struct BrokerStorage: Sendable {
             StoredClock(
                 now,
                 date: downtime.dateToStore(now.wallMilliseconds, peerDates: []),
-                steadyMilliseconds: clock.startMilliseconds
+                monotonicMilliseconds: clock.startMilliseconds
             ).setting,
             Stored.Setting(
                 name: Self.sessionsName,
@@ -267,12 +267,13 @@ struct BrokerStorage: Sendable {
         }
         self.identity = identity
         guard space != nil else { return }
-        (storage as? SQLiteStorage)?.startScrubbing { [found = self.damage, logger = configuration.logger] damage in
+        (storage as? SQLiteStorage)?.startScrubbing {
+            [found = self.corruption, logger = configuration.logger] corruption in
             logger.error(
                 "a storage log is corrupt on the medium; its changes have been written again; replace the disk or memory card",
-                metadata: ["file": "\(damage.path)"]
+                metadata: ["file": "\(corruption.path)"]
             )
-            found.withLockedValue { $0 = damage }
+            found.withLockedValue { $0 = corruption }
         }
     }
 

@@ -5,7 +5,7 @@ struct DeferralPolicy: Sendable {
     /// Leaves some room for jitter below the longest deferral.
     static var roundTripMax: TimeAmount { .milliseconds(18) }
     /// A write is hardly faster than this, so these subscribers are deferred even while a publisher is waiting.
-    static var roundTripNearby: TimeAmount { .milliseconds(1) }
+    static var nearbyRoundTrip: TimeAmount { .milliseconds(1) }
     private static var jitter: TimeAmount { .milliseconds(4) }
     /// A round trip affects the allowance for one to two periods.
     private static var period: TimeAmount { .milliseconds(100) }
@@ -39,7 +39,7 @@ struct DeferralPolicy: Sendable {
     mutating func update(hasWaitingPublisher: Bool, count: UInt64, now: NIODeadline) {
         if now >= self.periodEnd { self.beginPeriod(count: count, now: now) }
         self.hasWaitingPublisher = hasWaitingPublisher
-        self.limit = hasWaitingPublisher && !self.isBusy ? Self.roundTripNearby : Self.roundTripMax
+        self.limit = hasWaitingPublisher && !self.isBusy ? Self.nearbyRoundTrip : Self.roundTripMax
     }
 
     private mutating func beginPeriod(count: UInt64, now: NIODeadline) {

@@ -19,13 +19,13 @@ extension Delivery {
         self.reader.match(topic: message.topic, into: &self.matches)
         let isStored: (Route) -> Bool = { route in
             guard route.subscriber.isPeer else { return route.options.isStored && route.options.qos > 0 }
-            return route.options.isKept && self.shared.outboxPeers.contains(route.subscriber.slot)
+            return route.options.isPersistent && self.shared.outboxPeers.contains(route.subscriber.slot)
         }
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] {
                 if route.subscriber.isGroup {
                     let members = self.reader.members(ofGroup: route.subscriber.slot)
-                    let candidates = members.present.isEmpty ? members.away : members.present
+                    let candidates = members.present.isEmpty ? members.offline : members.present
                     if candidates.contains(where: isStored) { return true }
                     if candidates.isEmpty, !members.peers.isEmpty, members.peers.allSatisfy(isStored) { return true }
                 } else if isStored(route) {

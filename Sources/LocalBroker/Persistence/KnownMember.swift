@@ -50,7 +50,7 @@ package struct KnownMember: Sendable, Hashable {
 
 extension Broker {
     /// The members stored last, by this process or an earlier one; none if nothing is stored.
-    package var keptMembers: [KnownMember] { self.storage?.host.knownMembers ?? [] }
+    package var storedMembers: [KnownMember] { self.storage?.host.knownMembers ?? [] }
 
     /// Stores the cluster's members for the next start. Safe on any thread.
     package func keep(members: [KnownMember]) {

@@ -36,7 +36,7 @@ struct PendingChanges: Sendable {
     /// The sessions in `tails` that were found at startup. Their wills stay stored until they are published.
     private var orphans: Set<UInt64> = []
     /// The changes being written, in case that fails.
-    private var underWay: Attempt?
+    private var inFlight: Attempt?
 
     var isEmpty: Bool {
         self.changes.isEmpty && self.journal.isEmpty && self.deletedSessions.isEmpty && self.deletedRetained.isEmpty
@@ -134,13 +134,13 @@ struct PendingChanges: Sendable {
 
     /// Takes all changes that can be written now. `onWritten` or `onFailed` must follow.
     mutating func take() -> [StorageChange] {
-        precondition(self.underWay == nil, "the changes before are still being written")
+        precondition(self.inFlight == nil, "the changes before are still being written")
         if !self.deletedSessions.isEmpty { self.sortJournal() }
         var changes = self.changes
         if !self.deletedSessions.isEmpty {
             changes = changes.filter { key, _ in key.session.map { !self.deletedSessions.contains($0) } ?? true }
         }
-        self.underWay = Attempt(
+        self.inFlight = Attempt(
             changes: changes,
             journal: self.journal,
             sessions: self.deletedSessions,
@@ -160,12 +160,12 @@ struct PendingChanges: Sendable {
     }
 
     mutating func onWritten() {
-        self.underWay = nil
+        self.inFlight = nil
     }
 
     /// The write has failed. Combines its changes with those that were added since, for the next attempt.
     mutating func onFailed() {
-        guard let failed = self.underWay.take() else { preconditionFailure("nothing was being written") }
+        guard let failed = self.inFlight.take() else { preconditionFailure("nothing was being written") }
         self.sortJournal()
         let newer = (changes: self.changes, sessions: self.deletedSessions, retained: self.deletedRetained)
         self.changes = failed.changes

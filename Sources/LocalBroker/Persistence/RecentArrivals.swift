@@ -133,7 +133,7 @@ extension Shard {
         }
     }
 
-    func storeArrival(_ entry: OutboundLog.Entry, record: UnsafeRawBufferPointer, of session: Session) {
+    func storeArrival(_ entry: SessionQueue.Entry, record: UnsafeRawBufferPointer, of session: Session) {
         let bytes = self.shared.recentArrivals.withLock { $0.record(numbered: entry.message) } ?? [UInt8](record)
         self.store(.enqueue(Stored.Delivery(entry, session), record: bytes))
     }

@@ -9,16 +9,16 @@ extension Shard {
         self.reconciler.histories.update(session)
         let isNew: Bool = exchange(&session.isNumberedOnArrival, with: false)
         if session.isUnstored { self.storeMigrated(session, isNew: isNew) }
-        var log = session.state.log
-        session.state.log = OutboundLog()
-        log.numberUnstored {
+        var queue = session.state.queue
+        session.state.queue = SessionQueue()
+        queue.numberUnstored {
             isNew ? self.numberArrival($0, behind: $1) : self.nextMessage(behind: $1)
         } _: { entry, record in
             self.storeArrival(entry, record: record, of: session)
         }
-        session.state.log = log
-        let last = session.state.log.lastMessage
-        if last > session.state.log.storedThrough { self.sendWhenStored(session, last) }
+        session.state.queue = queue
+        let last = session.state.queue.lastMessage
+        if last > session.state.queue.storedThrough { self.sendWhenStored(session, last) }
     }
 
     /// Stores the state of a session that has migrated here, except for its waiting messages.
@@ -40,13 +40,13 @@ extension Shard {
         // The source has already waited for the peers. Without the confirmation, the session's messages would be
         // published again if this node failed.
         self.storeConfirmation(of: session)
-        var log = session.state.log
-        session.state.log = OutboundLog()
-        log.numberMigrated {
+        var queue = session.state.queue
+        session.state.queue = SessionQueue()
+        queue.numberMigrated {
             isNew ? self.numberArrival($0, behind: $1) : self.nextMessage(behind: $1)
         } _: { entry, record in
             self.storeArrival(entry, record: record, of: session)
         }
-        session.state.log = log
+        session.state.queue = queue
     }
 }

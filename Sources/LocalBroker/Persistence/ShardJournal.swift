@@ -274,7 +274,7 @@ extension Shard {
         while let session = self.journal.dirtyFingerprints.popLast() {
             PublisherReceipts(shard: self, session: session).storeChanges()
         }
-        if self.journal.awaitedShards | self.journal.confirmingShards != 0 { self.delivery.postOutboxes() }
+        if self.journal.awaitedShards | self.journal.confirmingShards != 0 { self.delivery.postCrossShardBuffers() }
         if self.shared.storage != nil {
             let isWaiting = self.shared.waitingPublishers.isAny(now: self.now) || self.isDraining || self.isStopping
             let count: UInt64 = self.journal.messageCount
@@ -384,7 +384,7 @@ extension Shard {
 
     /// Holds submissions back if an arriving session has already queued messages.
     func noteEarly(_ session: Session) {
-        guard self.shared.storage != nil, !session.state.log.isEmpty else { return }
+        guard self.shared.storage != nil, !session.state.queue.isEmpty else { return }
         self.journal.arriving.insert(session.slot)
     }
 
@@ -443,7 +443,7 @@ extension Shard {
 
     /// Stores the last message of a session's queue.
     func storeLastDelivery(_ message: MessageView, of session: Session) {
-        guard let entry = session.state.log.last else { return }
+        guard let entry = session.state.queue.last else { return }
         let delivery = Stored.Delivery(entry, session)
         // A share group's message may end here and begin at another member, which must be stored as one step.
         if entry.qos == .atLeastOnce, entry.share == 0, session.connection?.isParked == false,
@@ -508,7 +508,7 @@ extension Shard {
     /// Allows the session's QoS 2 messages up to `number` to be sent once they are stored.
     func sendWhenStored(_ session: Session, _ number: UInt64) {
         self.whenStored {
-            session.state.log.storedThrough = max(session.state.log.storedThrough, number)
+            session.state.queue.storedThrough = max(session.state.queue.storedThrough, number)
             session.connection?.pump()
         }
     }
@@ -537,18 +537,18 @@ extension Shard {
     /// Stores the progress of a session's deliveries.
     @inline(__always)
     func storeChanges(of session: Session) {
-        guard session.state.log.hasChanges else { return }
+        guard session.state.queue.hasChanges else { return }
         self.storeSomeChanges(of: session)
     }
 
     private func storeSomeChanges(of session: Session) {
-        for change in session.state.log.changes {
+        for change in session.state.queue.changes {
             switch change {
             case .finished(let message): self.storeFinished(message, of: session)
             case .received(let entry): self.store(.put(.delivery(Stored.Delivery(entry, session))))
             }
         }
-        session.state.log.forgetChanges()
+        session.state.queue.forgetChanges()
         // These may be QoS 0 or 2 deliveries or dropped messages, which a crash should not bring back.
         self.journal.urgency = max(self.journal.urgency, .batched)
     }

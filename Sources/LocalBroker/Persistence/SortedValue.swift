@@ -7,20 +7,20 @@ protocol SortedValue {
 
 extension SortedList where Element: SortedValue {
     /// The position that the value with this key has, or would have.
-    private func position(of place: Element.Place) -> (Position, isThere: Bool) {
+    private func position(of place: Element.Place) -> (Position, isFound: Bool) {
         let position = self.lowerBound { $0.place < place }
         return (position, self[position]?.place == place)
     }
 
     func value(at place: Element.Place) -> Element? {
-        let (position, isThere) = self.position(of: place)
-        return isThere ? self[position] : nil
+        let (position, isFound) = self.position(of: place)
+        return isFound ? self[position] : nil
     }
 
     /// Inserts a value, or replaces the one with the same key.
     mutating func put(_ value: Element) {
-        let (position, isThere) = self.position(of: value.place)
-        if isThere {
+        let (position, isFound) = self.position(of: value.place)
+        if isFound {
             self.replace(at: position, with: value)
         } else {
             self.insert(value, at: position)
@@ -28,8 +28,8 @@ extension SortedList where Element: SortedValue {
     }
 
     mutating func remove(_ place: Element.Place) {
-        let (position, isThere) = self.position(of: place)
-        if isThere { self.remove(at: position) }
+        let (position, isFound) = self.position(of: place)
+        if isFound { self.remove(at: position) }
     }
 
     /// Up to `limit` values after a key, in order.

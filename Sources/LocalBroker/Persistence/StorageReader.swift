@@ -8,7 +8,7 @@ import Synchronization
 /// Owned by the storage writer's task.
 struct StorageReader {
     /// How many pages are read before new changes are written.
-    private static let countAtOnce: Int = 16
+    private static let pagesPerTurn: Int = 16
     /// How many deliveries of ended sessions are deleted at a time, and how many reads may be used to find them.
     private static let tailCount: Int = 1000
     private static let tailReadsMax: Int = 64
@@ -52,7 +52,7 @@ struct StorageReader {
     ///   are still correct, but further ones may be missing after them.
     mutating func readWaiting(isStored: Bool) async throws {
         // Reads must not keep writes waiting for long.
-        for _ in 0..<(isStored ? Self.countAtOnce : self.waiting.count) {
+        for _ in 0..<(isStored ? Self.pagesPerTurn : self.waiting.count) {
             guard let read = self.waiting.first else { break }
             let page: [StoredMessage] = try await self.storage.page(read)
             self.waiting.removeFirst()

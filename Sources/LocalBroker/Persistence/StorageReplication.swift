@@ -96,7 +96,11 @@ extension Broker {
         guard let storage = self.storage?.host else { return 0 }
         self.enableReconciliation()
         self.shared.nodeEpoch.store(epoch, ordering: .relaxed)
-        let last = storage.writer.setReplication(replication, after: storage.lastBatch, bootEpoch: self.identity.bootEpoch)
+        let last = storage.writer.setReplication(
+            replication,
+            after: storage.lastBatch,
+            bootEpoch: self.identity.bootEpoch
+        )
         for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.storeClientsOfWills() }) }
         return last
     }

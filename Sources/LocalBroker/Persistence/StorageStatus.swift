@@ -4,7 +4,7 @@ package struct StorageStatus: Sendable, Equatable {
     package var isFailing: Bool
     package var statistics: StorageStatistics
     /// Nil unless the database was found corrupt at startup, or a hosted replica has been since.
-    package var damage: SQLiteStorage.Damage?
+    package var corruption: SQLiteStorage.Damage?
     package var health: StorageHealth
 }
 

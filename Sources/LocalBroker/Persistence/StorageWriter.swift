@@ -224,12 +224,12 @@ final class StorageWriter: Sendable {
         on loop: any EventLoop,
         _ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void
     ) async {
-        var bell = self.alarm.wakeUps.makeAsyncIterator()
+        var wakeUps = self.alarm.wakeUps.makeAsyncIterator()
         var lastDurable: NIODeadline = loop.now
         var isDirty = false
         var reader: StorageReader = StorageReader(storage: self.storage, space: self.space, logger: self.logger)
         while self.state.withLock({ $0.isHeld && !$0.isClosing }) {
-            guard await bell.next(isolation: #isolation) != nil else { return }
+            guard await wakeUps.next(isolation: #isolation) != nil else { return }
         }
         repeat {
             while let batch = await self.nextBatch(
@@ -256,7 +256,7 @@ final class StorageWriter: Sendable {
                 break
             }
             if let due = self.nextDue(isDirty: isDirty, lastDurable, reader) { self.alarm.set(due, on: loop) }
-        } while await bell.next(isolation: #isolation) != nil
+        } while await wakeUps.next(isolation: #isolation) != nil
         if isDirty, self.sync != .os, let batch = self.takeBatch(syncs: true, reads: false) {
             let isStored = await self.write(batch.changes, isDurable: true)
             await self.reportTickets(batch, isStored: isStored, onDone)

@@ -1,7 +1,7 @@
 import Protocol
 
 extension Stored.Delivery {
-    init(_ entry: OutboundLog.Entry, _ session: Session) {
+    init(_ entry: SessionQueue.Entry, _ session: Session) {
         self.init(
             session: session.state.storedNumber,
             message: entry.message,

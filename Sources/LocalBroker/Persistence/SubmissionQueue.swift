@@ -64,10 +64,10 @@ struct SubmissionQueue: Sendable {
             }
             let before = ends
             for shard in self.queues.indices {
-                let torn = self.queues[shard][..<ends[shard]].firstIndex { submission in
+                let firstIncomplete = self.queues[shard][..<ends[shard]].firstIndex { submission in
                     submission.groups.contains { missing[$0] != 0 }
                 }
-                ends[shard] = torn ?? ends[shard]
+                ends[shard] = firstIncomplete ?? ends[shard]
             }
             if ends == before { break }
         }
@@ -80,11 +80,11 @@ struct SubmissionQueue: Sendable {
     private static func interleave(_ queues: [ArraySlice<StorageSubmission>]) -> [StorageSubmission] {
         var queues: [ArraySlice<StorageSubmission>] = queues
         var ordered: [StorageSubmission] = []
-        var handedOver: Set<StorageGroup> = []
+        var releasedGroups: Set<StorageGroup> = []
         var postponed: [JournalEntry] = []
         while let first: Int = queues.firstIndex(where: { !$0.isEmpty }) {
             let ready: Int? = queues.indices.first { (shard: Int) -> Bool in
-                queues[shard].first?.groups.allSatisfy { ($0.source ?? shard) == shard || handedOver.contains($0) }
+                queues[shard].first?.groups.allSatisfy { ($0.source ?? shard) == shard || releasedGroups.contains($0) }
                     == true
             }
             // None is ready if shards have exchanged sessions within the same submissions.
@@ -101,7 +101,7 @@ struct SubmissionQueue: Sendable {
                     }
                 }
             }
-            for group in submission.groups where group.source == shard { handedOver.insert(group) }
+            for group in submission.groups where group.source == shard { releasedGroups.insert(group) }
             ordered.append(submission)
         }
         if !postponed.isEmpty { ordered[ordered.count - 1].entries += postponed }

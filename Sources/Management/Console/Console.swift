@@ -32,7 +32,7 @@ public final class Console: Service {
         /// The number of `/api` requests in progress.
         var openRequests = 0
         /// Limits the rate of log lines about refused requests.
-        var lines = Allowance(most: 10, in: .seconds(10))
+        var lines = WindowedRateLimit(limit: 10, in: .seconds(10))
         /// The number of responses by status class, such as `2xx`.
         var responses: [String: Int] = [:]
     }
@@ -51,8 +51,8 @@ public final class Console: Service {
     public init(_ node: ClusterNode? = nil, configuration: ConsoleConfiguration = ConsoleConfiguration()) {
         self.configuration = configuration
         var access = ConsoleAccess(anonymous: { configuration.anonymousPolicy(for: node?.broker) })
-        for user in configuration.viewers { access.users.rights[UserName(user)] = .view }
-        for user in configuration.users { access.users.rights[UserName(user)] = .operate }
+        for user in configuration.viewers { access.users.permissions[UserName(user)] = .view }
+        for user in configuration.users { access.users.permissions[UserName(user)] = .operate }
         self.logins = ConsoleLogins(access)
         self.state = Mutex(State(node: node))
         if let node { self.logins.attach(node) }
@@ -74,13 +74,13 @@ public final class Console: Service {
             // Nobody depends on it, so a failure does not matter.
             Task { try? await node.addTag("console", "\(port)") }
         }
-        node.keep(RecentHistory())
+        node.keep(RecentEvents())
         if let file = self.configuration.tokenFile {
             node.broker.watchFiles("console tokens", [file]) { [weak self] in try self?.readTokens() }
         }
         if let tls = self.state.withLock(\.tls) {
             node.broker.watchFiles("HTTPS certificate", tls.files) { try tls.reload() }
-            node.certificateFiles.set(certificate: tls.files.first, authority: nil, of: .listener("console"))
+            node.certificateFiles.set(certificate: tls.files.first, ca: nil, of: .listener("console"))
         }
         if let file = self.configuration.passwordFile {
             node.broker.watchFiles("console passwords", [file]) { [weak self] in try self?.readPasswords() }
@@ -149,7 +149,7 @@ public final class Console: Service {
             let tls = try ConsoleTLS(
                 certificateFile: file,
                 privateKeyFile: keyFile,
-                authorityFile: self.configuration.authorityFile,
+                caFile: self.configuration.authorityFile,
                 minimumVersion: self.configuration.minimumTLSVersion
             )
             self.state.withLock { $0.tls = tls }
@@ -190,7 +190,7 @@ public final class Console: Service {
     }
 
     private func readPasswords() throws {
-        guard let file = self.configuration.passwordFile, self.logins.access.withLock({ !$0.users.rights.isEmpty })
+        guard let file = self.configuration.passwordFile, self.logins.access.withLock({ !$0.users.permissions.isEmpty })
         else {
             return
         }
@@ -205,7 +205,7 @@ public final class Console: Service {
         guard users.directory != nil, !users.usesDirectory, let passwords: PasswordFile = users.passwords else {
             return
         }
-        for user in users.rights.keys.map(\.text).sorted() where passwords.hash(of: user) == nil {
+        for user in users.permissions.keys.map(\.text).sorted() where passwords.hash(of: user) == nil {
             self.configuration.logger.warning(
                 """
                 console user is not in the password file and cannot log in; add the user with "\(ProgramName.current) \
@@ -239,7 +239,7 @@ public final class Console: Service {
         let login = try ConsoleLogin.read(request.body)
         if let key = login.key {
             let owner: ConsoleSessions.Owner = ConsoleSessions.Owner(name: "node console")
-            let visitor = Visitor(right: .operate, name: owner.name)
+            let principal = ConsolePrincipal(permission: .operate, name: owner.name)
             guard self.logins.access.withLock({ $0.sessions.useLink(key, now: .now()) }) else {
                 throw ConsoleProblem(
                     .loginNeeded,
@@ -249,17 +249,21 @@ public final class Console: Service {
                     """
                 )
             }
-            self.log("console login succeeded", visitor, request)
-            return Self.tell(visitor, token: await self.logins.open(owner))
+            self.log("console login succeeded", principal, request)
+            return Self.loginResponse(principal, token: await self.logins.open(owner))
         }
-        guard let (visitor, owner) = try await self.logins.check(login, from: request.source) else {
+        guard let (principal, owner) = try await self.logins.check(login, from: request.source) else {
             // Any other name may be a password in the wrong field.
-            let isKnown: Bool = self.logins.access.withLock { $0.users.rights[UserName(login.user ?? "")] != nil }
-            self.log("console login failed", Visitor(right: .metrics, name: isKnown ? login.user : nil), request)
+            let isKnown: Bool = self.logins.access.withLock { $0.users.permissions[UserName(login.user ?? "")] != nil }
+            self.log(
+                "console login failed",
+                ConsolePrincipal(permission: .metrics, name: isKnown ? login.user : nil),
+                request
+            )
             throw ConsoleProblem(.loginNeeded, "Incorrect user name or password.")
         }
-        self.log("console login succeeded", visitor, request)
-        return Self.tell(visitor, token: await self.logins.open(owner))
+        self.log("console login succeeded", principal, request)
+        return Self.loginResponse(principal, token: await self.logins.open(owner))
     }
 
     private func logOut(_ request: ConsoleRequest) async -> ConsoleResponse {
@@ -269,18 +273,23 @@ public final class Console: Service {
         return ConsoleResponse(json: fields)
     }
 
-    private static func tell(_ visitor: Visitor, token: String? = nil) -> ConsoleResponse {
+    private static func loginResponse(_ principal: ConsolePrincipal, token: String? = nil) -> ConsoleResponse {
         let seconds = token == nil ? nil : ConsoleSessions.secondsMax
         return ConsoleResponse(
-            json: ConsoleLogin.Response(token: token, user: visitor.name, right: visitor.right.rawValue, seconds: seconds)
+            json: ConsoleLogin.Response(
+                token: token,
+                user: principal.name,
+                permission: principal.permission.rawValue,
+                seconds: seconds
+            )
         )
     }
 
-    private func log(_ text: String, _ visitor: Visitor, _ request: ConsoleRequest) {
+    private func log(_ text: String, _ principal: ConsolePrincipal, _ request: ConsoleRequest) {
         self.configuration.logger.notice(
             "\(text)",
             metadata: [
-                "by": "\(visitor.author?.logged ?? "anonymous")",
+                "by": "\(principal.author?.logged ?? "anonymous")",
                 "address": "\(request.source?.ipAddress ?? "?")",
             ]
         )
@@ -297,7 +306,7 @@ public final class Console: Service {
             self.log(error, request)
         }
         self.state.withLock { $0.responses["\(response.status.code / 100)xx", default: 0] += 1 }
-        if response.status.code >= 400, request.wantsStatusInHeader, request.path.hasPrefix(Route.prefix) {
+        if response.status.code >= 400, request.wantsStatusInHeader, request.path.hasPrefix(APIRoute.prefix) {
             response.headers.append((name: "Dunlin-Status", value: "\(response.status.code)"))
             response.status = .ok
         }
@@ -310,51 +319,51 @@ public final class Console: Service {
     ) async throws(ConsoleProblem) -> (socket: CInt, grant: AccessGrant) {
         // Read before the access rules, which can become stricter when the node is attached.
         let node: ClusterNode? = self.state.withLock(\.node)
-        let visitor: Visitor
+        let principal: ConsolePrincipal
         do throws(ConsoleProblem) {
             try ConsoleAccess.requireOwnOrigin(request)
-            visitor = try await self.logins.rules(for: request).require(.operate, request)
+            principal = try await self.logins.rules(for: request).require(.operate, request)
         } catch {
             self.log(error, request)
             throw error
         }
-        guard let node, let socket = await node.broker.connectWebSocket(forAdministrator: visitor.isAdministrator)
+        guard let node, let socket = await node.broker.connectWebSocket(forAdministrator: principal.isAdministrator)
         else {
             throw ConsoleProblem(.starting, "Try again in a moment.")
         }
         return (socket, self.grant(.operate, request))
     }
 
-    private func grant(_ right: ConsoleRight, _ request: ConsoleRequest) -> AccessGrant {
+    private func grant(_ permission: ConsolePermission, _ request: ConsoleRequest) -> AccessGrant {
         AccessGrant(isValid: { [weak self] in
             guard let self else { return false }
             let access: ConsoleAccess = self.logins.access.withLock { $0 }
             // The client learns the reason when it reconnects.
-            return (try? access.require(right, request)) != nil
+            return (try? access.require(permission, request)) != nil
         })
     }
 
     private func log(_ problem: ConsoleProblem, _ request: ConsoleRequest) {
         guard [.loginNeeded, .notAllowed, .wrongHost].contains(problem.kind),
-            let unsaid = self.state.withLock({ $0.lines.takeLine(.now()) })
+            let suppressed = self.state.withLock({ $0.lines.takeLine(.now()) })
         else { return }
         self.configuration.logger.notice(
             "HTTP request refused: \(problem.kind.rawValue)",
             metadata: [
                 "address": "\(request.source?.ipAddress ?? "?")", "path": "\(request.path.logged)",
-                "unsaid": "\(unsaid)",
+                "unsaid": "\(suppressed)",
             ]
         )
     }
 
     private func respond(to request: ConsoleRequest) async throws(ConsoleProblem) -> ConsoleResponse {
-        let method = Route.Method(request.method)
+        let method = APIRoute.Method(request.method)
         let node = self.state.withLock(\.node)
-        if let probe = Probe(rawValue: request.path) {
+        if let probe = HealthProbe(rawValue: request.path) {
             guard method == .get else { throw Self.wrongMethod([.get]) }
             let isLocal = request.source?.ipAddress?.hasSuffix("127.0.0.1") == true
             if probe == .ready, request.has("strict"), isLocal { node?.onReadinessCheck() }
-            return Probe.response(await self.obstacles(probe, isStrict: request.has("strict"), node))
+            return HealthProbe.response(await self.obstacles(probe, isStrict: request.has("strict"), node))
         }
         if let response = self.redirection(request) { return response }
         let access: ConsoleAccess = await self.logins.rules(for: request)
@@ -366,41 +375,45 @@ public final class Console: Service {
             }
             return ConsoleResponse(type: "text/plain; version=0.0.4; charset=utf-8", metrics.text)
         }
-        if let file = PageFile.all[request.path] {
+        if let file = ConsoleAsset.all[request.path] {
             guard method == .get else { throw Self.wrongMethod([.get]) }
             return file.response(to: request)
         }
-        guard let route = Route(path: request.path) else {
+        guard let route = APIRoute(path: request.path) else {
             throw ConsoleProblem(
                 .notFound,
                 """
                 Valid paths are / (web console), /metrics, /startupz, /livez, /readyz and those listed in \
-                \(Route.prefix)openapi.json.
+                \(APIRoute.prefix)openapi.json.
                 """
             )
         }
-        guard let method, let right = route.right(method) else { throw Self.wrongMethod(route.methods) }
+        guard let method, let permission = route.permission(method) else { throw Self.wrongMethod(route.methods) }
         if method != .get { try ConsoleAccess.requireOwnOrigin(request) }
         if route == .session, method == .post { return try await self.logIn(request) }
-        let visitor = try access.require(right, request, or: route.scope(method))
+        let principal = try access.require(permission, request, or: route.scope(method))
         let parameters = try RouteParameters(request, of: route, method)
         // Setting such a user's password would give a narrower token that user's permission.
-        if route == .user, visitor.right < .operate, access.users.rights[UserName(parameters["name"] ?? "")] != nil {
+        if route == .user, principal.permission < .operate,
+            access.users.permissions[UserName(parameters["name"] ?? "")] != nil
+        {
             throw ConsoleProblem(.notAllowed, "Changing a user of the web console requires the 'operate' permission.")
         }
-        if route == .session { return method == .get ? Self.tell(visitor) : await self.logOut(request) }
+        if route == .session { return method == .get ? Self.loginResponse(principal) : await self.logOut(request) }
         guard let node else { throw ConsoleProblem(.starting, "Try again in a moment.") }
         if route == .message, method == .post {
-            return try await self.publisher.respond(to: request, by: visitor, node) { self.log($0, visitor, request) }
+            return try await self.publisher.respond(to: request, by: principal, node) {
+                self.log($0, principal, request)
+            }
         }
-        return try await self.inTurn { () throws(ConsoleProblem) in
+        return try await self.withRequestLimit { () throws(ConsoleProblem) in
             let api = ConsoleAPI(node)
             guard method != .get else {
                 let response: ConsoleResponse = try await api.respond(route, parameters, request)
-                return try self.admitStream(response, self.grant(right, request))
+                return try self.admitStream(response, self.grant(permission, request))
             }
-            let response = try await api.carryOut(route, parameters, request, by: visitor)
-            self.log("\(request.method) \(route.rawValue) \(parameters.logged)", visitor, request)
+            let response = try await api.perform(route, parameters, request, by: principal)
+            self.log("\(request.method) \(route.rawValue) \(parameters.logged)", principal, request)
             return response
         }
     }
@@ -418,7 +431,7 @@ public final class Console: Service {
         return response
     }
 
-    private static func wrongMethod(_ methods: [Route.Method]) -> ConsoleProblem {
+    private static func wrongMethod(_ methods: [APIRoute.Method]) -> ConsoleProblem {
         let names = methods.map { $0 == .get ? "GET, HEAD" : $0.rawValue.uppercased() }.joined(separator: ", ")
         var problem = ConsoleProblem(.wrongMethod, "Use \(names).")
         problem.allow = names
@@ -426,7 +439,7 @@ public final class Console: Service {
     }
 
     /// Limits the number of concurrent requests, because each may scan all clients.
-    private func inTurn(
+    private func withRequestLimit(
         _ body: () async throws(ConsoleProblem) -> ConsoleResponse
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         let isFree = self.state.withLock { state in
@@ -454,7 +467,7 @@ public final class Console: Service {
         return response
     }
 
-    private func obstacles(_ probe: Probe, isStrict: Bool, _ node: ClusterNode?) async -> [String] {
+    private func obstacles(_ probe: HealthProbe, isStrict: Bool, _ node: ClusterNode?) async -> [String] {
         switch probe {
         case .live: return node.map { self.watch.isAnyStuck($0.broker.eventLoops) } == true ? ["stuck"] : []
         case .startup: return node?.isServing == true ? [] : ["starting"]
@@ -480,8 +493,8 @@ public final class Console: Service {
         return NodeMetrics(
             status: status,
             links: await node.cluster?.status().totals,
-            gossip: await node.ring?.statistics(),
-            process: ProcessFigures.read(startedAt: self.startedAt, residentBytes: status.broker.residentBytes),
+            gossip: await node.gossip?.statistics(),
+            process: ProcessMetrics.read(startedAt: self.startedAt, residentBytes: status.broker.residentBytes),
             isReady: await self.obstacles(.ready, isStrict: false, node).isEmpty,
             loopDelaySeconds: Double(delay.nanoseconds) / 1_000_000_000,
             certificateExpiry: node.broker.certificateExpirySeconds,

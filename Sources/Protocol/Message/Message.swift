@@ -43,9 +43,9 @@ public struct Message: Hashable, Sendable {
         set {
             var properties = self.properties
             let isNamed = { (property: UserProperty) in property.name.utf8.elementsEqual(name.utf8) }
-            let place = properties.userProperties.firstIndex(where: isNamed) ?? properties.userProperties.count
+            let position = properties.userProperties.firstIndex(where: isNamed) ?? properties.userProperties.count
             properties.userProperties.removeAll(where: isNamed)
-            if let newValue { properties.userProperties.insert(UserProperty(name, newValue), at: place) }
+            if let newValue { properties.userProperties.insert(UserProperty(name, newValue), at: position) }
             self.properties = properties
         }
     }

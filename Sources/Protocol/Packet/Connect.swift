@@ -153,12 +153,12 @@ extension Connect {
         let start = cursor.offset
         let name: String = bytes.string(try cursor.readString(bytes))
         let level = try cursor.readByte(bytes)
-        let isOld = name == "MQIsdp"
-        if !isOld && name != "MQTT" {
+        let isLegacy = name == "MQIsdp"
+        if !isLegacy && name != "MQTT" {
             throw .refused(.unsupportedProtocolVersion, "MQTT-3.1.2-1", at: start, "unknown protocol name")
         }
         let isBridge = level & Self.bridgeBit != 0
-        guard let version = ProtocolVersion(rawValue: level & ~Self.bridgeBit), (version == .v31) == isOld,
+        guard let version = ProtocolVersion(rawValue: level & ~Self.bridgeBit), (version == .v31) == isLegacy,
             !isBridge || version != .v5
         else {
             throw .refused(.unsupportedProtocolVersion, "MQTT-3.1.2-2", at: cursor.offset - 1, "unknown protocol level")

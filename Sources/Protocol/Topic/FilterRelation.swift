@@ -52,9 +52,9 @@ package enum FilterRelation {
     ) -> Bool {
         // [MQTT-4.7.2-1]
         guard Self.isDollar(left) == Self.isDollar(right) else { return false }
-        var (lefts, rights) = (Levels(left), Levels(right))
+        var (lefts, permissions) = (Levels(left), Levels(right))
         var length: Int = -1
-        var (mine, other) = (lefts.next(), rights.next())
+        var (mine, other) = (lefts.next(), permissions.next())
         while true {
             // A `#` stays in place until the other filter ends.
             let isMineOpen: Bool = mine.map(Self.isHash) ?? false
@@ -70,7 +70,7 @@ package enum FilterRelation {
             length += level.count + 1
             if isMineOpen, isOtherOpen { return true }
             if !isMineOpen { mine = lefts.next() }
-            if !isOtherOpen { other = rights.next() }
+            if !isOtherOpen { other = permissions.next() }
         }
     }
 

@@ -24,7 +24,7 @@ package struct HostPort: Sendable, Equatable {
             portText = host[host.index(after: colon)...]
             host = host[..<colon]
         }
-        guard HostName.isOne(host) else { return nil }
+        guard HostName.isValid(host) else { return nil }
         self.host = String(host)
         if let portText {
             guard let number = UInt16(portText), number > 0 else { return nil }
@@ -41,7 +41,7 @@ package struct HostPort: Sendable, Equatable {
 
 /// A host name, an IPv4 or an IPv6 address.
 package enum HostName {
-    package static func isOne(_ text: Substring) -> Bool {
+    package static func isValid(_ text: Substring) -> Bool {
         // With several colons it must be an IPv6 address, perhaps with a zone, or it is invalid.
         if text.contains(":") {
             return (try? SocketAddress(ipAddress: String(text.prefix { $0 != "%" }), port: 0)) != nil

@@ -2,7 +2,7 @@
 package enum LocalName {
     /// Whether a name, in lowercase, cannot exist in the public domain name system: it has a single label, as container
     /// names do, or ends in a reserved one (RFC 6761, RFC 6762, RFC 8375, and ICANN's for internal use).
-    package static func isOne(_ host: String) -> Bool {
+    package static func matches(_ host: String) -> Bool {
         let labels = host.split(separator: ".", omittingEmptySubsequences: false)
         guard labels.allSatisfy({ !$0.isEmpty && $0.utf8.allSatisfy(Self.isLetter) }) else { return false }
         if labels.count == 1 { return !host.utf8.allSatisfy { UInt8(ascii: "0")...UInt8(ascii: "9") ~= $0 } }

@@ -39,7 +39,7 @@ package enum AtomicFile {
         do throws(SystemCallError) {
             defer { close(file) }
             try DurableFile.writeAll(FileText.encode(text), to: file)
-            try access?.give(to: file)
+            try access?.apply(to: file)
             try DurableFile.sync(file)
             try DurableFile.move(temporary, to: target)
         } catch {
@@ -90,7 +90,7 @@ private struct FileAccess {
         self.init(directory) { $0 & 0o2000 == 0 ? 0o600 : 0o640 }
     }
 
-    func give(to file: Int32) throws(SystemCallError) {
+    func apply(to file: Int32) throws(SystemCallError) {
         // Only root may change a file's owner. Other users remain the owner, but may set a group that they belong to.
         if fchown(file, self.owner, self.group) != 0 { _ = fchown(file, uid_t.max, self.group) }
         guard fchmod(file, self.mode) == 0 else { throw .last }

@@ -12,7 +12,7 @@ package enum FileContents {
     /// How long to wait for a writer to open a pipe.
     private static let pipeTimeoutMilliseconds: Int32 = 5000
     /// How long to wait for data from an open pipe. The writing command may first prompt for a passphrase.
-    private static let silenceMaxMilliseconds: Int32 = 5 * 60_000
+    private static let idleTimeoutMilliseconds: Int32 = 5 * 60_000
 
     /// Reads a text file. Every line must be valid text, except comments that begin with `#`.
     ///
@@ -51,7 +51,7 @@ package enum FileContents {
                 Self.wait(for: descriptor, milliseconds: Self.pipeTimeoutMilliseconds)
             } else if code == EAGAIN {
                 // A writer has the pipe open, but has not written yet.
-                guard Self.wait(for: descriptor, milliseconds: Self.silenceMaxMilliseconds) else {
+                guard Self.wait(for: descriptor, milliseconds: Self.idleTimeoutMilliseconds) else {
                     throw AccessFileError("no data from the pipe for five minutes; use a regular file")
                 }
             } else if code != EINTR {

@@ -8,21 +8,21 @@ package enum FileText {
     package static let advice = "the text is not valid UTF-8; save the file as UTF-8"
 
     /// The private-use characters that represent invalid bytes.
-    private static let damage: ClosedRange<UInt32> = 0x10_F700...0x10_F7FF
+    private static let corruption: ClosedRange<UInt32> = 0x10_F700...0x10_F7FF
 
     /// Each invalid byte takes four bytes of text, so a large binary file is not decoded to its end.
-    private static let damagedBytesMax: Int = 1024 * 1024
+    private static let corruptBytesMax: Int = 1024 * 1024
 
     /// Decodes the bytes of a file. This never fails.
     package static func decode(_ bytes: [UInt8]) -> String {
-        Self.decode(bytes, damageLimit: .max) ?? ""
+        Self.decode(bytes, corruptionLimit: .max) ?? ""
     }
 
     /// Decodes a file that may have many megabytes.
     ///
     /// - Throws: `AccessFileError` if too much of it is not text.
     package static func decodeLarge(_ bytes: [UInt8]) throws(AccessFileError) -> String {
-        guard let text: String = Self.decode(bytes, damageLimit: Self.damagedBytesMax) else {
+        guard let text: String = Self.decode(bytes, corruptionLimit: Self.corruptBytesMax) else {
             throw AccessFileError(Self.advice)
         }
         return text
@@ -32,12 +32,12 @@ package enum FileText {
     package static func isUnmarked(_ bytes: [UInt8]) -> Bool { !bytes.contains(0) && !bytes.contains(0xEF) }
 
     /// Returns nil if the number of invalid bytes reaches the limit.
-    private static func decode(_ bytes: [UInt8], damageLimit: Int) -> String? {
+    private static func decode(_ bytes: [UInt8], corruptionLimit: Int) -> String? {
         // Nearly every file is plain UTF-8.
         if Self.isUnmarked(bytes), let text = String(validating: bytes, as: UTF8.self) { return text }
         var decoder = Decoder(
-            capacity: bytes.count + 4 * min(bytes.count, Self.damagedBytesMax),
-            damageLimit: damageLimit
+            capacity: bytes.count + 4 * min(bytes.count, Self.corruptBytesMax),
+            corruptionLimit: corruptionLimit
         )
         if let isLittleEndian = Self.isLittleEndianUTF16(bytes) {
             decoder.appendUTF16(bytes, isLittleEndian: isLittleEndian)
@@ -49,10 +49,10 @@ package enum FileText {
 
     /// Encodes text as UTF-8 for saving, and restores its invalid bytes.
     package static func encode(_ text: String) -> [UInt8] {
-        guard Self.isDamaged(text) else { return Array(text.utf8) }
+        guard Self.isCorrupt(text) else { return Array(text.utf8) }
         var bytes: [UInt8] = []
         for scalar in text.unicodeScalars {
-            if scalar.isASCII || Self.damage.contains(scalar.value) {
+            if scalar.isASCII || Self.corruption.contains(scalar.value) {
                 bytes.append(UInt8(truncatingIfNeeded: scalar.value))
             } else {
                 bytes.append(contentsOf: scalar.utf8)
@@ -62,10 +62,10 @@ package enum FileText {
     }
 
     /// Whether the text was decoded from input with invalid bytes.
-    package static func isDamaged(_ text: some StringProtocol) -> Bool {
+    package static func isCorrupt(_ text: some StringProtocol) -> Bool {
         // In UTF-8, all these characters start with 0xF4, which is faster to search for.
         guard text.utf8.contains(0xF4) else { return false }
-        return text.unicodeScalars.contains { Self.damage.contains($0.value) }
+        return text.unicodeScalars.contains { Self.corruption.contains($0.value) }
     }
 
     /// Checks that there are no invalid bytes outside comments.
@@ -73,9 +73,9 @@ package enum FileText {
     /// - Parameter hasComments: whether lines that begin with `#` are comments.
     /// - Throws: `AccessFileError` with the number of the first such line.
     package static func requireIntact(_ text: String, hasComments: Bool) throws(AccessFileError) {
-        guard Self.isDamaged(text) else { return }
+        guard Self.isCorrupt(text) else { return }
         for line in FileLines(text, hasComments: hasComments) where line.bytes.contains(0xF4) {
-            if Self.isDamaged(String(decoding: line.bytes, as: UTF8.self)) {
+            if Self.isCorrupt(String(decoding: line.bytes, as: UTF8.self)) {
                 throw AccessFileError(line: line.number, Self.advice)
             }
         }
@@ -98,30 +98,30 @@ package enum FileText {
         private var text: String = ""
         /// UTF-8 that is not yet in `text`. Appending single characters to a string is slow.
         private var pending: [UInt8] = []
-        private var damageAllowance: Int
+        private var corruptBytesRemaining: Int
         private var isAtLineStart = true
 
-        init(capacity: Int, damageLimit: Int) {
-            self.damageAllowance = damageLimit
+        init(capacity: Int, corruptionLimit: Int) {
+            self.corruptBytesRemaining = corruptionLimit
             self.text.reserveCapacity(capacity)
         }
 
         mutating func finish() -> String? {
             self.flush()
-            return self.damageAllowance > 0 ? self.text : nil
+            return self.corruptBytesRemaining > 0 ? self.text : nil
         }
 
         mutating func appendUTF8(_ bytes: [UInt8]) {
             var rest = bytes.makeIterator()
             var parser = Unicode.UTF8.ForwardParser()
             var position = 0
-            while self.damageAllowance > 0 {
+            while self.corruptBytesRemaining > 0 {
                 switch parser.parseScalar(from: &rest) {
                 case .valid(let encoded):
                     position += encoded.count
                     self.append(Unicode.UTF8.decode(encoded))
                 case .error(let length):
-                    for byte in bytes[position..<position + length] { self.append(damaged: byte) }
+                    for byte in bytes[position..<position + length] { self.append(corrupt: byte) }
                     position += length
                 case .emptyInput: return
                 }
@@ -134,7 +134,7 @@ package enum FileText {
                 return isLittleEndian ? second << 8 | first : first << 8 | second
             }
             var index: Int = 0
-            while index + 1 < bytes.count, self.damageAllowance > 0 {
+            while index + 1 < bytes.count, self.corruptBytesRemaining > 0 {
                 let lead: UInt16 = unit(at: index)
                 var code: UInt32 = UInt32(lead)
                 index += 2
@@ -148,24 +148,24 @@ package enum FileText {
                 if code != 0xFFFD, let scalar: Unicode.Scalar = Unicode.Scalar(code) {
                     self.append(scalar)
                 } else {
-                    self.append(damaged: 0xFF)
+                    self.append(corrupt: 0xFF)
                 }
             }
-            if !bytes.count.isMultiple(of: 2), let last = bytes.last { self.append(damaged: last) }
+            if !bytes.count.isMultiple(of: 2), let last = bytes.last { self.append(corrupt: last) }
         }
 
         private mutating func append(_ scalar: Unicode.Scalar) {
             // Concatenated files may each have a byte order mark.
             if scalar == "\u{FEFF}", self.isAtLineStart { return }
-            guard scalar.value != 0 else { return self.append(damaged: 0) }
+            guard scalar.value != 0 else { return self.append(corrupt: 0) }
             self.isAtLineStart = scalar == "\n" || scalar == "\r"
             self.write(scalar)
         }
 
-        private mutating func append(damaged byte: UInt8) {
+        private mutating func append(corrupt byte: UInt8) {
             self.isAtLineStart = false
-            self.damageAllowance -= 1
-            self.write(Unicode.Scalar(FileText.damage.lowerBound + UInt32(byte)) ?? "\u{FFFD}")
+            self.corruptBytesRemaining -= 1
+            self.write(Unicode.Scalar(FileText.corruption.lowerBound + UInt32(byte)) ?? "\u{FFFD}")
         }
 
         private mutating func write(_ scalar: Unicode.Scalar) {

@@ -48,7 +48,7 @@ package enum TextFile {
             guard line.count <= bytesMax || Self.isComplete(line) else { throw .tooLarge(bytesMax: bytesMax) }
         }
         var text = FileText.decode(line)
-        guard !FileText.isDamaged(text) else { throw .notText }
+        guard !FileText.isCorrupt(text) else { throw .notText }
         if let last = text.last, ["\n", "\r\n", "\r"].contains(last) { text.removeLast() }
         return text
     }

@@ -36,7 +36,10 @@ struct ForgetCommand: ParsableCommand {
                 "Sessions that only \(self.name.escaped) has lose their part of \(counted(count, "queued message")).\n"
             if isatty(STDIN_FILENO) == 1 { try self.confirmation.require("\(warning)Forget it?") }
         }
-        let response: ForgetRequest.Response = try self.options.send(ForgetRequest(name: self.name), within: .seconds(30))
+        let response: ForgetRequest.Response = try self.options.send(
+            ForgetRequest(name: self.name),
+            within: .seconds(30)
+        )
         try self.options.show(response, text: response.text + warning)
         if let failure: String = response.failure { try NodeCommandOptions.fail(failure) }
     }

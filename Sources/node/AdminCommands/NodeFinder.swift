@@ -56,7 +56,7 @@ package struct NodeFinder {
     }
 
     private func choose(_ found: [Found], _ failures: [String]) throws(ControlFailure) -> ControlClient {
-        let matches = self.wanted.map { wanted in found.filter { $0.identity.goes(by: wanted) } } ?? found
+        let matches = self.wanted.map { wanted in found.filter { $0.identity.matches(by: wanted) } } ?? found
         if matches.count == 1 { return matches[0].client }
         let list = found.map { "  \($0.identity.line)\n" }.joined() + failures.map { "  \($0)\n" }.joined()
         if matches.count > 1 {
@@ -91,7 +91,7 @@ package struct NodeFinder {
         let variable = self.environment[Self.socketVariable]
         if case .path(let path)? = variable.flatMap(ControlSocket.init(argument:)) { return [path] }
         return self.folders.filter { $0.isTrusted(by: self.userID) }.flatMap(\.sockets).filter { path in
-            switch LocalSocket.tenant(of: path) {
+            switch LocalSocket.occupant(of: path) {
             case .live, .unknown: true
             case .nobody, .dead: false
             }
@@ -101,7 +101,7 @@ package struct NodeFinder {
 
 extension IdentityRequest.Response {
     /// Whether this is the node's name or one of its addresses.
-    func goes(by wanted: String) -> Bool {
+    func matches(by wanted: String) -> Bool {
         if wanted == self.name { return true }
         guard let address = HostPort(argument: wanted) else { return false }
         return self.addresses.values.contains { text in

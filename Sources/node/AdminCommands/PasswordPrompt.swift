@@ -26,10 +26,10 @@ enum PasswordPrompt {
     static func prompt(_ text: String) throws -> String {
         var settings = termios()
         guard tcgetattr(STDIN_FILENO, &settings) == 0 else { throw TextFile.Failure.last }
-        var silent = settings
-        silent.c_lflag &= ~tcflag_t(ECHO)
+        var withoutEcho = settings
+        withoutEcho.c_lflag &= ~tcflag_t(ECHO)
         let previous = TerminalGuard.begin(settings)
-        guard tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent) == 0 else { throw TextFile.Failure.last }
+        guard tcsetattr(STDIN_FILENO, TCSAFLUSH, &withoutEcho) == 0 else { throw TextFile.Failure.last }
         defer {
             tcsetattr(STDIN_FILENO, TCSAFLUSH, &settings)
             TerminalGuard.end(previous)

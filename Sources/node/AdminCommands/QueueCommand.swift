@@ -77,10 +77,12 @@ struct QueueCommand: ParsableCommand {
 
         func run() throws {
             let response: QueueRequest.Response = try self.selection.fetch(purges: false, limit: self.limit)
-            let table: String = response.items.isEmpty ? "" : TextTable.render([response.heading] + response.rows) + "\n"
+            let table: String =
+                response.items.isEmpty ? "" : TextTable.render([response.heading] + response.rows) + "\n"
             let more: String =
                 response.next != nil && response.items.count < response.count ?? 0 ? " Raise --limit to see more." : ""
-            let summary: String = "Showing \(response.items.count) of \(counted(response.count ?? 0, "message")).\(more)\n"
+            let summary: String =
+                "Showing \(response.items.count) of \(counted(response.count ?? 0, "message")).\(more)\n"
             try self.selection.options.show(response, text: table + summary + response.warnings)
         }
     }

@@ -157,8 +157,10 @@ struct ConnectionArguments: ParsableArguments {
         if self.id != nil, self.idPrefix != nil {
             throw ValidationError("-i and -I cannot be used together")
         }
-        let isKept = self.keepsSession || (self.sessionExpiry?.seconds ?? 0) == .max
-        if isKept, self.id == nil { throw ValidationError("a persistent session requires a client ID; specify -i") }
+        let isPersistent = self.keepsSession || (self.sessionExpiry?.seconds ?? 0) == .max
+        if isPersistent, self.id == nil {
+            throw ValidationError("a persistent session requires a client ID; specify -i")
+        }
         _ = try PropertyArguments(self.properties)
     }
 

@@ -19,13 +19,13 @@ final class LogStream: TextOutputStream, Sendable {
 
     private struct State {
         var waitingBytes = 0
-        var unsaid = 0
+        var droppedLines = 0
         /// The log file, which replaces `descriptor` while it is set. It is changed only on `queue`.
         var file: Int32?
     }
 
     /// The latest lines, for the HTTP API and the web console.
-    let recent = RecentHistory.makeLines()
+    let recent = RecentEvents.makeLines()
     private let isJSON: Atomic<Bool>
     /// The index of the lowest level that is logged, in `levels`. Each log statement reads it.
     private let levelIndex: Atomic<Int> = Atomic(0)
@@ -61,11 +61,11 @@ final class LogStream: TextOutputStream, Sendable {
     func enqueue(_ line: String) {
         let text = self.state.withLock { state -> String? in
             guard state.waitingBytes + line.utf8.count <= Self.waitingMax else {
-                state.unsaid += 1
+                state.droppedLines += 1
                 return nil
             }
-            let text = state.unsaid == 0 ? line : self.droppedLinesWarning(count: state.unsaid) + line
-            state.unsaid = 0
+            let text = state.droppedLines == 0 ? line : self.droppedLinesWarning(count: state.droppedLines) + line
+            state.droppedLines = 0
             state.waitingBytes += text.utf8.count
             return text
         }

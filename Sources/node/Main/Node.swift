@@ -80,7 +80,7 @@ struct Node: AsyncParsableCommand {
         let log = settings.options.output.beginLogging(format: settings.options.output.logFormat)
         defer { log.finish() }
         let stopping = StopSignals(log: log)
-        stopping.takeOver()
+        stopping.install()
         let process = NodeProcess(settings, stopping: stopping, log: log)
         try await Self.reporting(log) { try await process.run() }
     }

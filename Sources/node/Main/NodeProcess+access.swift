@@ -16,7 +16,7 @@ extension NodeProcess {
             if let url: SecretURL = access.jwtKeyUrl {
                 configuration.broker.access.jwt?.keySource = try HTTPKeySource(
                     url: url.text,
-                    authorityFile: access.service.authTlsCa?.path,
+                    caFile: access.service.authTlsCa?.path,
                     timeoutSeconds: access.service.authTimeout
                 )
             }

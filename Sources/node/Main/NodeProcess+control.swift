@@ -70,12 +70,12 @@ extension NodeProcess {
         router.add(RetainedRequest.self) { [broker = node.broker] in try await $0.respond(by: broker) }
         router.add(ClusterTraceRequest.self) { [status = node.statusCollector] in try await $0.respond(on: status) }
         let hasSecret: Bool = self.options.cluster.clusterSecret != nil
-        router.add(KeyRequest.self) { [ring = node.ring] request in
-            guard let ring else { throw ControlFailure.isAlone }
+        router.add(KeyRequest.self) { [gossip = node.gossip] request in
+            guard let gossip else { throw ControlFailure.isAlone }
             if hasSecret, request.action != .list {
                 throw ControlFailure("nothing was changed: \(ClusterSecret.keyChangeRefusal)")
             }
-            return try await KeyRequestHandler(node: name, ring: ring).respond(request)
+            return try await KeyRequestHandler(node: name, gossip: gossip).respond(request)
         }
         router.add(TokenRequest.self) { request in
             guard let console, let address = HostPortText.of(console.address) else {

@@ -60,13 +60,13 @@ struct NodeProcess {
         }
         node.certificateFiles.set(
             certificate: nil,
-            authority: self.options.access.service.authTlsCa?.path,
+            ca: self.options.access.service.authTlsCa?.path,
             of: .authenticationService
         )
         node.onStopRequest { [stopping = self.stopping] in stopping.requestStop() }
         node.show(self.settings.items)
         if let console {
-            node.keep(RecentHistory(lines: self.log.recent))
+            node.keep(RecentEvents(lines: self.log.recent))
             console.attach(node)
         }
         self.stopping.onKnown()
@@ -139,25 +139,25 @@ struct NodeProcess {
         _ hangups: HangupService,
         _ watchdog: ServiceWatchdog?
     ) async throws {
-        var conduct = ClusterNode.Conduct()
-        conduct.onServing = {
+        var runOptions = ClusterNode.RunOptions()
+        runOptions.onServing = {
             self.printReady(node, console)
             ServiceNotification.sendReady(logger: self.logger)
             watchdog?.watch(node.eventLoops)
         }
-        conduct.drain = { body in
+        runOptions.drain = { body in
             let extending = Task { await ServiceNotification.extendTimeout { await node.isTransferringSessions() } }
             await self.stopping.drain(body)
             extending.cancel()
             await extending.value
         }
-        conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
-        conduct.onClientsDisconnected = {
+        runOptions.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
+        runOptions.onClientsDisconnected = {
             watchdog?.watch([])
             await control?.stop()
         }
-        conduct.onDiskFault = { self.stopping.abort(restarting: $0.code != .storageFailing) }
-        let member = Member(node: node, conduct: conduct)
+        runOptions.onDiskFault = { self.stopping.abort(restarting: $0.code != .storageFailing) }
+        let member = Member(node: node, runOptions: runOptions)
         // At the debug level, the service group logs a dump of each service's internal state.
         var groupLogger: Logger = self.logger
         groupLogger.logLevel = .info
@@ -207,7 +207,7 @@ enum NodeError: Error, CustomStringConvertible {
 /// Runs the node as a service, with this process's hooks.
 private struct Member: Service {
     let node: ClusterNode
-    let conduct: ClusterNode.Conduct
+    let runOptions: ClusterNode.RunOptions
 
-    func run() async throws { try await self.node.run(self.conduct) }
+    func run() async throws { try await self.node.run(self.runOptions) }
 }

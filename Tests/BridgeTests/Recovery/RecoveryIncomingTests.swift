@@ -14,7 +14,8 @@ struct RecoveryIncomingTests {
     private let seeds: Range<UInt64> = 0..<TestEnvironment.scaled(100, full: 1_000)
 
     /// A remote with seven identifiers and a window of three sends to a random copy on each connection.
-    private func delivered(seed: UInt64, replicas count: Int, recovers: Bool = true, areEqual: Bool = false) -> [UInt64] {
+    private func delivered(seed: UInt64, replicas count: Int, recovers: Bool = true, areEqual: Bool = false) -> [UInt64]
+    {
         var generator = SplitMix64(seed: seed)
         var replicas = Array(repeating: Replica(), count: count)
         var delivered: [UInt64] = []
@@ -34,7 +35,11 @@ struct RecoveryIncomingTests {
                 if requests.isEmpty || !acknowledgements.isEmpty && Bool.random(using: &generator) {
                     let acknowledgement = acknowledgements.removeFirst()
                     received.insert(acknowledgement.message)
-                    if acknowledgement.isRelease { completed += 1 } else { requests.append((acknowledgement.message, true)) }
+                    if acknowledgement.isRelease {
+                        completed += 1
+                    } else {
+                        requests.append((acknowledgement.message, true))
+                    }
                     continue
                 }
                 let request = requests.removeFirst()
@@ -63,7 +68,10 @@ struct RecoveryIncomingTests {
     @Test("one copy neither loses nor duplicates, even if all payloads are equal", arguments: [false, true])
     func oneReplica(areEqual: Bool) {
         for seed in self.seeds {
-            #expect(self.delivered(seed: seed, replicas: 1, areEqual: areEqual) == Array(0..<Self.count), "seed \(seed)")
+            #expect(
+                self.delivered(seed: seed, replicas: 1, areEqual: areEqual) == Array(0..<Self.count),
+                "seed \(seed)"
+            )
         }
     }
 

@@ -74,7 +74,9 @@ struct RecoveryOutgoingModel {
 
     static func enqueue(_ message: Int, at replica: inout Replica) {
         replica.lastPacketID = replica.lastPacketID % Self.packetIDMax + 1
-        replica.queue.append(Entry(packetID: replica.lastPacketID, message: message, isInherited: !replica.peers.isTakeover))
+        replica.queue.append(
+            Entry(packetID: replica.lastPacketID, message: message, isInherited: !replica.peers.isTakeover)
+        )
     }
 
     mutating func connectBriefly(_ replica: inout Replica) { self.connect(&replica, steps: self.random(below: 60)) }
@@ -142,7 +144,9 @@ struct RecoveryOutgoingModel {
             }
             let acknowledgement = acknowledgements.removeFirst()
             if acknowledgement.isComplete, sweep?.onComplete(acknowledgement.packetID) == true { continue }
-            guard let index = replica.queue.firstIndex(where: { $0.packetID == acknowledgement.packetID }) else { continue }
+            guard let index = replica.queue.firstIndex(where: { $0.packetID == acknowledgement.packetID }) else {
+                continue
+            }
             if acknowledgement.isComplete {
                 replica.queue.remove(at: index)
                 sent -= 1

@@ -70,7 +70,7 @@ struct TopicMapTests {
         let topics = self.paths(["a", "ab", "$a"], depth: 3)
         let filters = self.paths(["a", "ab", "$a", "+", "#"], depth: 3).filter { TopicFilter.isValid($0) }
         let matched = filters.map { filter in Set(topics.filter { TopicFilter.matches(filter: filter, topic: $0) }) }
-        let patterns = filters.map { TopicPattern($0) }
+        let patterns = filters.map { RuleFilter($0) }
         for one in filters.indices {
             let wrong = filters.indices.filter {
                 patterns[one].overlaps(patterns[$0]) == matched[one].isDisjoint(with: matched[$0])

@@ -30,7 +30,7 @@ struct ClusterCheckTests {
 
     private static func responses(_ reports: [String: CheckReport]) -> [CheckResponse] {
         names.map { name in
-            CheckResponse(name: name, epoch: 1, outcome: reports[name].map { .report($0) } ?? .silent)
+            CheckResponse(name: name, epoch: 1, outcome: reports[name].map { .report($0) } ?? .unresponsive)
         }
     }
 
@@ -120,7 +120,7 @@ struct ClusterCheckTests {
     }
 
     @Test("an unresponsive member is reported, and its links are assessed from the other nodes' reports")
-    func silent() {
+    func unresponsive() {
         var reports = Self.reports()
         reports["c"] = nil
         reports["b"]?.peers[1].isIncomingUp = false
@@ -129,7 +129,8 @@ struct ClusterCheckTests {
         let check = Self.check(reports)
         #expect(
             check.findings == [
-                .silent("c"), .linkDown(from: "b", to: "a", reason: "no"), .linkDown(from: "c", to: "b", reason: ""),
+                .unresponsive("c"), .linkDown(from: "b", to: "a", reason: "no"),
+                .linkDown(from: "c", to: "b", reason: ""),
             ]
         )
         #expect(check.tallies.members == .init(good: 2, all: 3))
@@ -138,10 +139,10 @@ struct ClusterCheckTests {
     }
 
     @Test("a member that only one other node knows is reported")
-    func stranger() {
+    func unknownNode() {
         var reports = Self.reports()
         reports["b"]?.peers.append(CheckReport.Peer(name: "x", epoch: 1))
-        #expect(Self.check(reports).findings == [.stranger("x", knownBy: "b")])
+        #expect(Self.check(reports).findings == [.unknownMember("x", knownBy: "b")])
     }
 
     @Test("a difference that disappears in a later round is not reported")

@@ -95,10 +95,10 @@ struct LinkCheckTests {
         #expect(findings.contains(.unlinked("c", reason: "connection refused")))
         #expect(findings.contains(.linkDown(from: "a", to: "c", reason: "connection refused")))
         // The timeout expires while the request is in flight.
-        let silent = try await self.gather(nodes[0], within: .zero).findings
-        #expect(silent.contains(.silent("b")))
+        let unresponsive = try await self.gather(nodes[0], within: .zero).findings
+        #expect(unresponsive.contains(.unresponsive("b")))
         // A late response is ignored, and the link stays open.
-        #expect(!(try await self.gather(nodes[0]).findings.contains(.silent("b"))))
+        #expect(!(try await self.gather(nodes[0]).findings.contains(.unresponsive("b"))))
         for node in nodes { try await node.stop() }
     }
 }

@@ -18,7 +18,7 @@ struct DiskFaultPolicyTests {
     }
 
     @Test("a node refuses replicas after 2 s, and steps aside after 15 s")
-    func stepsAside() {
+    func yieldsToReplica() {
         #expect(
             self.actions(checks: 31, hasReplica: true)
                 == [4: .refuseReplicas(reason: "error"), 30: .stepAside(reason: "error")]

@@ -43,7 +43,7 @@ struct EarlyAdoptionTests {
         core.promotedReplicas[self.primary] = KnownPromotion(notice: self.notice(at: "b", batch: 5), host: "b")
         let rivals: [String] = [admit(4, isDead: true), admit(6), admit(4, isDead: true, several: true)]
         #expect(rivals == ["stand by", "replace b", "replace b"])
-        #expect(core.promotedReplicas[self.primary]?.rival?.host == "c")
+        #expect(core.promotedReplicas[self.primary]?.standby?.host == "c")
     }
 
     @Test("the latest failover is remembered in any order of arrival")
@@ -54,7 +54,10 @@ struct EarlyAdoptionTests {
             for number in Array(UInt64(0)..<32).shuffled(using: &random) {
                 core.note(LinkHello.FailoverRecord(epoch: number / 4, batch: number % 4), of: "a")
             }
-            #expect(core.failoverRecord(of: "a", before: 8) == LinkHello.FailoverRecord(epoch: 7, batch: 3), "seed \(seed)")
+            #expect(
+                core.failoverRecord(of: "a", before: 8) == LinkHello.FailoverRecord(epoch: 7, batch: 3),
+                "seed \(seed)"
+            )
             #expect(core.failoverRecord(of: "a", before: 7) == nil)
             #expect(!core.isRecovered(self.primary, through: 4))
         }
@@ -105,7 +108,7 @@ struct EarlyAdoptionTests {
         let wait: Int64 = isDoubtful ? 2_000 : 250
         core.onPeerLost(self.primary, isDead: isDoubtful, now: self.at(.zero))
         let steps: [[PromotionCore.Instruction]] = [
-            [], [.open(self.primary, isPrimaryDead: false)], [.adopt(self.primary)], [],
+            [], [.promote(self.primary, isPrimaryDead: false)], [.adopt(self.primary)], [],
         ]
         var now: NIODeadline = self.at(.milliseconds(wait - 1))
         for expected in steps {
@@ -114,7 +117,7 @@ struct EarlyAdoptionTests {
             now = now + TimeAmount.milliseconds(1)
         }
         if returns {
-            core.onAlive(self.primary, goesOn: true)
+            core.onAlive(self.primary, resumesSessions: true)
         } else {
             core.onPeerLost(self.primary, isDead: true, now: now)
         }

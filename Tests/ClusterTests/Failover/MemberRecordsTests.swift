@@ -23,14 +23,14 @@ struct MemberRecordsTests {
     }
 
     @Test("a replaced directory is retired once its sessions are safe", arguments: [nil, false, true], [false, true])
-    func replacement(isOld: Bool?, isEstablished: Bool) {
+    func replacement(mayBeStale: Bool?, isEstablished: Bool) {
         var core = FailoverCore()
-        if let isOld { core.note(LinkHello.FailoverRecord(epoch: 100, batch: 1, isOld: isOld), of: "b") }
+        if let mayBeStale { core.note(LinkHello.FailoverRecord(epoch: 100, batch: 1, mayBeStale: mayBeStale), of: "b") }
         var records = MemberRecords()
         records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
         records.onLinked(self.process(200), directory: DataDirectoryID(value: 2), ownEpoch: 1)
         records.update(from: core) { _ in isEstablished }
-        let isSafe = isOld == false || isOld == true && isEstablished
+        let isSafe = mayBeStale == false || mayBeStale == true && isEstablished
         #expect(records.isRetired(self.old, usedBy: self.process(300)) == isSafe)
     }
 

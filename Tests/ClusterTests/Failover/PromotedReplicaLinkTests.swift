@@ -24,8 +24,8 @@ struct PromotedReplicaLinkTests {
         let primary = try await RunningNode.start("b")
         try await a.meet("b", at: primary.address)
         try await primary.meet("a", at: a.address)
-        let kept = TableChange(filter: Array("t".utf8), interest: 1 | TableChange.keptBit)
-        try await primary.run { _, hub in hub.ownTableChanged([kept]) }
+        let persistent = TableChange(filter: Array("t".utf8), interest: 1 | TableChange.persistentBit)
+        try await primary.run { _, hub in hub.ownTableChanged([persistent]) }
         #expect(try await a.wait { seen, _ in seen.routes["b"]?.isEmpty == false })
         try await a.publish(TestRecord.batch([(1, 1), (2, 2)]).records, count: 2, to: "b")
         #expect(try await primary.wait { seen, _ in seen.messages == 2 })
@@ -87,8 +87,8 @@ struct PromotedReplicaLinkTests {
     @Test("routes that the promoted replica lacks are kept while the primary may be alive", arguments: [true, false])
     func primaryRoutes(isPrimaryDead: Bool) async throws {
         let nodes = try await self.begin(isPrimaryDead: isPrimaryDead)
-        let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
-        try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([kept]) }
+        let persistent = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.persistentBit)
+        try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([persistent]) }
         let routes = isPrimaryDead ? ["u"] : ["t", "u"]
         // The primary's routes apply until a heartbeat has confirmed the replica's table.
         #expect(try await nodes.a.waitForHub { $0.peers["b~1"]?.oldRoutes.isEmpty == true })
@@ -101,8 +101,8 @@ struct PromotedReplicaLinkTests {
     @Test("a promoted replica that has handed over all its sessions loses its routes")
     func done() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
-        let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
-        try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([kept]) }
+        let persistent = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.persistentBit)
+        try await nodes.promotedReplica.run { _, hub in hub.ownTableChanged([persistent]) }
         #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == ["u"] })
         try await nodes.a.run { _, hub in hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: true) }
         #expect(try await nodes.a.seen().routes["b~1"] == nil)
@@ -186,7 +186,11 @@ struct PromotedReplicaLinkTests {
             hub.failover.onPromotionEnded(NodeID(name: "b~1", epoch: 5), isDone: true)
             hub.failover.onPromotion(notice, at: "a")
         }
-        #expect(try await nodes.a.waitForHub { $0.failover.core.promotedReplicas[notice.primary]?.notice.node != notice.node })
+        #expect(
+            try await nodes.a.waitForHub {
+                $0.failover.core.promotedReplicas[notice.primary]?.notice.node != notice.node
+            }
+        )
         #expect(try await nodes.a.waitForHub { $0.peers.isEmpty })
         try await nodes.stop()
     }
@@ -211,25 +215,27 @@ struct PromotedReplicaLinkTests {
         let dismissal = String(buffer: MigrationMessage.promotionEnded(notice.node, isDone: false).encode())
         #expect(try await host.wait { seen, _ in seen.controls == ["\(dismissal) after 0"] })
         #expect(
-            try await node.waitForHub { $0.failover.core.outdatedPromotedReplicas.isEmpty && $0.peers.keys.sorted() == ["c"] }
+            try await node.waitForHub {
+                $0.failover.core.outdatedPromotedReplicas.isEmpty && $0.peers.keys.sorted() == ["c"]
+            }
         )
         for node in [node, host] { try await node.stop() }
     }
 
     @Test("a restarted node waits for a hello that says whether its sessions were adopted")
-    func firstWords() async throws {
+    func startupFailoverCheck() async throws {
         let nodes = try await self.begin(isPrimaryDead: true)
         let back = try await RunningNode.start("b", epoch: 7)
         let (a, address) = (nodes.a, nodes.a.address)
-        let words = back.loop.flatSubmit {
+        let check = back.loop.flatSubmit {
             back.hub { hub in
-                hub.failover.firstWords = FirstWords(bootEpoch: 1)
+                hub.failover.startupCheck = StartupFailoverCheck(bootEpoch: 1)
                 hub.memberAlive(name: "a", epoch: 1, address: address)
-                return hub.failover.whenFirstWords(within: .seconds(30), orAloneFor: nil)
+                return hub.failover.whenStartupCheckFinishes(within: .seconds(30), orAloneFor: nil)
             }
         }
         try await a.meet("b", epoch: 7, at: back.address)
-        #expect(try await words.get()?.batch == 1)
+        #expect(try await check.get()?.batch == 1)
         #expect(try await back.seen().linkChanges.isEmpty)
         try await back.run { _, hub in hub.failover.beginLinks() }
         #expect(try await back.wait { seen, _ in seen.linkChanges == ["+a"] })
@@ -246,22 +252,22 @@ struct PromotedReplicaLinkTests {
         #expect(try await a.wait { seen, _ in seen.linkChanges == ["+c"] })
         let back = try await RunningNode.start("b", epoch: 7)
         let address = a.address
-        let words = back.loop.flatSubmit {
+        let check = back.loop.flatSubmit {
             back.hub { hub in
-                hub.failover.firstWords = FirstWords(bootEpoch: 1)
+                hub.failover.startupCheck = StartupFailoverCheck(bootEpoch: 1)
                 hub.memberAlive(name: "a", epoch: 1, address: address)
-                return hub.failover.whenFirstWords(within: .seconds(30), orAloneFor: nil)
+                return hub.failover.whenStartupCheckFinishes(within: .seconds(30), orAloneFor: nil)
             }
         }
         try await a.meet("b", epoch: 7, at: back.address)
         #expect(
             try await back.waitForHub {
-                $0.failover.firstWords?.heard == ["a"] && $0.failover.firstWords?.promise != nil
+                $0.failover.startupCheck?.heard == ["a"] && $0.failover.startupCheck?.promise != nil
             }
         )
         try await back.meet("c", at: c.address)
         try await c.meet("b", epoch: 7, at: back.address)
-        #expect(try await words.get() == nil)
+        #expect(try await check.get() == nil)
         for node in [a, back, c] { try await node.stop() }
     }
 
@@ -269,13 +275,20 @@ struct PromotedReplicaLinkTests {
         "a peer that is unaware of the failover is refused, and for longer while the promoted replica runs",
         arguments: [true, false]
     )
-    func refusesUntold(isPromoted: Bool) {
+    func refusesUninformedPrimary(isPromoted: Bool) {
         let failoverRecord = LinkHello.FailoverRecord(epoch: 1, batch: 1)
-        let takenOver = TakenOver(failoverRecord: failoverRecord, since: .uptimeNanoseconds(0))
+        let adoptionNotice = AdoptionNotice(failoverRecord: failoverRecord, since: .uptimeNanoseconds(0))
         func mustWait(after milliseconds: Int64, knowing known: LinkHello.FailoverRecord?) -> Bool {
-            let hello = LinkHello(origin: "a", originEpoch: 1, target: "b", targetEpoch: 7, stream: 1, failoverRecord: known)
-            let now = takenOver.since + .milliseconds(milliseconds)
-            return takenOver.mustWait(hello, isPromoted: isPromoted, now: now)
+            let hello = LinkHello(
+                origin: "a",
+                originEpoch: 1,
+                target: "b",
+                targetEpoch: 7,
+                stream: 1,
+                failoverRecord: known
+            )
+            let now = adoptionNotice.since + .milliseconds(milliseconds)
+            return adoptionNotice.mustWait(hello, isPromoted: isPromoted, now: now)
         }
         #expect(!mustWait(after: 0, knowing: failoverRecord))
         #expect(mustWait(after: 499, knowing: nil))

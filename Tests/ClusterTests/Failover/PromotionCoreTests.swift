@@ -11,7 +11,7 @@ struct PromotionCoreTests {
 
     private func core() -> PromotionCore {
         var core = PromotionCore()
-        core.onAlive(self.primary, goesOn: true)
+        core.onAlive(self.primary, resumesSessions: true)
         return core
     }
 
@@ -20,7 +20,7 @@ struct PromotionCoreTests {
         var core = self.core()
         #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
         core.onPeerLost(self.primary, isDead: true, now: self.start)
-        #expect(core.decide(replicas: [self.primary], now: self.start) == [.open(self.primary, isPrimaryDead: true)])
+        #expect(core.decide(replicas: [self.primary], now: self.start) == [.promote(self.primary, isPrimaryDead: true)])
         #expect(core.decide(replicas: [], now: self.start + .hours(1)).isEmpty)
     }
 
@@ -36,7 +36,7 @@ struct PromotionCoreTests {
             #expect(decide(&core, [self.primary], self.start + .milliseconds(100)).isEmpty)
             if comes { core.onClient(of: self.primary, now: self.start + .milliseconds(100)) }
             let now = self.start + (comes ? .milliseconds(100) : .seconds(2))
-            #expect(decide(&core, [self.primary], now) == [.open(self.primary, isPrimaryDead: false)])
+            #expect(decide(&core, [self.primary], now) == [.promote(self.primary, isPrimaryDead: false)])
             #expect(decide(&core, [], self.start + .minutes(29)) == [.adopt(self.primary)])
             if comes {
                 #expect(decide(&core, [], self.start + .minutes(30)) == [.settle(self.primary)])
@@ -52,18 +52,18 @@ struct PromotionCoreTests {
         var core = self.core()
         core.onPeerLost(self.primary, isDead: true, now: self.start)
         #expect(core.decide(replicas: [], now: self.start).isEmpty)
-        #expect(core.decide(replicas: [self.primary], now: self.start) == [.open(self.primary, isPrimaryDead: true)])
+        #expect(core.decide(replicas: [self.primary], now: self.start) == [.promote(self.primary, isPrimaryDead: true)])
     }
 
     @Test("an unresponsive primary's replica is promoted when its client connects, or after a wait for proof")
-    func silence() {
+    func unresponsivePrimary() {
         for comes in [true, false] {
             var core = self.core()
             core.onPeerLost(self.primary, isDead: false, now: self.start)
             #expect(core.decide(replicas: [self.primary], now: self.start + .milliseconds(100)).isEmpty)
             let now = self.start + (comes ? .milliseconds(100) : .seconds(2))
             if comes { core.onClient(of: self.primary, now: now) }
-            #expect(core.decide(replicas: [self.primary], now: now) == [.open(self.primary, isPrimaryDead: false)])
+            #expect(core.decide(replicas: [self.primary], now: now) == [.promote(self.primary, isPrimaryDead: false)])
             // After half an hour, no node keeps messages for the primary any more.
             #expect(core.decide(replicas: [], now: self.start + .minutes(29)) == [.adopt(self.primary)])
             #expect(core.decide(replicas: [], now: self.start + .minutes(30)) == [.settle(self.primary)])
@@ -78,7 +78,7 @@ struct PromotionCoreTests {
         #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
         core.onPeerLost(self.primary, isDead: false, now: self.start + .seconds(5))
         let now = self.start + .seconds(5)
-        #expect(core.decide(replicas: [self.primary], now: now) == [.open(self.primary, isPrimaryDead: false)])
+        #expect(core.decide(replicas: [self.primary], now: now) == [.promote(self.primary, isPrimaryDead: false)])
     }
 
     @Test("a promoted replica is closed when its primary returns")
@@ -87,25 +87,25 @@ struct PromotionCoreTests {
         core.onPeerLost(self.primary, isDead: false, now: self.start)
         core.onClient(of: self.primary, now: self.start)
         #expect(core.decide(replicas: [self.primary], now: self.start).count == 1)
-        core.onAlive(self.primary, goesOn: true)
+        core.onAlive(self.primary, resumesSessions: true)
         #expect(core.decide(replicas: [], now: self.start) == [.close(self.primary)])
         #expect(core.decide(replicas: [self.primary], now: self.start + .hours(1)).isEmpty)
         // A new replica is promoted only after the previous one has closed.
         core.onPeerLost(self.primary, isDead: true, now: self.start)
         #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
         core.onClosed(self.primary)
-        #expect(core.decide(replicas: [self.primary], now: self.start) == [.open(self.primary, isPrimaryDead: true)])
+        #expect(core.decide(replicas: [self.primary], now: self.start) == [.promote(self.primary, isPrimaryDead: true)])
     }
 
     @Test(
         "the replica of a restarted primary is promoted only if the primary has lost its storage",
         arguments: [true, false]
     )
-    func restart(goesOn: Bool) {
+    func restart(continues: Bool) {
         var core = self.core()
         core.onPeerLost(self.primary, isDead: true, now: self.start)
-        core.onAlive(NodeID(name: "a", epoch: 8), goesOn: goesOn)
-        let expected: [PromotionCore.Instruction] = goesOn ? [] : [.open(self.primary, isPrimaryDead: true)]
+        core.onAlive(NodeID(name: "a", epoch: 8), resumesSessions: continues)
+        let expected: [PromotionCore.Instruction] = continues ? [] : [.promote(self.primary, isPrimaryDead: true)]
         #expect(core.decide(replicas: [self.primary], now: self.start) == expected)
     }
 
@@ -114,7 +114,9 @@ struct PromotionCoreTests {
         var core = PromotionCore()
         #expect(core.decide(replicas: [self.primary], now: self.start).isEmpty)
         #expect(
-            core.decide(replicas: [self.primary], now: self.start + .minutes(5)) == [.open(self.primary, isPrimaryDead: false)]
+            core.decide(replicas: [self.primary], now: self.start + .minutes(5)) == [
+                .promote(self.primary, isPrimaryDead: false)
+            ]
         )
     }
 }

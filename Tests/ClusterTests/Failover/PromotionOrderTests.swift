@@ -24,7 +24,7 @@ struct PromotionOrderTests {
     @Test("a node that has lost its replica is skipped")
     func declined() {
         var order = self.order(at: "b")
-        #expect(order.duties == [self.primary])
+        #expect(order.dependentPrimaries == [self.primary])
         order.onNoReplica(of: self.primary, at: "a")
         #expect(order.isNext(for: self.primary) { _ in true })
     }

@@ -122,7 +122,7 @@ enum GoldenFrames {
             .retainedRequest(digests: digests),
             "81 10 0e " + digestBytes
         ),
-        (.goodbye(.superseded), "02 0f 01"),
+        (.close(.superseded), "02 0f 01"),
         (.checkRequest(300), "03 80 ac 02"),
         (.request(number: 300, ByteBuffer(string: "?")), "04 82 ac 02 3f"),
         (.response(number: 300, isLast: true, ByteBuffer(string: "!")), "05 83 ac 02 01 21"),
@@ -136,18 +136,22 @@ enum GoldenFrames {
             ].joined(separator: " ")
         ),
         (
-            .relay(RelayCall(origin: "a", originEpoch: 1, target: "bc", targetEpoch: 9)),
+            .relay(RelayRequest(origin: "a", originEpoch: 1, target: "bc", targetEpoch: 9)),
             "1a 11 44 4e 4c 4b 00 00 00 00 00 00 00 01 00 00 00 00 00 00 00 09 01 61 02 62 63"
         ),
         (.relayResponse(.noLink), "02 12 02"),
-        (.clocks(LinkClocks(steady: 258, wall: 3)), "11 13 00 00 00 00 00 00 01 02 00 00 00 00 00 00 00 03"),
+        (.clocks(LinkClocks(monotonic: 258, wall: 3)), "11 13 00 00 00 00 00 00 01 02 00 00 00 00 00 00 00 03"),
         (
             .replication(ReplicationMessage(generation: 2, batch: 300, page: .init(number: 7, isLast: true))),
             "06 14 02 ac 02 03 07"
         ),
         (
             .replication(
-                ReplicationMessage(generation: 2, batch: 300, comparison: .init(table: .messages, isFirst: true, isLast: false))
+                ReplicationMessage(
+                    generation: 2,
+                    batch: 300,
+                    comparison: .init(table: .messages, isFirst: true, isLast: false)
+                )
             ),
             "06 14 02 ac 02 08 13"
         ),
@@ -201,8 +205,8 @@ struct LinkFrameTests {
         while let byte = body.readInteger(as: UInt8.self), byte & 0x80 != 0 {}
         body.moveReaderIndex(forwardBy: 1)
         for length in 0..<body.readableBytes {
-            let cut = try #require(body.getSlice(at: body.readerIndex, length: length))
-            #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: frame.type, body: cut) }
+            let truncated = try #require(body.getSlice(at: body.readerIndex, length: length))
+            #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: frame.type, body: truncated) }
         }
     }
 
@@ -242,7 +246,7 @@ struct LinkFrameTests {
     }
 
     @Test("input that cannot be a hello is recognized by its first bytes")
-    func strangers() throws {
+    func foreignProtocols() throws {
         var decoder = LinkFrameDecoder(frameBytesMax: 8_192)
         for byte in ByteBuffer(hexadecimal: "26 01 44 4e 4c 4b 01 01").readableBytesView {
             #expect(try decoder.canBeHello())
@@ -275,13 +279,13 @@ struct LinkFrameTests {
     func failoverRecord(via: String?) throws {
         var hello = GoldenFrames.hello
         hello.via = via
-        hello.failoverRecord = LinkHello.FailoverRecord(epoch: 8, batch: 300, isOld: via == nil)
+        hello.failoverRecord = LinkHello.FailoverRecord(epoch: 8, batch: 300, mayBeStale: via == nil)
         var buffer = ByteBuffer()
         LinkFrame.hello(hello).encode(into: &buffer)
         // Earlier releases read a name here and ignore the remaining bytes.
         let carrier = via == nil ? "01 61" : "01 64"
-        let isOld = via == nil ? "01" : "00"
-        let failoverRecord = "00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(isOld)"
+        let mayBeStale = via == nil ? "01" : "00"
+        let failoverRecord = "00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(mayBeStale)"
         #expect(buffer.hexadecimal.hasSuffix("\(carrier) \(failoverRecord) 00 00"))
         var decoder = LinkFrameDecoder(frameBytesMax: LinkProtocol.helloBytesMax)
         decoder.buffer = buffer
@@ -351,7 +355,7 @@ struct LinkFrameTests {
                 while let frame = try decoder.next() {
                     // A frame that was read must be the same after it is written and read again.
                     if case .skipped = frame { continue }
-                    if case .goodbye = frame { continue }
+                    if case .close = frame { continue }
                     var again = LinkFrameDecoder(frameBytesMax: 8_192)
                     frame.encode(into: &again.buffer)
                     #expect(try again.next() == frame)

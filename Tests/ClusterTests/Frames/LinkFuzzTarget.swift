@@ -19,7 +19,9 @@ struct LinkFuzzTarget: FuzzTarget {
         var random = RandomChanges(seed: 1)
         for _ in 0..<20 {
             let changes = (0..<3).map { _ in random.change() }
-            frames.append(.replication(ReplicationMessage(generation: 1, batch: 2, changes: ReplicatedChanges.encode(changes))))
+            frames.append(
+                .replication(ReplicationMessage(generation: 1, batch: 2, changes: ReplicatedChanges.encode(changes)))
+            )
         }
         var records = ByteBuffer()
         TestRecord.append(qos: 2, groups: ["$share/g/t"], payload: [UInt8](repeating: 1, count: 90), to: &records)

@@ -31,8 +31,8 @@ struct LinkFailuresTests {
     @Test("every kind of error has a counter, and a graceful close is not counted")
     func kinds() {
         let codes: [(LinkError.Code, String?)] = [
-            (.goodbye, nil), (.handshake, "handshake"), (.notALink, "strangers"), (.strangerAddress, "strangers"),
-            (.tooManyStrangers, "strangers"), (.version, "version"), (.refused, "refused"), (.silence, "silent"),
+            (.closedByPeer, nil), (.handshake, "handshake"), (.notALink, "strangers"), (.publicAddress, "strangers"),
+            (.tooManyHandshakes, "strangers"), (.version, "version"), (.refused, "refused"), (.unresponsive, "silent"),
             (.malformed, "protocol"), (.tooLarge, "protocol"), (.unexpectedFrame, "protocol"),
             (.sequence, "protocol"), (.compression, "protocol"),
         ]
@@ -69,7 +69,7 @@ struct LinkFailuresTests {
     }
 
     @Test("the initiator counts refusals and unreachable peers")
-    func called() async throws {
+    func acceptors() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
         // b has not heard of the initiator.
@@ -101,16 +101,16 @@ struct LinkFailuresTests {
         #expect(before.sums.connects == 1 && before.sums.sender.sent == 2 && before.missing == 0)
         #expect(before.sums.bytesSent > 0 && before.sums.bytesReceived > 0)
         try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
-        let away = try await a.run { _, hub in hub.totals }
-        #expect(away.connected == 0 && away.missing == 0)
-        #expect(zip(away.sums.counters, before.sums.counters).allSatisfy { $0.count >= $1.count })
+        let whileAbsent = try await a.run { _, hub in hub.totals }
+        #expect(whileAbsent.connected == 0 && whileAbsent.missing == 0)
+        #expect(zip(whileAbsent.sums.counters, before.sums.counters).allSatisfy { $0.count >= $1.count })
         // By now the acceptor has dropped the link, and the initiator opens a new one.
         try await a.meet("b", at: b.address)
         try await a.publish(TestRecord.batch([(3, 1)]).records, count: 1, to: "b")
         #expect(try await a.waitForHub { $0.totals.sums.sender.acknowledged == 3 })
         let after = try await a.run { _, hub in hub.totals }
         #expect(after.sums.connects == 2 && after.sums.sender.sent == 3)
-        #expect(zip(after.sums.counters, away.sums.counters).allSatisfy { $0.count >= $1.count })
+        #expect(zip(after.sums.counters, whileAbsent.sums.counters).allSatisfy { $0.count >= $1.count })
         try await a.stop()
         try await b.stop()
     }

@@ -221,14 +221,14 @@ struct LinkQueueTests {
         let waiting = records(10...20, taken: [1, 2])
         try sender.enqueue(waiting.all)
         let messages = sender.messages
-        sender.onPeerAway()
+        sender.onPeerAbsent()
         var expected = sent.taken
         expected.writeImmutableBuffer(waiting.taken)
         #expect(try sender.takeShares(all: false) == expected)
         #expect(try sender.takeShares(all: false).readableBytes == 0)
-        var forGood = sender
-        #expect(try forGood.takeShares(all: true) == records(1...9, taken: [2]).taken)
-        #expect(forGood.onPeerLost() == 6)
+        var permanently = sender
+        #expect(try permanently.takeShares(all: true) == records(1...9, taken: [2]).taken)
+        #expect(permanently.onPeerLost() == 6)
         #expect(sender.messages == messages)
         // The peer was only unreachable, and has the first batch.
         #expect(receiver.onHello(stream: 1) == 9)
@@ -301,11 +301,11 @@ struct LinkQueueTests {
     }
 
     @Test("a refused connection is no proof of death after the peer has closed the link gracefully")
-    func goodbye() {
+    func gracefulClose() {
         var generator = SplitMix64(seed: 1)
         var connector = LinkConnector()
         connector.onUp(isDirect: true, now: .distantPast)
-        let closed = connector.onDown(.goodbye, wasConnected: true, now: .distantPast, using: &generator)
+        let closed = connector.onDown(.peerStopping, wasConnected: true, now: .distantPast, using: &generator)
         #expect(!closed.isProofOfDeath)
         let refused = connector.onDown(.connectionRefused, wasConnected: false, now: .distantPast, using: &generator)
         #expect(!refused.isProofOfDeath)
@@ -337,14 +337,14 @@ struct LinkQueueTests {
         sender.enqueue(control: ByteBuffer(string: "over"))
         sender.enqueue(control: ByteBuffer(string: "lasting"), isLasting: true)
         _ = sender.next()
-        sender.onPeerAway()
+        sender.onPeerAbsent()
         sender.enqueue(control: ByteBuffer(string: "said meanwhile"), isLasting: true)
         #expect(sender.lastingControls.map { String(buffer: $0) } == ["lasting", "said meanwhile"])
         #expect(try sender.onConnected(peerSequence: 0) == 1)
-        var said: [ByteBuffer] = []
-        while let batch = sender.next() { said.append(batch.records) }
+        var sent: [ByteBuffer] = []
+        while let batch = sender.next() { sent.append(batch.records) }
         #expect(
-            said == [RecordBatch.voidControl, ByteBuffer(string: "lasting"), ByteBuffer(string: "said meanwhile")]
+            sent == [RecordBatch.voidControl, ByteBuffer(string: "lasting"), ByteBuffer(string: "said meanwhile")]
         )
     }
 }

@@ -12,7 +12,7 @@ struct LinkRecoveryTests {
         _ = receiver.onHello(stream: 1)
         try receiver.onPosition(nextSequence: 1)
         _ = try receiver.onBatch(sequenced: 3)
-        receiver.onFailure(LinkError(.silence, ""))
+        receiver.onFailure(LinkError(.unresponsive, ""))
         #expect(receiver.onHello(stream: 1) == 3)
         let error = #expect(throws: LinkError.self) { try receiver.onPosition(nextSequence: 9) }
         receiver.onFailure(try #require(error))

@@ -17,7 +17,7 @@ import Darwin
 @Suite("Gossip while the broker is blocked")
 struct OwnLoopTests {
     @Test("gossip responds to pings while a shard and the links are blocked")
-    func heldUp() async throws {
+    func blockedLoops() async throws {
         let node = try await TestNode.start("a")
         let hold = Hold()
         defer { hold.end() }
@@ -27,7 +27,7 @@ struct OwnLoopTests {
         let sender = try await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { $0.pipeline.addHandler(responses) }
             .bind(host: "127.0.0.1", port: 0).get()
-        let target = try SocketAddress(ipAddress: "127.0.0.1", port: node.ring.boundPort)
+        let target = try SocketAddress(ipAddress: "127.0.0.1", port: node.gossip.boundPort)
         for number in 1...50 {
             // A ping for the node "a".
             let ping: [UInt8] = [0x00, 0x82, 0xa4] + Array("Node".utf8) + [0xa1, 0x61, 0xa5] + Array("SeqNo".utf8)

@@ -9,15 +9,15 @@ import Testing
 @Suite("Clocks of peers")
 struct PeerClockTests {
     private static let day: UInt64 = 86_400_000
-    private static let now = LinkClocks(steady: 100 * day, wall: 100 * day)
+    private static let now = LinkClocks(monotonic: 100 * day, wall: 100 * day)
 
-    private static func told(_ peer: LinkClocks, lateBy delays: [UInt64]) -> PeerClock {
+    private static func reported(_ peer: LinkClocks, lateBy delays: [UInt64]) -> PeerClock {
         var clock = PeerClock()
         for (index, delay) in delays.enumerated() {
             let time = UInt64(index) * 1_000
-            clock.onTold(
-                LinkClocks(steady: peer.steady + time, wall: peer.wall + time),
-                own: LinkClocks(steady: self.now.steady + time + delay, wall: self.now.wall + time + delay)
+            clock.onReported(
+                LinkClocks(monotonic: peer.monotonic + time, wall: peer.wall + time),
+                own: LinkClocks(monotonic: self.now.monotonic + time + delay, wall: self.now.wall + time + delay)
             )
         }
         return clock
@@ -25,16 +25,16 @@ struct PeerClockTests {
 
     @Test("the clock offset is the smallest one observed, because a peer's reading is delayed in transit")
     func least() {
-        let ahead = LinkClocks(steady: Self.now.steady + Self.day, wall: Self.now.wall)
-        #expect(Self.told(ahead, lateBy: [4_000, 300, 2, 900]).shift == 2 - Int64(Self.day) - PeerClock.delayMax)
-        let behind = LinkClocks(steady: Self.now.steady - 15_000, wall: Self.now.wall)
-        #expect(Self.told(behind, lateBy: [700, 1]).shift == 15_001 - PeerClock.delayMax)
+        let ahead = LinkClocks(monotonic: Self.now.monotonic + Self.day, wall: Self.now.wall)
+        #expect(Self.reported(ahead, lateBy: [4_000, 300, 2, 900]).shift == 2 - Int64(Self.day) - PeerClock.delayMax)
+        let behind = LinkClocks(monotonic: Self.now.monotonic - 15_000, wall: Self.now.wall)
+        #expect(Self.reported(behind, lateBy: [700, 1]).shift == 15_001 - PeerClock.delayMax)
     }
 
     @Test("a small offset, as between NTP-synchronized clocks, is ignored")
     func small() {
-        let near = LinkClocks(steady: Self.now.steady + 200, wall: Self.now.wall)
-        #expect(Self.told(near, lateBy: [10]).shift == 0)
+        let near = LinkClocks(monotonic: Self.now.monotonic + 200, wall: Self.now.wall)
+        #expect(Self.reported(near, lateBy: [10]).shift == 0)
         #expect(PeerClock().shift == 0 && PeerClock().wallLead == nil && !PeerClock().isFarOff)
     }
 
@@ -43,10 +43,10 @@ struct PeerClockTests {
         var clock = PeerClock()
         for second in 0..<20_000 as Range<UInt64> {
             // A drift of 100 parts per million: half a minute in three days.
-            let own = Self.now.steady + second * 1_000 + second / 10
-            clock.onTold(
-                LinkClocks(steady: Self.now.steady + second * 1_000, wall: 0),
-                own: LinkClocks(steady: own, wall: 0)
+            let own = Self.now.monotonic + second * 1_000 + second / 10
+            clock.onReported(
+                LinkClocks(monotonic: Self.now.monotonic + second * 1_000, wall: 0),
+                own: LinkClocks(monotonic: own, wall: 0)
             )
         }
         #expect(abs(clock.shift - 2_000 + PeerClock.delayMax) < 30)
@@ -54,14 +54,14 @@ struct PeerClockTests {
 
     @Test("a wall clock that is off by more than a minute is flagged, with a readable difference")
     func wall() {
-        let off = LinkClocks(steady: Self.now.steady, wall: Self.now.wall + 2 * Self.day)
-        #expect(Self.told(off, lateBy: [0]).isFarOff)
-        #expect(Self.told(off, lateBy: [0]).wallLead == Int64(2 * Self.day))
-        #expect(!Self.told(LinkClocks(steady: 0, wall: Self.now.wall - 60_000), lateBy: [0]).isFarOff)
-        #expect(PeerClock.words(lead: Int64(2 * Self.day)) == "2 d ahead")
-        #expect(PeerClock.words(lead: -7_200_000) == "2 h behind")
-        #expect(PeerClock.words(lead: -400_000) == "6 min behind")
-        #expect(PeerClock.words(lead: 61_999) == "61 s ahead")
+        let off = LinkClocks(monotonic: Self.now.monotonic, wall: Self.now.wall + 2 * Self.day)
+        #expect(Self.reported(off, lateBy: [0]).isFarOff)
+        #expect(Self.reported(off, lateBy: [0]).wallLead == Int64(2 * Self.day))
+        #expect(!Self.reported(LinkClocks(monotonic: 0, wall: Self.now.wall - 60_000), lateBy: [0]).isFarOff)
+        #expect(PeerClock.describe(lead: Int64(2 * Self.day)) == "2 d ahead")
+        #expect(PeerClock.describe(lead: -7_200_000) == "2 h behind")
+        #expect(PeerClock.describe(lead: -400_000) == "6 min behind")
+        #expect(PeerClock.describe(lead: 61_999) == "61 s ahead")
     }
 }
 
@@ -109,13 +109,13 @@ struct LinkExpiryTests {
 
     @Test("a message keeps its remaining lifetime even if the two nodes' clocks differ")
     func current() async throws {
-        let sender = LinkClocks(steady: 100 * Self.day, wall: 3 * Self.day)
-        let receiver = LinkClocks(steady: 7 * Self.day, wall: 900 * Self.day)
+        let sender = LinkClocks(monotonic: 100 * Self.day, wall: 3 * Self.day)
+        let receiver = LinkClocks(monotonic: 7 * Self.day, wall: 900 * Self.day)
         let expiry = try await Self.arrival(
             from: sender,
             to: receiver,
-            expiry: sender.steady + 10_000
+            expiry: sender.monotonic + 10_000
         )
-        #expect(expiry == receiver.steady + 10_000 - UInt64(PeerClock.delayMax))
+        #expect(expiry == receiver.monotonic + 10_000 - UInt64(PeerClock.delayMax))
     }
 }

@@ -49,7 +49,9 @@ struct BarrierTests {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
         _ = self.beginMigration(of: "t")
-        #expect(self.endMigration(number, laggingPeers: []) == [.send(.barrierPassed(1, wasLaggingPeer: false), to: "x")])
+        #expect(
+            self.endMigration(number, laggingPeers: []) == [.send(.barrierPassed(1, wasLaggingPeer: false), to: "x")]
+        )
         #expect(self.core.passBarriers().isEmpty)
     }
 
@@ -58,7 +60,13 @@ struct BarrierTests {
         let number = self.beginMigration()
         #expect(self.receive(.barrier(1), from: "x").isEmpty)
         #expect(self.endMigration(number, laggingPeers: [self.x]).isEmpty)
-        let residual = MigrationMessage.residual(claim: number, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer())
+        let residual = MigrationMessage.residual(
+            claim: number,
+            laggingPeer: self.x,
+            isMarked: false,
+            isLast: true,
+            ByteBuffer()
+        )
         #expect(self.receive(residual, from: "a") == [.send(.barrierPassed(1, wasLaggingPeer: true), to: "x")])
     }
 

@@ -43,7 +43,7 @@ struct ClaimQueueTests {
     }
 
     @Test("a new claim queues behind earlier claims to the same node, but not to another node")
-    func newcomers() {
+    func newClients() {
         var queue = self.queue()
         _ = queue.onFinished(1, hasSession: true, now: self.now)
         let areHeld = [queue.holds(7, of: "c7", source: "a"), queue.holds(8, of: "c8", source: "b")]

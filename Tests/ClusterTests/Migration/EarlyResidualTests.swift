@@ -29,7 +29,13 @@ struct EarlyResidualTests {
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         let key = ClaimKey(destination: "b", number: number)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "x", now: self.now)
-        let offer = MigrationMessage.subscriptions(claim: number, epoch: 3, isLast: true, laggingPeers: [], ByteBuffer())
+        let offer = MigrationMessage.subscriptions(
+            claim: number,
+            epoch: 3,
+            isLast: true,
+            laggingPeers: [],
+            ByteBuffer()
+        )
         _ = core.onMessage(offer, from: "a", now: self.now)
         _ = core.onInstalled(number, source: "a", tableSequence: 4, now: self.now)
         _ = core.onQuiesced(key, source: "a", now: self.now)
@@ -62,7 +68,9 @@ struct EarlyResidualTests {
         if isResidualFirst { actions += self.mark(&core, key) }
         #expect(actions.count == 3 && actions.last == self.finish(key))
         #expect(actions.contains(.addResidual(key.number, source: "a", clientID: "s", self.bytes, isLast: true)))
-        #expect(core.onStored(key.number, now: self.now) == [.send(.taken(claim: key.number, laggingPeers: []), to: "a")])
+        #expect(
+            core.onStored(key.number, now: self.now) == [.send(.taken(claim: key.number, laggingPeers: []), to: "a")]
+        )
         #expect(core.laggingCount == 0)
     }
 
@@ -78,7 +86,7 @@ struct EarlyResidualTests {
         _ = self.mark(&core, key)
         let deadline = try #require(core.nextDeadline)
         #expect(deadline == self.now + core.settings.markerTimeout)
-        #expect(core.onTime(deadline) == [.leaveOut(key.number, source: "a", ["x"]), .hold("x"), self.finish(key)])
+        #expect(core.onTime(deadline) == [.rejectFrom(key.number, source: "a", ["x"]), .hold("x"), self.finish(key)])
     }
 
     @Test("if the lagging peer fails after its marker, no state remains once its backlog has arrived")
@@ -104,7 +112,7 @@ struct EarlyResidualTests {
         var (core, key) = self.destination()
         _ = core.onMessage(self.residual(key), from: "a", now: self.now)
         #expect(core.onTime(try #require(core.nextDeadline)).last == self.finish(key))
-        #expect(self.mark(&core, key).contains(.takeFrom(key.number, node: "x")))
+        #expect(self.mark(&core, key).contains(.acceptFrom(key.number, node: "x")))
         #expect(core.laggingCount == 0)
     }
 
@@ -115,7 +123,7 @@ struct EarlyResidualTests {
         let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
-        _ = core.onMessage(.cut(claim: 5, source: "a", tableSequence: 0), from: "b", now: self.now)
+        _ = core.onMessage(.markerRequest(claim: 5, source: "a", tableSequence: 0), from: "b", now: self.now)
         _ = core.onQuiesced(key, source: "a", now: self.now)
         _ = core.onMessage(.marker(key, source: "a"), from: "b", now: self.now)
         #expect(core.onTime(self.now + core.settings.markerTimeout) == [.capture(key)])

@@ -86,7 +86,7 @@ struct LaggingPeerTests {
         let actions = core.onQuiesced(ClaimKey(destination: "b", number: number), source: "a", now: self.now)
         #expect(actions.last == .finish(number, sources: ["a"], nil))
         // While the source is gone, the session must not exclude the lagging peer's messages.
-        #expect(actions.contains(.leaveOut(number, source: "a", ["x"])) == isInTime)
+        #expect(actions.contains(.rejectFrom(number, source: "a", ["x"])) == isInTime)
         let stored = core.onStored(number, now: self.now)
         #expect(stored == [.send(.taken(claim: number, laggingPeers: [self.x]), to: "a")])
         _ = core.onLinkUp("a", now: self.now)
@@ -99,12 +99,12 @@ struct LaggingPeerTests {
     {
         var core = self.core("a", knowing: ["b", "x"])
         let key = ClaimKey(destination: "b", number: 5)
-        let actions = self.give(&core, key, earlier: earlier)
+        let actions = self.handOff(&core, key, earlier: earlier)
         return (core, key, actions)
     }
 
     @Test("a claim that is queued at the source is told where the session has migrated")
-    func tellsWhereItIs() {
+    func reportsLocation() {
         var core = self.core("a", knowing: ["b", "c"])
         let key = ClaimKey(destination: "b", number: 5)
         _ = self.send(&core, key)
@@ -120,7 +120,7 @@ struct LaggingPeerTests {
         )
     }
 
-    private func give(_ core: inout MigrationCore, _ key: ClaimKey, earlier: UInt64?) -> [MigrationCore.Action] {
+    private func handOff(_ core: inout MigrationCore, _ key: ClaimKey, earlier: UInt64?) -> [MigrationCore.Action] {
         self.send(&core, key, earlier: earlier)
             + core.onMessage(.taken(claim: key.number, laggingPeers: [self.x]), from: key.destination, now: self.now)
     }
@@ -139,8 +139,8 @@ struct LaggingPeerTests {
             .held(epoch: 3, subscriptions: ByteBuffer(), earlier: earlier),
             now: self.now
         )
-        let cut = MigrationMessage.cut(claim: key.number, source: core.name, tableSequence: 0)
-        _ = core.onMessage(cut, from: key.destination, now: self.now)
+        let markerRequest = MigrationMessage.markerRequest(claim: key.number, source: core.name, tableSequence: 0)
+        _ = core.onMessage(markerRequest, from: key.destination, now: self.now)
         _ = core.onQuiesced(key, source: core.name, now: self.now)
         for peer in core.peers.linked.sorted() {
             _ = core.onMessage(.marker(key, source: core.name), from: peer, now: self.now)
@@ -155,19 +155,19 @@ struct LaggingPeerTests {
         var (core, number, actions) = self.destination()
         #expect(
             actions == [
-                .leaveOut(number, source: "a", ["x"]), .finish(number, sources: ["a"], nil),
+                .rejectFrom(number, source: "a", ["x"]), .finish(number, sources: ["a"], nil),
                 .send(.taken(claim: number, laggingPeers: [self.x]), to: "a"),
             ]
         )
         let key = ClaimKey(destination: "b", number: number)
-        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
+        let markerRequest = MigrationMessage.markerRequest(claim: number, source: "a", tableSequence: 4)
         #expect(core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now).isEmpty)
-        #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
+        #expect(core.onLinkUp("x", now: self.now).contains(.send(markerRequest, to: "x")))
         #expect(core.onMessage(.marker(key, source: "a"), from: "x", now: self.now) == [.hold("x")])
         #expect(
             core.onMessage(self.residual(number), from: "a", now: self.now) == [
                 .addResidual(number, source: "a", clientID: "s", self.residual, isLast: true),
-                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
+                .acceptFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
             ]
         )
         #expect(core.laggingCount == 0 && core.nextDeadline == nil)
@@ -182,7 +182,7 @@ struct LaggingPeerTests {
         #expect(
             core.onMessage(.marker(ClaimKey(destination: "b", number: number), source: "a"), from: "x", now: self.now)
                 == [
-                    .hold("x"), .takeFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
+                    .hold("x"), .acceptFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
                 ]
         )
     }
@@ -194,17 +194,19 @@ struct LaggingPeerTests {
         let (number, early) = self.claim(&core, of: "s", others: ["x"])
         #expect(early.isEmpty, "the session first waits for the backlog")
         let actions = core.onTime(self.now + core.settings.markerTimeout) + core.onStored(number, now: self.now)
-        #expect(actions.prefix(2) == [.leaveOut(number, source: "a", ["x"]), .hold("x")])
+        #expect(actions.prefix(2) == [.rejectFrom(number, source: "a", ["x"]), .hold("x")])
         // The source has not received the marker, or it would not announce that it is ready for one.
-        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
+        let markerRequest = MigrationMessage.markerRequest(claim: number, source: "a", tableSequence: 4)
         #expect(
-            core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now) == [.send(cut, to: "x")]
+            core.onMessage(.ready(claim: number, laggingPeer: self.x), from: "a", now: self.now) == [
+                .send(markerRequest, to: "x")
+            ]
         )
         let marker = MigrationMessage.marker(ClaimKey(destination: "b", number: number), source: "a")
         #expect(core.onMessage(marker, from: "x", now: self.now).isEmpty)
         #expect(
             core.onMessage(self.residual(number), from: "a", now: self.now).suffix(3) == [
-                .takeFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
+                .acceptFrom(number, node: "x"), .release("x"), .endMigration(number, source: "a"),
             ]
         )
     }
@@ -220,8 +222,12 @@ struct LaggingPeerTests {
         let ended = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
         #expect(ended.contains(.finish(number, sources: ["a"], nil)) && !ended.contains(.hold("x")))
         _ = core.onLinkUp("x", now: self.now)
-        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
-        #expect(core.onMessage(.ready(claim: number, laggingPeer: x), from: "a", now: self.now) == [.send(cut, to: "x")])
+        let markerRequest = MigrationMessage.markerRequest(claim: number, source: "a", tableSequence: 4)
+        #expect(
+            core.onMessage(.ready(claim: number, laggingPeer: x), from: "a", now: self.now) == [
+                .send(markerRequest, to: "x")
+            ]
+        )
     }
 
     @Test("a restarted node that only the destination knows is not refused")
@@ -230,7 +236,7 @@ struct LaggingPeerTests {
         _ = core.onKnown("x", epoch: 8, now: self.now)
         let (number, actions) = self.claim(&core, of: "s")
         #expect(actions.contains(.markerForArriving(number, source: "a", origin: "x")))
-        #expect(!actions.contains(.leaveOut(number, source: "a", ["x"])))
+        #expect(!actions.contains(.rejectFrom(number, source: "a", ["x"])))
         #expect(actions.last == .send(.taken(claim: number, laggingPeers: [self.x]), to: "a"))
     }
 
@@ -238,8 +244,8 @@ struct LaggingPeerTests {
     func lostMarker() {
         var (core, number, _) = self.destination()
         _ = core.onMessage(self.residual(number), from: "a", now: self.now)
-        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
-        #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
+        let markerRequest = MigrationMessage.markerRequest(claim: number, source: "a", tableSequence: 4)
+        #expect(core.onLinkUp("x", now: self.now).contains(.send(markerRequest, to: "x")))
     }
 
     @Test("a backlog that is not followed by a marker completes the migration by itself")
@@ -247,7 +253,7 @@ struct LaggingPeerTests {
         var (core, number, _) = self.destination()
         #expect(
             core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).suffix(2) == [
-                .takeFrom(number, node: "x"), .endMigration(number, source: "a"),
+                .acceptFrom(number, node: "x"), .endMigration(number, source: "a"),
             ]
         )
     }
@@ -255,7 +261,7 @@ struct LaggingPeerTests {
     @Test("the destination stops excluding a lagging peer after its restart, a timeout or the source's loss")
     func givesUp() throws {
         var (core, number, _) = self.destination()
-        #expect(core.onKnown("x", epoch: 8, now: self.now) == [.takeFrom(number, node: "x")])
+        #expect(core.onKnown("x", epoch: 8, now: self.now) == [.acceptFrom(number, node: "x")])
         #expect(
             core.onMessage(self.residual(number, isMarked: false), from: "a", now: self.now).contains(
                 .endMigration(number, source: "a")
@@ -270,21 +276,23 @@ struct LaggingPeerTests {
         core.onLinkDown("x", now: self.now)
         #expect(core.nextDeadline == nil)
         _ = core.onLinkUp("x", now: self.now)
-        #expect(core.onTime(deadline) == [.takeFrom(number, node: "x")])
+        #expect(core.onTime(deadline) == [.acceptFrom(number, node: "x")])
 
         (core, number, _) = self.destination()
         _ = core.onMessage(.marker(ClaimKey(destination: "b", number: number), source: "a"), from: "x", now: self.now)
         let held = try #require(core.nextDeadline)
         #expect(held == self.now + core.settings.holdTimeout)
-        #expect(core.onTime(held) == [.takeFrom(number, node: "x"), .release("x")])
+        #expect(core.onTime(held) == [.acceptFrom(number, node: "x"), .release("x")])
 
         (core, number, _) = self.destination()
-        #expect(core.onLost("a", now: self.now) == [.takeFrom(number, node: "x"), .endMigration(number, source: "a")])
+        #expect(
+            core.onLost("a", now: self.now) == [.acceptFrom(number, node: "x"), .endMigration(number, source: "a")]
+        )
         #expect(core.laggingCount == 0)
     }
 
     @Test("the source keeps the routes, announces the peer's return, and forwards the backlog at its marker")
-    func gives() {
+    func handsOff() {
         var (core, key, actions) = self.source()
         #expect(actions.contains(.send(.state(claim: 5, isLast: true, laggingPeers: [self.x], ByteBuffer()), to: "b")))
         #expect(actions.last == .leave(key, keepsRoutes: true))
@@ -344,7 +352,7 @@ struct LaggingPeerTests {
         let claim = MigrationMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
         _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer(), earlier: nil), now: self.now)
-        _ = core.onMessage(.cut(claim: 5, source: "a", tableSequence: 0), from: "b", now: self.now)
+        _ = core.onMessage(.markerRequest(claim: 5, source: "a", tableSequence: 0), from: "b", now: self.now)
         _ = core.onQuiesced(key, source: "a", now: self.now)
         let marker = MigrationMessage.marker(key, source: "a")
         _ = core.onMessage(marker, from: "b", now: self.now)
@@ -361,7 +369,7 @@ struct LaggingPeerTests {
     }
 
     @Test("the source ends the backlog without a marker if the lagging peer is dead or it has no routes left")
-    func givesNothing() {
+    func handsOffNothing() {
         var (core, key, _) = self.source()
         #expect(core.onLost("x", now: self.now) == [.takeResidual(key, node: self.x)])
         #expect(
@@ -388,7 +396,7 @@ struct LaggingPeerTests {
         #expect(core.onTime(self.now + interval) == [])
         #expect(
             core.onTime(self.now + interval * 2) == [
-                .send(.cut(claim: number, source: "a", tableSequence: 0), to: "x")
+                .send(.markerRequest(claim: number, source: "a", tableSequence: 0), to: "x")
             ]
         )
         #expect(
@@ -417,7 +425,7 @@ struct LaggingPeerTests {
         _ = core.onCaptured(key, ByteBuffer(), now: self.now)
         _ = core.onPeerAbsent("b", hasReplicas: true, now: self.now)
         if isProven { _ = core.onLost("b", now: self.now) }
-        let actions = core.onOwnedAgain([HeldSession(clientID: "s", epoch: 9)], by: "b", now: self.now)
+        let actions = core.onListedByDestination([HeldSession(clientID: "s", epoch: 9)], by: "b", now: self.now)
         let end = MigrationMessage.residual(claim: 5, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer())
         #expect(core.residualRoutes[key]?.isOrphaned == true)
         #expect(actions.contains(.send(end, to: "b")) == !isProven)
@@ -429,7 +437,7 @@ struct LaggingPeerTests {
         _ = core.onKnown("c", epoch: 7, now: self.now)
         _ = core.onLinkUp("c", now: self.now)
         let key = ClaimKey(destination: "c", number: 8)
-        let actions = self.give(&core, key, earlier: number)
+        let actions = self.handOff(&core, key, earlier: number)
         let offer = MigrationMessage.subscriptions(
             claim: 8,
             epoch: 3,
@@ -460,11 +468,11 @@ struct LaggingPeerTests {
             ByteBuffer()
         )
         _ = core.onMessage(subscriptions, from: "a", now: self.now)
-        let cut = MigrationMessage.cut(claim: number, source: "a", tableSequence: 4)
+        let markerRequest = MigrationMessage.markerRequest(claim: number, source: "a", tableSequence: 4)
         let key = ClaimKey(destination: "b", number: number)
         #expect(
             core.onInstalled(number, source: "a", tableSequence: 4, now: self.now) == [
-                .send(cut, to: "a"), .quiesce(key, source: "a", tableSequence: 0),
+                .send(markerRequest, to: "a"), .quiesce(key, source: "a", tableSequence: 0),
             ]
         )
     }
@@ -493,7 +501,7 @@ struct LaggingPeerTests {
         var (core, number, _) = self.destination()
         _ = core.onPeerAbsent("a", now: self.now)
         let marker = MigrationMessage.marker(ClaimKey(destination: "b", number: number), source: "a")
-        #expect(core.onMessage(marker, from: "x", now: self.now) == [.takeFrom(number, node: "x")])
+        #expect(core.onMessage(marker, from: "x", now: self.now) == [.acceptFrom(number, node: "x")])
 
         (core, number, _) = self.destination()
         let second = self.claim(&core, of: "t").number
@@ -502,7 +510,7 @@ struct LaggingPeerTests {
         let deadline = try #require(core.nextDeadline)
         #expect(
             core.onTime(deadline) == [
-                .takeFrom(number, node: "x"), .release("x"), .takeFrom(second, node: "x"),
+                .acceptFrom(number, node: "x"), .release("x"), .acceptFrom(second, node: "x"),
             ]
         )
     }
@@ -510,12 +518,12 @@ struct LaggingPeerTests {
     @Test("the source keeps residual routes for at most 16 migrations of one client")
     func leavesBounded() {
         var core = self.core("a", knowing: ["b", "x"])
-        var kept = 0
+        var retained = 0
         for number in 1...20 as ClosedRange<UInt64> {
             let key = ClaimKey(destination: "b", number: number)
-            let actions = self.give(&core, key, earlier: nil)
+            let actions = self.handOff(&core, key, earlier: nil)
             if actions.contains(.leave(key, keepsRoutes: true)) {
-                kept += 1
+                retained += 1
             } else {
                 #expect(actions.contains(.leave(key, keepsRoutes: false)))
                 let nothing = MigrationMessage.residual(
@@ -528,14 +536,14 @@ struct LaggingPeerTests {
                 #expect(actions.contains(.send(nothing, to: "b")))
             }
         }
-        #expect(kept == 16 && core.laggingCount == 16)
+        #expect(retained == 16 && core.laggingCount == 16)
         _ = core.onLost("b", now: self.now)
         for case .redirectResidual(let key, let node) in core.onLost("x", now: self.now) {
             _ = core.onResidualRedirected(key, node: node)
         }
         #expect(core.laggingCount == 0)
         #expect(
-            self.give(&core, ClaimKey(destination: "b", number: 21), earlier: nil).contains {
+            self.handOff(&core, ClaimKey(destination: "b", number: 21), earlier: nil).contains {
                 $0 == .leave(ClaimKey(destination: "b", number: 21), keepsRoutes: true)
             }
         )
@@ -557,11 +565,11 @@ struct LaggingPeerTests {
         "a lagging peer that the destination has not met is excluded, unless it appears as a new process",
         arguments: [7, 8]
     )
-    func unmet(epoch: UInt64) {
+    func neverLinked(epoch: UInt64) {
         var core = self.core("b", knowing: ["a"])
         let (number, actions) = self.claim(&core, of: "s")
-        #expect(actions.contains(.leaveOut(number, source: "a", ["x"])))
+        #expect(actions.contains(.rejectFrom(number, source: "a", ["x"])))
         let met = core.onKnown("x", epoch: epoch, now: self.now)
-        #expect(met == (epoch == self.x.epoch ? [] : [.takeFrom(number, node: "x")]))
+        #expect(met == (epoch == self.x.epoch ? [] : [.acceptFrom(number, node: "x")]))
     }
 }

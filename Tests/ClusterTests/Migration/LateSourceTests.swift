@@ -77,8 +77,8 @@ struct LateSourceTests {
         let key = ClaimKey(destination: "b", number: 1)
         _ = source.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
         #expect(source.onPeerAbsent("b", now: self.now).contains(.takeBack(key)))
-        let told = source.onLinkUp("b", now: self.now)
-        #expect(told.first == .send(.response(claim: 1, .none, epoch: 1), to: "b"))
+        let notified = source.onLinkUp("b", now: self.now)
+        #expect(notified.first == .send(.response(claim: 1, .none, epoch: 1), to: "b"))
 
         var (core, number) = self.claiming()
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
@@ -115,21 +115,23 @@ struct LateSourceTests {
         "a client waits for the replica of a node that dies before responding only if it was last there",
         arguments: [true, false]
     )
-    func replica(wasThere: Bool) {
+    func replica(existed: Bool) {
         var core = MigrationCore(name: "b", epoch: 0)
         for peer in ["a", "c"] {
             _ = core.onKnown(peer, epoch: 7, now: self.now)
             _ = core.onLinkUp(peer, now: self.now)
         }
         let held = HeldSession(clientID: "s", epoch: 3)
-        _ = core.onMessage(.owned([held]), from: wasThere ? "a" : "c", now: self.now)
+        _ = core.onMessage(.owned([held]), from: existed ? "a" : "c", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: self.now)
-        let isOver = core.onPeerAbsent("a", hasReplicas: true, now: self.now).contains(.finish(number, sources: [], nil))
-        #expect(isOver == !wasThere)
+        let isOver = core.onPeerAbsent("a", hasReplicas: true, now: self.now).contains(
+            .finish(number, sources: [], nil)
+        )
+        #expect(isOver == !existed)
         // Neither the node nor a promoted replica of it appears.
         let later = core.onTime(self.now + core.settings.promotedReplicaTimeout)
-        #expect(later.contains(.finish(number, sources: [], nil)) == wasThere)
+        #expect(later.contains(.finish(number, sources: [], nil)) == existed)
     }
 
     @Test("a session is accepted from a returning node that responds before its link is up again")
@@ -213,7 +215,7 @@ struct LateSourceTests {
     }
 
     @Test("the first part of a session is discarded when the source restarts the migration")
-    func comesTwice() {
+    func duplicated() {
         var (core, number) = self.claiming()
         let first = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)
         let again = core.onMessage(self.subscriptions(of: number), from: "a", now: self.now)

@@ -43,7 +43,13 @@ struct MigrationCoreTests {
     func stopDuringTransfer(isStopping: Bool) {
         var (core, number) = self.merging()
         if !isStopping { _ = core.onPromotedReplica("b", of: NodeID(name: "c", epoch: 1), now: self.now) }
-        let offer = MigrationMessage.subscriptions(claim: number, epoch: 5, isLast: true, laggingPeers: [], ByteBuffer())
+        let offer = MigrationMessage.subscriptions(
+            claim: number,
+            epoch: 5,
+            isLast: true,
+            laggingPeers: [],
+            ByteBuffer()
+        )
         _ = core.onMessage(offer, from: "b", now: self.now)
         _ = core.onInstalled(number, source: "b", tableSequence: 1, now: self.now)
         #expect(core.claims[number]?.incoming["b"]?.transfer != nil)
@@ -78,7 +84,7 @@ struct MigrationCoreTests {
     }
 
     @Test("a cancelled claim makes the source announce that it keeps the session, in case a second one exists")
-    func tellsOfWhatStays() {
+    func reportsRemainingSessions() {
         var core = self.source()
         let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
         #expect(
@@ -90,7 +96,7 @@ struct MigrationCoreTests {
     }
 
     @Test("a session that stays after a cancelled claim is also announced to third nodes")
-    func tellsAllOfWhatStays() {
+    func reportsRemainingSessionsToAll() {
         var core = self.source()
         _ = core.onLinkUp("c", now: self.now)
         let actions = core.onMessage(.cancelled(claim: 1), from: "b", now: self.now)
@@ -110,7 +116,7 @@ struct MigrationCoreTests {
     }
 
     @Test("a source that was declared dead during a migration is told of the cancellation when it returns")
-    func cancelsWhatWasForsaken() {
+    func cancelsAbandonedClaims() {
         var core = MigrationCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
@@ -124,7 +130,7 @@ struct MigrationCoreTests {
         _ = core.onMessage(subscriptions, from: "b", now: self.now)
         let afterLoss = core.onPeerAbsent("b", now: self.now)
         #expect(afterLoss == [.abandon(number, source: "b"), .finish(number, sources: [], nil)])
-        #expect(core.onLinkUp("b", now: self.now) == [.send(.cancelled(claim: number), to: "b"), .tell("b")])
+        #expect(core.onLinkUp("b", now: self.now) == [.send(.cancelled(claim: number), to: "b"), .listSessions("b")])
     }
 
     @Test("when a destination is gone, its queued claims are dropped and the session stays")
@@ -154,7 +160,7 @@ struct MigrationCoreTests {
     @Test("a sent session is taken back only after a destination with a failing disk would have left")
     func unconfirmedSession() {
         var core = self.source()
-        _ = core.onMessage(.cut(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
+        _ = core.onMessage(.markerRequest(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
         let sentAt = self.now + core.settings.markerTimeout
         #expect(core.onTime(sentAt) == [.capture(self.key)])
         _ = core.onCaptured(self.key, ByteBuffer(string: "state"), now: sentAt)
@@ -165,10 +171,10 @@ struct MigrationCoreTests {
     @Test("no deadline stays due after a stall that outlasts both deadlines of an outgoing migration")
     func longStall() {
         var core = self.source()
-        _ = core.onMessage(.cut(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
-        let later = self.now + core.settings.giveTimeout
+        _ = core.onMessage(.markerRequest(claim: 1, source: "a", tableSequence: 0), from: "b", now: self.now)
+        let later = self.now + core.settings.sourceTimeout
         #expect(core.violatedInvariant(now: later) == nil)
         #expect(core.onTime(later) == [.capture(self.key)])
-        #expect(core.nextDeadline == later + core.settings.giveTimeout)
+        #expect(core.nextDeadline == later + core.settings.sourceTimeout)
     }
 }

@@ -22,14 +22,25 @@ struct MigrationMessageTests {
         ),
         (.response(claim: 3, .refused, epoch: 9), "02 03 01 00 00 00 00 00 00 00 09"),
         (
-            .subscriptions(claim: 3, epoch: 9, isLast: true, laggingPeers: [Self.laggingPeer], ByteBuffer(bytes: [7, 8])),
+            .subscriptions(
+                claim: 3,
+                epoch: 9,
+                isLast: true,
+                laggingPeers: [Self.laggingPeer],
+                ByteBuffer(bytes: [7, 8])
+            ),
             "03 03 00 00 00 00 00 00 00 09 01 01 00 00 00 00 00 00 00 05 01 78 07 08"
         ),
-        (.cut(claim: 3, source: "g", tableSequence: 300), "04 03 ac 02 01 67"),
+        (.markerRequest(claim: 3, source: "g", tableSequence: 300), "04 03 ac 02 01 67"),
         (.marker(ClaimKey(destination: "c", number: 3), source: "g"), "05 03 01 63 01 67"),
         (.state(claim: 3, isLast: false, laggingPeers: [], ByteBuffer(bytes: [7])), "06 03 00 00 07"),
         (
-            .state(claim: 3, isLast: true, laggingPeers: [Self.laggingPeer, NodeID(name: "yz", epoch: 1)], ByteBuffer()),
+            .state(
+                claim: 3,
+                isLast: true,
+                laggingPeers: [Self.laggingPeer, NodeID(name: "yz", epoch: 1)],
+                ByteBuffer()
+            ),
             "06 03 01 02 00 00 00 00 00 00 00 05 01 78 00 00 00 00 00 00 00 01 02 79 7a"
         ),
         (.taken(claim: 3, laggingPeers: []), "07 03 00"),
@@ -70,10 +81,10 @@ struct MigrationMessageTests {
         (.barrierPassed(3, wasLaggingPeer: true), "16 03 01"),
         (.flush(3), "1b 03"),
         (.flushed(3), "1c 03"),
-        (.givenAway(claim: 3, holder: Self.laggingPeer), "17 03 00 00 00 00 00 00 00 05 01 78"),
+        (.handedOff(claim: 3, holder: Self.laggingPeer), "17 03 00 00 00 00 00 00 00 05 01 78"),
         (.failoverRecords([:]), "12 00"),
         (
-            .failoverRecords(["x": LinkHello.FailoverRecord(epoch: 5, batch: 300, isOld: true)]),
+            .failoverRecords(["x": LinkHello.FailoverRecord(epoch: 5, batch: 300, mayBeStale: true)]),
             "12 01 00 00 00 00 00 00 00 05 01 78 ac 02 01"
         ),
     ]

@@ -46,7 +46,7 @@ struct MigrationTests {
         let first = try await nodes[0].connect("s", isClean: false)
         #expect(try await first.subscribe("t/#", qos: 2))
         #expect(try await nodes[2].knows(filters: 1, of: "a"))
-        first.beSilent()
+        first.stopResponding()
         let publisher = try await nodes[2].connect("p")
         for number in 0..<40 { publisher.publish("t/\(number % 4)", "\(number)", qos: UInt8(1 + number % 2)) }
         #expect(try await eventually { publisher.completed == 40 })
@@ -147,18 +147,18 @@ struct MigrationTests {
     }
 
     @Test("after a partition, two sessions merge into the newer one, and the older connection is closed")
-    func unites() async throws {
+    func merges() async throws {
         let nodes = try await self.cluster(2)
         var others: [Member] = []
         for (node, peer) in zip(nodes, ["b", "a"]) {
-            let other = try #require(await node.ring.members().first { $0.name == peer })
+            let other = try #require(await node.gossip.members().first { $0.name == peer })
             others.append(other)
             node.cluster.onMembership(.failed(other))
         }
         for node in nodes { #expect(try await eventually { await node.cluster.statistics().isEmpty }) }
         let first = try await nodes[0].connect("s", isClean: false)
         #expect(try await first.subscribe("first", qos: 2))
-        first.beSilent()
+        first.stopResponding()
         let publisher = try await nodes[0].connect("p")
         for number in 0..<10 { publisher.publish("first", "\(number)", qos: 1) }
         #expect(try await eventually { publisher.completed == 10 })
@@ -183,43 +183,43 @@ struct MigrationTests {
         let client = try await nodes[0].connect("s", isClean: false)
         #expect(try await client.subscribe("t", qos: 1))
         try await client.close()
-        #expect(try await eventually { await nodes[0].broker.sessionsAway().count == 1 })
+        #expect(try await eventually { await nodes[0].broker.offlineSessions().count == 1 })
         let gate = DispatchSemaphore(value: 0)
         nodes[1].broker.linkLoop.execute { gate.wait() }
         // The first offer has timed out by then.
         let busyTime = MigrationCore.Settings().offerTimeout + .milliseconds(500)
         nodes[0].broker.linkLoop.scheduleTask(in: busyTime) { gate.signal() }
-        let (all, left) = await nodes[0].cluster.giveSessionsAway(to: ["b"], within: .seconds(30))
+        let (all, left) = await nodes[0].cluster.handOffSessions(to: ["b"], within: .seconds(30))
         #expect(all == 1 && left == 0)
-        #expect(await nodes[1].broker.sessionsAway().count == 1)
+        #expect(await nodes[1].broker.offlineSessions().count == 1)
         for node in nodes { await node.stop() }
     }
 
     @Test("a stopping node hands its sessions over under load without losing or duplicating messages")
-    func givesAway() async throws {
+    func handsOff() async throws {
         let nodes = try await self.cluster(3)
-        let kept = TestEnvironment.scaled(20, full: 100)
-        for index in 0..<kept {
+        let persistent = TestEnvironment.scaled(20, full: 100)
+        for index in 0..<persistent {
             let client = try await nodes[0].connect("s\(index)", isClean: false)
             #expect(try await client.subscribe("t/#", qos: 2))
             try await client.close()
         }
         for node in nodes[1...] { #expect(try await node.knows(filters: 1, of: "a")) }
-        #expect(try await eventually { await nodes[0].broker.sessionsAway().count == kept })
+        #expect(try await eventually { await nodes[0].broker.offlineSessions().count == persistent })
         let publisher = try await nodes[2].connect("p")
         let load = Load()
         async let sent = load.publish(0, by: publisher)
         #expect(try await eventually { publisher.completed > 20 })
-        let (all, left) = await nodes[0].cluster.giveSessionsAway(to: ["b", "c"], within: .seconds(30))
-        #expect(all == kept && left == 0)
+        let (all, left) = await nodes[0].cluster.handOffSessions(to: ["b", "c"], within: .seconds(30))
+        #expect(all == persistent && left == 0)
         let before = publisher.completed
         #expect(try await eventually { publisher.completed > before + 20 })
         load.isOver.withLock { $0 = true }
         let count = await sent
-        #expect(await nodes[0].broker.sessionsAway().isEmpty)
+        #expect(await nodes[0].broker.offlineSessions().isEmpty)
         #expect(try await nodes[1].knows(filters: 0, of: "a"))
-        for node in nodes[1...] { #expect(await node.broker.sessionsAway().count == kept / 2) }
-        for index in 0..<kept where index % 10 == 0 {
+        for node in nodes[1...] { #expect(await node.broker.offlineSessions().count == persistent / 2) }
+        for index in 0..<persistent where index % 10 == 0 {
             let client = try await nodes[1 + index % 20 / 10].connect("s\(index)", isClean: false)
             #expect(client.isSessionPresent)
             #expect(try await eventually { client.messages.count >= 2 * count })

@@ -49,7 +49,11 @@ struct OfferTests {
         let claim = MigrationMessage.Claim(number: number, epoch: 1, discards: false, clientID: client, userName: nil)
         var actions = core.onMessage(.claim(claim), from: peer, now: self.now)
         actions += core.onFenced(key, .held(epoch: 1, subscriptions: ByteBuffer()), now: self.now)
-        actions += core.onMessage(.cut(claim: number, source: "a", tableSequence: 0), from: peer, now: self.now)
+        actions += core.onMessage(
+            .markerRequest(claim: number, source: "a", tableSequence: 0),
+            from: peer,
+            now: self.now
+        )
         actions += core.onQuiesced(key, source: "a", now: self.now)
         for origin in core.peers.linked.sorted() {
             actions += core.onMessage(.marker(key, source: "a"), from: origin, now: self.now)
@@ -118,12 +122,12 @@ struct OfferTests {
     }
 
     @Test("the next claim for a session that was handed over is told its new node")
-    func givenAway() {
+    func handedOff() {
         var core = self.core(linked: ["b", "c"])
         _ = core.onKnown("c", epoch: 7, now: self.now)
         _ = core.offer(self.sessions(1), to: ["c"], now: self.now)
         _ = self.take("s0", number: 1, by: "c", from: &core)
-        let hint = MigrationCore.Action.send(.givenAway(claim: 999, holder: NodeID(name: "c", epoch: 7)), to: "b")
+        let hint = MigrationCore.Action.send(.handedOff(claim: 999, holder: NodeID(name: "c", epoch: 7)), to: "b")
         #expect(self.connect("s0", finding: .none, at: &core).first == hint)
         // The hint is given only once. Otherwise b would retry forever if the session has ended at c.
         #expect(!self.connect("s0", finding: .none, at: &core).contains(hint))
@@ -220,7 +224,7 @@ struct OfferTests {
     }
 
     @Test("the offer timeout does not cancel a migration in progress")
-    func underWay() throws {
+    func inProgress() throws {
         var core = self.core(linked: ["b"])
         _ = core.offer(self.sessions(1), to: ["b"], now: self.now)
         let claim = MigrationMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s0", userName: nil)

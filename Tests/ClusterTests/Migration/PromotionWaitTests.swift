@@ -21,7 +21,8 @@ struct PromotionWaitTests {
     }
 
     private func connect(_ core: inout MigrationCore, replicas: [NodeID] = []) -> UInt64 {
-        core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, replicas: replicas, now: self.now).number
+        core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, replicas: replicas, now: self.now)
+            .number
     }
 
     private func finishes(_ actions: [MigrationCore.Action], _ number: UInt64) -> Bool {
@@ -29,7 +30,7 @@ struct PromotionWaitTests {
     }
 
     /// A node that has just declared both the session's primary and its replica node dead.
-    private func cutOff() -> MigrationCore {
+    private func partitioned() -> MigrationCore {
         var core = self.core()
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
         for peer in ["a", "b"] { _ = core.onPeerAbsent(peer, hasReplicas: true, now: self.now) }
@@ -40,7 +41,7 @@ struct PromotionWaitTests {
         "a claim made just after the primary and its replica node were declared dead reaches the returning primary"
     )
     func shortBreak() {
-        var core = self.cutOff()
+        var core = self.partitioned()
         let number = self.connect(&core)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onLinkUp("a", now: self.now)
@@ -74,7 +75,7 @@ struct PromotionWaitTests {
 
     @Test("only a bridge waits for as long as a promotion takes", arguments: ["$bridge/hq", "s"], [false, true])
     func slowPromotion(client: String, isLinked: Bool) {
-        var core = self.cutOff()
+        var core = self.partitioned()
         let (number, _) = core.onConnect(
             clientID: client,
             userName: nil,
@@ -98,7 +99,7 @@ struct PromotionWaitTests {
     }
 
     @Test("a claim restarts if the promoted replica has handed the session to a node that had responded")
-    func givenMeanwhile() {
+    func handedOffMeanwhile() {
         var core = self.core()
         _ = core.onPeerAbsent("a", now: self.now)
         _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
@@ -122,8 +123,8 @@ struct PromotionWaitTests {
     }
 
     @Test("a client does not wait for a dead node whose promoted replica has already ended")
-    func succeeded() {
-        var core = self.cutOff()
+    func failedOver() {
+        var core = self.partitioned()
         _ = core.onPromotedReplica("a~7", of: self.primary, now: self.now)
         _ = core.onPeerAbsent("a~7", now: self.now)
         let late = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
@@ -132,11 +133,11 @@ struct PromotionWaitTests {
 
     @Test("the wait for a promoted replica counts from the primary's death, so later clients are served at once")
     func longBreak() {
-        var core = self.cutOff()
+        var core = self.partitioned()
         let number = self.connect(&core)
         let end = self.now + core.settings.promotedReplicaTimeout
         #expect(self.finishes(core.onTime(end), number))
-        core = self.cutOff()
+        core = self.partitioned()
         let late = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: end)
         #expect(self.finishes(late.actions, late.number))
     }
@@ -158,7 +159,9 @@ struct PromotionWaitTests {
         // A promoted replica may take longer to respond than other nodes.
         #expect(!self.finishes(core.onTime(self.now + .seconds(2)), number))
         let later = self.now + .seconds(3)
-        #expect(self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "a~7", now: later), number))
+        #expect(
+            self.finishes(core.onMessage(.response(claim: number, .none, epoch: 0), from: "a~7", now: later), number)
+        )
     }
 
     @Test("a client that connects to the replica node also waits for the promoted replica")
@@ -256,17 +259,22 @@ struct PromotionWaitTests {
     @Test("a session that has migrated back to a node is not ended in that node's replica")
     func migratedBack() {
         var core = self.core()
-        core.recentMigrations.note(OfferedSession(clientID: "s", userName: nil, epoch: 3), from: self.primary, now: self.now)
+        core.recentMigrations.note(
+            OfferedSession(clientID: "s", userName: nil, epoch: 3),
+            from: self.primary,
+            now: self.now
+        )
         _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 4)]), from: "a", now: self.now)
         #expect(core.recentMigrations.sessions(from: self.primary).isEmpty)
     }
 
     @Test("a claim restarts if the promoted replica hands over its sessions before the claim reaches it")
     func overtaken() {
-        var core = self.cutOff()
+        var core = self.partitioned()
         let number = self.connect(&core)
         #expect(
-            core.onSessionsMigrated(from: self.primary, now: self.now).last == .finish(number, sources: [], .interrupted)
+            core.onSessionsMigrated(from: self.primary, now: self.now).last
+                == .finish(number, sources: [], .interrupted)
         )
     }
 }

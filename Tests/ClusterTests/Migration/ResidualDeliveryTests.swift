@@ -36,7 +36,13 @@ struct ResidualDeliveryTests {
         for peer in ["a", "x"] { _ = core.onKnown(peer, epoch: 7, now: self.now) }
         _ = core.onLinkUp("a", now: self.now)
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
-        let part = MigrationMessage.subscriptions(claim: number, epoch: 3, isLast: isLast, laggingPeers: [], ByteBuffer())
+        let part = MigrationMessage.subscriptions(
+            claim: number,
+            epoch: 3,
+            isLast: isLast,
+            laggingPeers: [],
+            ByteBuffer()
+        )
         _ = core.onMessage(part, from: "a", now: self.now)
         return (core, number)
     }
@@ -61,7 +67,13 @@ struct ResidualDeliveryTests {
         _ = core.onMessage(state, from: "a", now: self.now)
         _ = core.onComplete(number, source: "a", isReadable: true, now: self.now)
         #expect(core.recentMigrations.sessions(from: self.a).isEmpty)
-        let residual = MigrationMessage.residual(claim: number, laggingPeer: self.x, isMarked: false, isLast: true, ByteBuffer())
+        let residual = MigrationMessage.residual(
+            claim: number,
+            laggingPeer: self.x,
+            isMarked: false,
+            isLast: true,
+            ByteBuffer()
+        )
         if arrives { _ = core.onMessage(residual, from: "a", now: self.now) }
         _ = core.onLost("a", now: self.now)
         #expect(core.recentMigrations.sessions(from: self.a).isEmpty != arrives)

@@ -25,7 +25,13 @@ struct UnresponsiveHolderTests {
 
     /// A client that has no session here connects to a peer.
     private func visit(_ client: String, _ peer: String, epoch: UInt64, core: inout MigrationCore) {
-        let claim = MigrationMessage.Claim(number: epoch, epoch: epoch, discards: false, clientID: client, userName: nil)
+        let claim = MigrationMessage.Claim(
+            number: epoch,
+            epoch: epoch,
+            discards: false,
+            clientID: client,
+            userName: nil
+        )
         let key = ClaimKey(destination: peer, number: epoch)
         #expect(core.onMessage(.claim(claim), from: peer, now: self.start).last == .fence(key, claim))
         _ = core.onFenced(key, .none, now: self.start)
@@ -55,7 +61,7 @@ struct UnresponsiveHolderTests {
         var core = self.node()
         let number = self.connect(to: &core, at: self.start)
         #expect(core.onTime(self.after(999)).isEmpty)
-        #expect(core.onTime(self.after(1_000)) == [.noteSilence(of: "a", isOver: false)])
+        #expect(core.onTime(self.after(1_000)) == [.noteUnresponsive(of: "a", isOver: false)])
         #expect(core.nextDeadline == self.start + self.timeout)
         let other = self.connect(to: &core, at: self.after(500))
         #expect(core.onTime(self.after(1_500)).isEmpty)
@@ -76,8 +82,8 @@ struct UnresponsiveHolderTests {
     @Test("a client that was never on the stalled node, or that starts clean, does not wait for it")
     func others() {
         var core = self.node()
-        let stranger = self.connect("t", to: &core, at: self.start)
-        #expect(core.onTime(self.after(1_000)) == [.finish(stranger, sources: [], nil)])
+        let unrelated = self.connect("t", to: &core, at: self.start)
+        #expect(core.onTime(self.after(1_000)) == [.finish(unrelated, sources: [], nil)])
         let clean = self.connect(discards: true, to: &core, at: self.start)
         #expect(core.onTime(self.after(1_000)) == [.finish(clean, sources: [], nil)])
     }
@@ -101,7 +107,7 @@ struct UnresponsiveHolderTests {
         #expect(core.onTime(end - .milliseconds(1)).isEmpty)
         #expect(
             core.onTime(end) == [
-                .noteSilence(of: "a", isOver: true), .finish(first, sources: [], nil),
+                .noteUnresponsive(of: "a", isOver: true), .finish(first, sources: [], nil),
                 .finish(second, sources: [], nil),
             ]
         )
@@ -111,7 +117,7 @@ struct UnresponsiveHolderTests {
         _ = core.onMessage(.response(claim: third, .none, epoch: 0), from: "a", now: end + .seconds(2))
         self.visit("u", "a", epoch: 20, core: &core)
         _ = self.connect("u", to: &core, at: end + .seconds(3))
-        #expect(core.onTime(end + .seconds(4)) == [.noteSilence(of: "a", isOver: false)])
+        #expect(core.onTime(end + .seconds(4)) == [.noteUnresponsive(of: "a", isOver: false)])
     }
 
     @Test("a claim is also sent to a live node without a link if that node may have the session")
@@ -126,8 +132,8 @@ struct UnresponsiveHolderTests {
         _ = core.onMessage(.response(claim: number, .none, epoch: 0), from: "c", now: now)
         // When the link is back, the node announces a session that has already been claimed from it.
         _ = core.onLinkUp("a", now: self.after(4_500))
-        let told = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 5)]), from: "a", now: self.after(4_500))
-        #expect(told.isEmpty)
+        let notified = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 5)]), from: "a", now: self.after(4_500))
+        #expect(notified.isEmpty)
         let last = core.onMessage(.response(claim: number, .none, epoch: 0), from: "a", now: self.after(4_600)).last
         #expect(last == .finish(number, sources: [], nil))
     }
@@ -187,51 +193,51 @@ struct UnresponsiveHolderTests {
 
     @Test("a census removes its sender from the entries of ended sessions, and from no others")
     func census() throws {
-        var directory = ClientLocationTable()
+        var locationTable = ClientLocationTable()
         let live = (0..<100).map { "live \($0)" }
-        for client in live + (0..<2_000).map({ "ended \($0)" }) { directory.note(client, at: "a", epoch: 1) }
-        directory.note("ended 0", at: "b", epoch: 2)
-        directory.note("other", at: "b", epoch: 2)
-        directory.note("other", at: "a", epoch: 3)
+        for client in live + (0..<2_000).map({ "ended \($0)" }) { locationTable.note(client, at: "a", epoch: 1) }
+        locationTable.note("ended 0", at: "b", epoch: 2)
+        locationTable.note("other", at: "b", epoch: 2)
+        locationTable.note("other", at: "a", epoch: 3)
         for seed in UInt64(1)...8 {
-            for client in live { directory.note(client, at: "a", epoch: 1) }
+            for client in live { locationTable.note(client, at: "a", epoch: 1) }
             let message = MigrationMessage.census(ClientCensus(of: live.map(StableHash.hash(_:)), seed: seed))
             #expect(try MigrationMessage.forVersion3(message.encode()) == RecordBatch.voidControl)
             guard case .census(let census) = try MigrationMessage.decode(message.encode()) else {
                 throw CancellationError()
             }
-            directory.prune("a", by: census)
+            locationTable.prune("a", by: census)
         }
-        #expect(live.allSatisfy { directory.holders(of: $0)?.last == "a" })
-        #expect(directory.holders(of: "ended 0") == .init(last: "b", epoch: 2, previous: nil))
-        #expect(directory.holders(of: "other") == .init(last: "b", epoch: 3, previous: nil))
-        #expect(directory.count == live.count + 2)
+        #expect(live.allSatisfy { locationTable.holders(of: $0)?.last == "a" })
+        #expect(locationTable.holders(of: "ended 0") == .init(last: "b", epoch: 2, previous: nil))
+        #expect(locationTable.holders(of: "other") == .init(last: "b", epoch: 3, previous: nil))
+        #expect(locationTable.count == live.count + 2)
         #expect(throws: LinkError.self) { try MigrationMessage.decode(ByteBuffer(bytes: [41, 1])) }
     }
 
     @Test("the location table keeps a client's last two nodes, whatever the order of reports, and is bounded")
-    func directory() {
-        var directory = ClientLocationTable(countMin: 100)
-        directory.note("s", at: "a", epoch: 1)
-        directory.note("s", at: "c", epoch: 5)
-        directory.note("s", at: "b", epoch: 3)
-        #expect(directory.holders(of: "s") == .init(last: "c", epoch: 5, previous: "b"))
-        directory.note("s", at: "c", epoch: 7)
-        directory.note("s", at: "d", epoch: 7)
-        #expect(directory.holders(of: "s") == .init(last: "d", epoch: 7, previous: "c"))
+    func locationTable() {
+        var locationTable = ClientLocationTable(countMin: 100)
+        locationTable.note("s", at: "a", epoch: 1)
+        locationTable.note("s", at: "c", epoch: 5)
+        locationTable.note("s", at: "b", epoch: 3)
+        #expect(locationTable.holders(of: "s") == .init(last: "c", epoch: 5, previous: "b"))
+        locationTable.note("s", at: "c", epoch: 7)
+        locationTable.note("s", at: "d", epoch: 7)
+        #expect(locationTable.holders(of: "s") == .init(last: "d", epoch: 7, previous: "c"))
         for index in 0..<1_000 {
-            directory.note("t\(index)", at: "a", epoch: 1)
-            #expect(directory.count <= 200)
+            locationTable.note("t\(index)", at: "a", epoch: 1)
+            #expect(locationTable.count <= 200)
         }
-        #expect(directory.holders(of: "s") == nil)
-        for index in 900..<1_000 { #expect(directory.holders(of: "t\(index)")?.last == "a") }
-        directory.forget("t999", upTo: 1)
-        #expect(directory.holders(of: "t999") == nil)
+        #expect(locationTable.holders(of: "s") == nil)
+        for index in 900..<1_000 { #expect(locationTable.holders(of: "t\(index)")?.last == "a") }
+        locationTable.forget("t999", upTo: 1)
+        #expect(locationTable.holders(of: "t999") == nil)
         // The client has moved on while its session was migrating here.
-        directory.note("t998", at: "b", epoch: 3)
-        directory.forget("t998", upTo: 2)
-        #expect(directory.holders(of: "t998") == .init(last: "b", epoch: 3, previous: nil))
-        for index in 0..<70_000 { directory.note("u", at: "node \(index)", epoch: UInt64(index)) }
-        #expect(directory.holders(of: "u")?.last == "node 69999")
+        locationTable.note("t998", at: "b", epoch: 3)
+        locationTable.forget("t998", upTo: 2)
+        #expect(locationTable.holders(of: "t998") == .init(last: "b", epoch: 3, previous: nil))
+        for index in 0..<70_000 { locationTable.note("u", at: "node \(index)", epoch: UInt64(index)) }
+        #expect(locationTable.holders(of: "u")?.last == "node 69999")
     }
 }

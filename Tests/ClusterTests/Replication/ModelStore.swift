@@ -20,11 +20,11 @@ struct ModelStore: Equatable {
     }
 
     func page(_ table: StorageTable, after key: StorageKey?, limit: Int) -> [StoredValue] {
-        let after = key.map(Self.place)
+        let after = key.map(Self.sortKey)
         return self.values.filter { $0.key.table == table }
-            .map { (place: Self.place($0.key), value: $0.value) }
-            .filter { entry in after.map { $0.lexicographicallyPrecedes(entry.place) } ?? true }
-            .sorted { $0.place.lexicographicallyPrecedes($1.place) }
+            .map { (sortKey: Self.sortKey($0.key), value: $0.value) }
+            .filter { entry in after.map { $0.lexicographicallyPrecedes(entry.sortKey) } ?? true }
+            .sorted { $0.sortKey.lexicographicallyPrecedes($1.sortKey) }
             .prefix(limit).map(\.value)
     }
 
@@ -39,7 +39,7 @@ struct ModelStore: Equatable {
     }
 
     /// Orders the keys of a table.
-    private static func place(_ key: StorageKey) -> [UInt64] {
+    private static func sortKey(_ key: StorageKey) -> [UInt64] {
         switch key {
         case .setting(let name): name.utf8.map(UInt64.init)
         case .session(let number), .message(let number), .will(let number): [number]

@@ -188,7 +188,11 @@ struct ReplicaComparisonTests {
         }
     }
 
-    private func compare(_ page: ReplicaComparison, with store: ReplicaStore, epoch: UInt64 = 7) async -> ReplicaRefusal? {
+    private func compare(
+        _ page: ReplicaComparison,
+        with store: ReplicaStore,
+        epoch: UInt64 = 7
+    ) async -> ReplicaRefusal? {
         await withCheckedContinuation { continuation in
             store.compare(page, epoch: epoch) { continuation.resume(returning: $0) }
         }

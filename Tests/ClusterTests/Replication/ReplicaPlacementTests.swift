@@ -23,13 +23,13 @@ struct ReplicaPlacementTests {
     }
 
     @Test("each node chooses its successors in a fixed cycle, whatever the order of the member list")
-    func ring() {
-        let ring = ["a"] + Self.ranking("a")
-        #expect(Set(ring) == Set(Self.names))
-        for (index, primary) in ring.enumerated() {
+    func circle() {
+        let circle = ["a"] + Self.ranking("a")
+        #expect(Set(circle) == Set(Self.names))
+        for (index, primary) in circle.enumerated() {
             var choice = ReplicaPlacement(primary: Member(name: primary), count: 2)
             choice.onMembers(Self.members(without: primary).reversed(), now: Self.start)
-            #expect(choice.chosen == [ring[(index + 1) % 5], ring[(index + 2) % 5]])
+            #expect(choice.chosen == [circle[(index + 1) % 5], circle[(index + 2) % 5]])
         }
     }
 
@@ -133,7 +133,7 @@ struct ReplicaPlacementTests {
     func failed() {
         var choice = ReplicaPlacement(primary: Member(name: "a"), count: 1)
         choice.onMembers([Member(name: "b")], now: Self.start)
-        choice.onGivenUp("b", .silent, now: Self.start)
+        choice.onGivenUp("b", .unresponsive, now: Self.start)
         #expect(choice.chosen == ["b"])
         choice.onGivenUp("b", .refused(.diskShort), now: Self.start)
         #expect(choice.chosen == [])
@@ -144,7 +144,7 @@ struct ReplicaPlacementTests {
             #expect(choice.chosen == ["b"])
         }
         choice.onMembers([Member(name: "b"), Member(name: "c")], now: Self.start + .seconds(30))
-        choice.onGivenUp("b", .silent, now: Self.start + .seconds(30))
+        choice.onGivenUp("b", .unresponsive, now: Self.start + .seconds(30))
         #expect(choice.chosen == ["c"])
     }
 
@@ -165,7 +165,7 @@ struct ReplicaPlacementTests {
         let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
         var choice = ReplicaPlacement(primary: Member(name: "a", zone: "x"), count: 1)
         choice.onMembers([near, far], now: Self.start)
-        choice.onGivenUp("far", .silent, now: Self.start)
+        choice.onGivenUp("far", .unresponsive, now: Self.start)
         #expect(choice.chosen == ["near"] && choice.couldSpanMoreZones(than: ["near"]))
         choice.onMembers([near], now: Self.start)
         #expect(!choice.couldSpanMoreZones(than: ["near"]))
@@ -191,7 +191,9 @@ struct ReplicaPlacementTests {
         let diskless = ReplicaPlacement.Member(name: "b", hasReplicas: false, hasStorage: false)
         #expect(!ReplicaPlacement.allowsReplication([]) && !ReplicaPlacement.allowsReplication([diskless]))
         #expect(ReplicaPlacement.allowsReplication([fitting, diskless]))
-        #expect(ReplicaPlacement.allowsReplication([fitting, .init(name: "unknown", isLinked: false, hasReplicas: false)]))
+        #expect(
+            ReplicaPlacement.allowsReplication([fitting, .init(name: "unknown", isLinked: false, hasReplicas: false)])
+        )
     }
 
     @Test("zones of equal size give every node the same number of replicas", arguments: 1...4, 1...3)

@@ -14,8 +14,17 @@ struct ReplicaReceiverTests {
         ReplicaPosition(generation: generation, batch: batch, page: page)
     }
 
-    private static func message(_ batch: UInt64, page: ReplicationMessage.Page? = nil, generation: UInt64 = 2) -> ReplicationMessage {
-        ReplicationMessage(generation: generation, batch: batch, page: page, changes: ReplicatedChanges.encode([self.change]))
+    private static func message(
+        _ batch: UInt64,
+        page: ReplicationMessage.Page? = nil,
+        generation: UInt64 = 2
+    ) -> ReplicationMessage {
+        ReplicationMessage(
+            generation: generation,
+            batch: batch,
+            page: page,
+            changes: ReplicatedChanges.encode([self.change])
+        )
     }
 
     private static func batch(

@@ -24,7 +24,7 @@ struct ReplicaSenderTests {
     /// Limits under which no comparison starts during a test.
     private static var quiet: ReplicaSender.Limits {
         var limits = ReplicaSender.Limits()
-        limits.comparisonDistance = .hours(1)
+        limits.comparisonInterval = .hours(1)
         return limits
     }
 
@@ -82,7 +82,9 @@ struct ReplicaSenderTests {
         }
         let last = ReplicationMessage.Page(number: 3, isLast: true)
         #expect(
-            sender.onRead(ReplicaPage([]), now: Self.start) == [.send(ReplicationMessage(generation: 3, batch: 6, page: last))]
+            sender.onRead(ReplicaPage([]), now: Self.start) == [
+                .send(ReplicationMessage(generation: 3, batch: 6, page: last))
+            ]
         )
         #expect(sender.phase == .filling)
         #expect(try sender.onResponse(.replicated(Self.position(6, 3)), now: Self.start) == [])
@@ -151,7 +153,7 @@ struct ReplicaSenderTests {
     }
 
     @Test("a replica that confirms nothing for two seconds is abandoned, even if it reconnects")
-    func silence() throws {
+    func unresponsiveReplicaNode() throws {
         var sender = try Self.inSync()
         _ = sender.onStored(batch: 5, changes: ByteBuffer(), now: Self.at(100))
         _ = sender.onStored(batch: 6, changes: ByteBuffer(), now: Self.at(200))
@@ -159,7 +161,7 @@ struct ReplicaSenderTests {
         #expect(sender.onTime(Self.at(2_999)) == [])
         sender.onDisconnected(now: Self.at(2_999))
         _ = try sender.onResponse(.replicated(Self.position(5, 2)), now: Self.at(2_999))
-        #expect(sender.onTime(Self.at(3_000)) == [.givenUp(.silent)])
+        #expect(sender.onTime(Self.at(3_000)) == [.givenUp(.unresponsive)])
     }
 
     @Test("an idle replica is sent an empty batch, and is abandoned if it does not respond")
@@ -170,14 +172,14 @@ struct ReplicaSenderTests {
         _ = try sender.onResponse(.replicated(Self.position(4, 2)), now: Self.at(1_001))
         #expect(sender.onTime(Self.at(1_999)) == [])
         #expect(sender.onTime(Self.at(2_000)) == [.send(Self.batch(4, ""))])
-        #expect(sender.onTime(Self.at(4_000)) == [.givenUp(.silent)])
+        #expect(sender.onTime(Self.at(4_000)) == [.givenUp(.unresponsive)])
     }
 
     @Test("an unreachable member is abandoned after ten seconds")
     func unreachable() {
         var sender = Self.sender()
         #expect(sender.onTime(Self.at(9_999)) == [])
-        #expect(sender.onTime(Self.at(10_000)) == [.givenUp(.silent)])
+        #expect(sender.onTime(Self.at(10_000)) == [.givenUp(.unresponsive)])
     }
 
     @Test("storage writes must wait while 8 MiB are unconfirmed")

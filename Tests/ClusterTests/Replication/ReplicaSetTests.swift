@@ -37,15 +37,17 @@ struct ReplicaSetTests {
         var test = self
         let now = Self.start
         #expect(test.replicaNodes.onMembers([.init(name: "b")], now: now) == [.connect("b")])
-        #expect(test.replicaNodes.isAlone)
+        #expect(test.replicaNodes.lacksInSyncReplica)
         var primary = test.replicaNodes
         #expect(primary.onStored(batch: 5, changes: ByteBuffer(), now: now) == [.replicated(through: 5)])
         try test.fill("b", generation: 1)
-        #expect(!test.replicaNodes.isAlone)
+        #expect(!test.replicaNodes.lacksInSyncReplica)
         let message = ReplicationMessage(generation: 1, batch: 5)
         #expect(test.replicaNodes.onStored(batch: 5, changes: ByteBuffer(), now: now) == [.send(message, to: "b")])
         let position = ReplicaPosition(generation: 1, batch: 5, page: 2)
-        #expect(try test.replicaNodes.onResponse(.replicated(position), from: "b", now: now) == [.replicated(through: 5)])
+        #expect(
+            try test.replicaNodes.onResponse(.replicated(position), from: "b", now: now) == [.replicated(through: 5)]
+        )
     }
 
     @Test("the old replica stays in use until its replacement is in sync")
@@ -57,7 +59,7 @@ struct ReplicaSetTests {
         let members: [ReplicaPlacement.Member] = [.init(name: "b", isDraining: true), .init(name: "c")]
         #expect(test.replicaNodes.onMembers(members, now: now) == [.connect("c")])
         #expect(test.replicaNodes.phases.map(\.name) == ["b", "c"])
-        #expect(!test.replicaNodes.isAlone)
+        #expect(!test.replicaNodes.lacksInSyncReplica)
         try test.fill("c", generation: 2)
         #expect(test.replicaNodes.phases.map(\.name) == ["c"])
     }
@@ -73,7 +75,7 @@ struct ReplicaSetTests {
             test.replicaNodes.onMembers([], now: now)
                 == [.givenUp("b", .dismissed), .disconnect("b"), .replicated(through: 5)]
         )
-        #expect(test.replicaNodes.isAlone)
+        #expect(test.replicaNodes.lacksInSyncReplica)
     }
 
     @Test("a replica stays in sync only if its node restarts with the same data", arguments: [nil, 0] as [UInt64?])
@@ -87,9 +89,11 @@ struct ReplicaSetTests {
         #expect(test.replicaNodes.onMembers([member], now: now) == [])
         (member.epoch, member.previousEpoch) = (2, otherData)
         #expect(
-            test.replicaNodes.onMembers([member], now: now) == [.givenUp("b", .dismissed), .disconnect("b"), .connect("b")]
+            test.replicaNodes.onMembers([member], now: now) == [
+                .givenUp("b", .dismissed), .disconnect("b"), .connect("b"),
+            ]
         )
-        #expect(test.replicaNodes.isAlone)
+        #expect(test.replicaNodes.lacksInSyncReplica)
         try test.fill("b", generation: 2)
         #expect(test.replicaNodes.onMembers([member], now: now) == [])
     }
@@ -98,9 +102,9 @@ struct ReplicaSetTests {
     func waitingAlone() throws {
         var test = self
         let now = Self.start
-        test.replicaNodes = ReplicaSet(primary: .init(name: "a"), count: 1, mayBeAlone: false, stored: 4)
+        test.replicaNodes = ReplicaSet(primary: .init(name: "a"), count: 1, allowsNoReplica: false, stored: 4)
         #expect(test.replicaNodes.onStored(batch: 5, changes: ByteBuffer(), now: now) == [])
-        test.replicaNodes = ReplicaSet(primary: .init(name: "a"), count: 1, mayBeAlone: false, stored: 4)
+        test.replicaNodes = ReplicaSet(primary: .init(name: "a"), count: 1, allowsNoReplica: false, stored: 4)
         _ = test.replicaNodes.onMembers([.init(name: "b")], now: now)
         try test.fill("b", generation: 1)
         _ = test.replicaNodes.onStored(batch: 5, changes: ByteBuffer(), now: now)

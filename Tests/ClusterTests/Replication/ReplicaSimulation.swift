@@ -32,7 +32,7 @@ struct ReplicaSimulation {
     }
 
     /// An item that the storage writer has submitted and the primary's loop has not yet taken.
-    private enum Handed {
+    private enum Submitted {
         case stored(UInt64, ByteBuffer)
         case page(ReplicaPage, generation: UInt64)
     }
@@ -46,7 +46,7 @@ struct ReplicaSimulation {
     private var batch: UInt64 = 7
     /// The primary's replicated contents after each batch.
     private var history: [UInt64: ModelStore] = [:]
-    private var handed: [Handed] = []
+    private var submitted: [Submitted] = []
     private var reads: [(read: StorageRead, generation: UInt64)] = []
     private(set) var released: UInt64 = 7
     /// How often a replica came into sync, and how often one was abandoned.
@@ -62,7 +62,7 @@ struct ReplicaSimulation {
         limits.bytesMax = 6_000
         limits.frameBytes = 400
         limits.pageCountMax = 20
-        limits.comparisonDistance = .milliseconds(20)
+        limits.comparisonInterval = .milliseconds(20)
         limits.comparisonPause = .milliseconds(20)
         self.primary = ReplicaSet(primary: .init(name: "a"), count: 1, stored: self.batch, limits: limits)
         for _ in 0..<100 { self.store.apply([self.random.change()]) }
@@ -108,7 +108,7 @@ struct ReplicaSimulation {
 
     /// Whether a replica is in sync and has applied the last batch.
     private var isSettled: Bool {
-        !self.primary.isAlone && self.released == self.batch && self.handed.isEmpty
+        !self.primary.lacksInSyncReplica && self.released == self.batch && self.submitted.isEmpty
             && self.primary.phases.allSatisfy { name, phase in
                 phase == .inSync && self.nodes[name]?.receiver.applied?.batch == self.batch
                     && self.nodes[name]?.replica == self.store.replicated
@@ -129,7 +129,7 @@ struct ReplicaSimulation {
         case 9...10: for _ in 0..<count { self.apply(name) }
         default:
             self.connect(name)
-            try self.carryOut(self.primary.onTime(self.now))
+            try self.perform(self.primary.onTime(self.now))
         }
         #expect(self.primary.violatedInvariant == nil)
     }
@@ -141,7 +141,7 @@ struct ReplicaSimulation {
         self.batch += 1
         self.store.apply(changes)
         self.history[self.batch] = self.store.replicated
-        self.handed.append(.stored(self.batch, ReplicatedChanges.encode(changes)))
+        self.submitted.append(.stored(self.batch, ReplicatedChanges.encode(changes)))
     }
 
     private mutating func read() {
@@ -150,20 +150,20 @@ struct ReplicaSimulation {
         // A storage may give fewer values than it was asked for.
         let values = self.store.page(read.table, after: read.after, limit: self.random.number(1...read.limit))
         let isLast = values.last.map { self.store.page(read.table, after: $0.key, limit: 1).isEmpty } ?? true
-        self.handed.append(.page(ReplicaPage(values, isLast: isLast), generation: generation))
+        self.submitted.append(.page(ReplicaPage(values, isLast: isLast), generation: generation))
     }
 
     private mutating func submit() throws {
-        guard !self.handed.isEmpty else { return }
-        switch self.handed.removeFirst() {
+        guard !self.submitted.isEmpty else { return }
+        switch self.submitted.removeFirst() {
         case .stored(let batch, let changes):
-            try self.carryOut(self.primary.onStored(batch: batch, changes: changes, now: self.now))
+            try self.perform(self.primary.onStored(batch: batch, changes: changes, now: self.now))
         case .page(let page, let generation):
-            try self.carryOut(self.primary.onRead(page, generation: generation, now: self.now))
+            try self.perform(self.primary.onRead(page, generation: generation, now: self.now))
         }
     }
 
-    private mutating func carryOut(_ instructions: [ReplicaSet.Instruction]) throws {
+    private mutating func perform(_ instructions: [ReplicaSet.Instruction]) throws {
         for instruction in instructions {
             switch instruction {
             case .connect(let name): self.nodes[name]?.isWanted = true
@@ -238,7 +238,7 @@ struct ReplicaSimulation {
         guard let bytes = self.nodes[name]?.toPrimary.first else { return }
         self.nodes[name]?.toPrimary.removeFirst()
         guard case .replicated(let response) = try Self.frame(bytes) else { return }
-        try self.carryOut(self.primary.onResponse(response, from: name, now: self.now))
+        try self.perform(self.primary.onResponse(response, from: name, now: self.now))
     }
 
     private mutating func apply(_ name: String) {
@@ -309,7 +309,7 @@ struct ReplicaSimulation {
         let members = self.names.map {
             ReplicaPlacement.Member(name: $0, isDraining: self.nodes[$0]?.isDraining ?? false)
         }
-        try self.carryOut(self.primary.onMembers(members, now: self.now))
+        try self.perform(self.primary.onMembers(members, now: self.now))
     }
 
     // MARK: Frames

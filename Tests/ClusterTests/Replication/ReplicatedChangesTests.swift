@@ -32,7 +32,7 @@ struct ReplicatedChangesTests {
     }
 
     @Test("retained messages and the node's own settings are not replicated")
-    func leftOut() {
+    func omitted() {
         let changes: [StorageChange] = [
             .put(.setting(Stored.Setting(name: "name", value: "a"))),
             .delete(.setting("incarnation")),
@@ -75,7 +75,9 @@ struct ReplicatedChangesTests {
     @Test("values that MQTT cannot encode are rejected", arguments: [(3, 0), (1, 1 << 28)] as [(UInt8, UInt32)])
     func unencodable(options: UInt8, identifier: UInt32) {
         let row = Stored.Subscription(session: 1, filter: [0x61], options: options, identifier: identifier, share: 0)
-        #expect(throws: LinkError.self) { try ReplicatedChanges.decode(ReplicatedChanges.encode([.put(.subscription(row))])) }
+        #expect(throws: LinkError.self) {
+            try ReplicatedChanges.decode(ReplicatedChanges.encode([.put(.subscription(row))]))
+        }
     }
 
     @Test("replicating a telemetry message and its deletion costs at most 50 bytes more than its record")
@@ -104,7 +106,11 @@ struct ReplicatedChangesTests {
             [.delete(.delivery(session: 70_000, message: number)), .delete(.message(number))],
         ]
         for (batch, changes) in zip(500_000..., batches) {
-            let replication = ReplicationMessage(generation: 1, batch: UInt64(batch), changes: ReplicatedChanges.encode(changes))
+            let replication = ReplicationMessage(
+                generation: 1,
+                batch: UInt64(batch),
+                changes: ReplicatedChanges.encode(changes)
+            )
             LinkFrame.replication(replication).encode(into: &frames)
         }
         #expect(frames.readableBytes - record.readableBytes <= 50)

@@ -34,7 +34,9 @@ struct ReplicationTests {
         /// Whether this node has a complete replica that equals another node's current storage.
         func hasReplica(of primary: ReplicatingNode) async throws -> Bool {
             guard let store = try await self.store(of: primary.name) else { return false }
-            let replica = await store.look { replicas in replicas.best?.head.isComplete == true ? replicas.best?.storage : nil }
+            let replica = await store.inspect { replicas in
+                replicas.best?.header.isComplete == true ? replicas.best?.storage : nil
+            }
             guard let replica else { return false }
             return try await replica.replicatedValues() == primary.storage.replicatedValues()
         }
@@ -48,7 +50,7 @@ struct ReplicationTests {
         init(_ store: ReplicaStore) async {
             let begun = AsyncStream.makeStream(of: Void.self)
             self.task = Task { [more] in
-                await store.look { _ in
+                await store.inspect { _ in
                     begun.continuation.finish()
                     for await _ in more.stream {}
                 }
@@ -126,7 +128,7 @@ struct ReplicationTests {
         let nodes = try await self.start(["a", "b"], credentials: credentials)
         try await self.load(nodes[0].node, seed: 1)
         #expect(try await eventually { try await nodes[1].hasReplica(of: nodes[0]) })
-        try await self.load(nodes[0].node, seed: 2, count: 1_000) { nodes[1].node.proxy.cut() }
+        try await self.load(nodes[0].node, seed: 2, count: 1_000) { nodes[1].node.proxy.dropConnections() }
         #expect(try await eventually { await nodes[0].replicaNodes() == ["b"] })
         #expect(try await eventually { try await nodes[1].hasReplica(of: nodes[0]) })
         for keeper in nodes { await keeper.node.stop() }
@@ -141,44 +143,46 @@ struct ReplicationTests {
         try await self.leaveSession(at: nodes[0].node)
         #expect(try await eventually { try await nodes[1].hasReplica(of: nodes[0]) })
         let (primary, replicaNode) = (nodes[0].node.cluster, nodes[1].node.cluster)
-        let told = try await primary.loop.submit {
+        let reported = try await primary.loop.submit {
             ["b", "c"].map { primary.state.value.replication?.replicated(elsewhereThan: $0) }
         }.get()
-        #expect(told[0] == .some(nil))
-        let batch = try #require(told[1] ?? nil)
-        func tell(_ batch: UInt64, later: UInt64 = 0, goesOn: Bool = false) async throws -> [String] {
+        #expect(reported[0] == .some(nil))
+        let batch = try #require(reported[1] ?? nil)
+        func report(_ batch: UInt64, later: UInt64 = 0, continues: Bool = false) async throws -> [String] {
             try await replicaNode.loop.submit {
                 let hub = replicaNode.state.value.hub
                 let epoch = (hub.peers["a"]?.epoch ?? 0) + later
                 replicaNode.state.value.failover.hostedReplicas?.noteOtherReplicaNode(
                     of: NodeID(name: "a", epoch: epoch),
-                    goesOn: goesOn,
+                    resumesSessions: continues,
                     batch
                 )
                 return replicaNode.state.value.failover.hostedReplicas?.replicatedPrimaries.map(\.name) ?? []
             }.get()
         }
         // The node is still the replica node.
-        #expect(try await tell(batch) == ["a"])
+        #expect(try await report(batch) == ["a"])
         if isConnected {
             // A later process that started empty says nothing about this replica. One that resumed the same storage
             // does, even if the previous process still appears to be connected, as after a power loss.
-            #expect(try await tell(batch, later: 1) == ["a"])
+            #expect(try await report(batch, later: 1) == ["a"])
             #expect(
                 try await eventually {
                     // The primary may have stored further batches meanwhile.
                     let batch = try await primary.loop.submit {
                         primary.state.value.replication?.replicated(elsewhereThan: "c")
                     }.get()
-                    return try await tell((batch ?? nil) ?? 0, later: 1, goesOn: true).isEmpty
+                    return try await report((batch ?? nil) ?? 0, later: 1, continues: true).isEmpty
                 }
             )
         } else {
             try await primary.loop.submit { primary.state.value.replication?.stop() }.get()
             let isOutdated = try await eventually {
                 // The replica may have batches whose confirmations had not reached the primary.
-                let held = try await replicaNode.loop.submit { replicaNode.state.value.failover.hostedReplicas?.batch(of: "a") }.get()
-                return try await tell(held ?? batch).isEmpty
+                let held = try await replicaNode.loop.submit {
+                    replicaNode.state.value.failover.hostedReplicas?.batch(of: "a")
+                }.get()
+                return try await report(held ?? batch).isEmpty
             }
             #expect(isOutdated)
         }
@@ -186,7 +190,7 @@ struct ReplicationTests {
     }
 
     @Test("no new replica of a primary is started while the current one is being detached for promotion")
-    func takenOut() async throws {
+    func detached() async throws {
         let log = LogLines(level: .debug)
         let nodes = try await self.start(["a", "b"], log: log)
         let hold = await Hold(try #require(try await nodes[1].store(of: "a")))
@@ -194,7 +198,7 @@ struct ReplicationTests {
         let ended = AsyncStream.makeStream(of: Int.self)
         try await replicaNode.loop.submit {
             let keeper = replicaNode.state.value.failover.hostedReplicas
-            keeper?.takeOut("a") { _ in ended.continuation.yield(keeper?.stores.count ?? -1) }
+            keeper?.detach("a") { _ in ended.continuation.yield(keeper?.stores.count ?? -1) }
         }.get()
         // The primary has reconnected and been turned away.
         #expect(
@@ -225,7 +229,7 @@ struct ReplicationTests {
     }
 
     @Test("a primary continues alone, and logs that once, if its replica does not respond for two seconds")
-    func silence() async throws {
+    func unresponsiveReplicaNode() async throws {
         let log = LogLines()
         let nodes = try await self.start(["a", "b"], log: log)
         try await self.leaveSession(at: nodes[0].node)
@@ -285,7 +289,7 @@ struct ReplicationTests {
         try await self.leaveSession(at: nodes[0].node)
         #expect(try await eventually { try await nodes[1].hasReplica(of: nodes[0]) })
         let store = try #require(try await nodes[1].store(of: "a"))
-        let replica = try #require(await store.look { $0.best?.storage })
+        let replica = try #require(await store.inspect { $0.best?.storage })
         // The session is not written again once its client's disconnection has been stored.
         var session: StoredValue?
         let hasLeft = try await eventually {

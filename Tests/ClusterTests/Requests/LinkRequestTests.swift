@@ -31,7 +31,7 @@ struct LinkRequestTests {
     func responses(count: Int) async throws {
         let nodes = try await self.pair()
         try await nodes[1].run { _, hub in
-            hub.requests.answerer = { request in
+            hub.requests.responder = { request in
                 var response = request
                 response.writeRepeatingByte(7, count: count)
                 return response
@@ -44,20 +44,20 @@ struct LinkRequestTests {
     }
 
     @Test("after one timeout, requests wait only briefly for an unresponsive node until it responds again")
-    func silent() async throws {
+    func unresponsive() async throws {
         let nodes = try await self.pair()
-        let silent = [PeerResponse(name: "b", outcome: .silent)]
-        #expect(try await self.send(nodes[0], within: .milliseconds(100)) == silent)
+        let unresponsive = [PeerResponse(name: "b", outcome: .unresponsive)]
+        #expect(try await self.send(nodes[0], within: .milliseconds(100)) == unresponsive)
         // If this request waited for its full timeout, the test would hang.
-        #expect(try await self.send(nodes[0], within: .hours(1)) == silent)
-        try await nodes[1].run { _, hub in hub.requests.answerer = { $0 } }
+        #expect(try await self.send(nodes[0], within: .hours(1)) == unresponsive)
+        try await nodes[1].run { _, hub in hub.requests.responder = { $0 } }
         let response = [PeerResponse(name: "b", outcome: .response(ByteBuffer(string: "how are you?")))]
         #expect(try await eventually { try await self.send(nodes[0], within: .hours(1)) == response })
         for node in nodes { try await node.stop() }
     }
 
     @Test("a request does not wait for a node without a link")
-    func unanswerable() async throws {
+    func unsupported() async throws {
         let nodes = try await self.pair()
         try await nodes[1].stop()
         #expect(try await nodes[0].wait { _, links in links.allSatisfy { !$0.isUp } })

@@ -27,7 +27,7 @@ final class AcknowledgingClient: Sendable {
         /// QoS 2 messages received and not yet released.
         var unreleased: Set<UInt16> = []
         /// Whether incoming messages are neither recorded nor acknowledged.
-        var isSilent = false
+        var isUnresponsive = false
 
         mutating func respond(_ packet: Packet) -> Packet? {
             switch packet {
@@ -38,7 +38,7 @@ final class AcknowledgingClient: Sendable {
                 case .pubAck, .pubComp: self.completed += 1
                 case .pubRec: return .ack(Ack(.pubRel, packetID: ack.packetID))
                 case .pubRel:
-                    guard !self.isSilent else { return nil }
+                    guard !self.isUnresponsive else { return nil }
                     self.unreleased.remove(ack.packetID)
                     return .ack(Ack(.pubComp, packetID: ack.packetID))
                 }
@@ -49,7 +49,7 @@ final class AcknowledgingClient: Sendable {
         }
 
         private mutating func take(_ publish: Publish) -> Packet? {
-            guard !self.isSilent else { return nil }
+            guard !self.isUnresponsive else { return nil }
             if publish.qos != .exactlyOnce || self.unreleased.insert(publish.packetID).inserted {
                 self.messages.append(
                     Message(
@@ -96,7 +96,7 @@ final class AcknowledgingClient: Sendable {
         var state = State()
         if let earlier {
             // Messages that the old connection still gets do not count.
-            earlier.beSilent()
+            earlier.stopResponding()
             earlier.memory.state.withLock {
                 state.messages = $0.messages
                 state.unreleased = $0.unreleased
@@ -141,8 +141,8 @@ final class AcknowledgingClient: Sendable {
     }
 
     /// Stops recording and acknowledging incoming messages.
-    func beSilent() {
-        self.memory.state.withLock { $0.isSilent = true }
+    func stopResponding() {
+        self.memory.state.withLock { $0.isUnresponsive = true }
     }
 
     private var connAck: ConnAck? { self.memory.state.withLock { $0.connAck } }

@@ -73,7 +73,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         }
     }
 
-    func setAway(_ peer: PeerOutlet, _ isAway: Bool) {}
+    func setAbsent(_ peer: PeerOutlet, _ isAbsent: Bool) {}
 
     func setLinked(_ peer: PeerOutlet, _ isLinked: Bool) {
         self.seen.withLock { $0.linked[peer.name] = isLinked }
@@ -164,7 +164,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     var clocks: LinkClocks {
         let now = NIODeadline.now().uptimeNanoseconds / 1_000_000
-        return self.clocksSet ?? LinkClocks(steady: now, wall: now)
+        return self.clocksSet ?? LinkClocks(monotonic: now, wall: now)
     }
 
     func retainedDigests() -> [UInt64] {

@@ -41,7 +41,7 @@ struct ManualWorkers {
     }
 
     func wait(periods: Int) {
-        self.loops[0].advanceTime(by: self.workers.limits.patience * periods)
+        self.loops[0].advanceTime(by: self.workers.limits.timeout * periods)
     }
 
     /// Finishes one loop's jobs, lets the link loop take jobs back, or does nothing.

@@ -8,11 +8,11 @@ extension TestCertificates {
         let files = LinkCredentials.CertificateFiles(
             certificate: self.path("\(name).pem"),
             privateKey: self.path("\(name).key"),
-            authority: self.path("\(name)-ca.pem")
+            ca: self.path("\(name)-ca.pem")
         )
         try self.write(signed.certificatePEM, to: "\(name).pem")
         try self.write(signed.keyPEM, to: "\(name).key")
-        try self.write(self.authority.certificatePEM, to: "\(name)-ca.pem")
+        try self.write(self.ca.certificatePEM, to: "\(name)-ca.pem")
         return files
     }
 }

@@ -37,7 +37,7 @@ struct TableTests {
 
     @Test("the change log is bounded by count and by bytes, and a peer that is further behind gets a snapshot")
     func log() {
-        for (filterBytes, kept) in [(10, 100), (1_000, 20)] {
+        for (filterBytes, retained) in [(10, 100), (1_000, 20)] {
             var origin = OwnTable(logMax: 100, logBytesMax: 20_000)
             for number in 0..<1_000 {
                 let name = Array("\(number)".utf8)
@@ -45,16 +45,16 @@ struct TableTests {
                 origin.apply([TableChange(filter: filter, interest: 1)])
                 origin.apply([TableChange(filter: filter, interest: nil)])
                 let last = origin.sequence
-                if last > kept {
-                    guard case .changes(_, let changes) = origin.catching(after: last - UInt64(kept), bytesMax: .max)
+                if last > retained {
+                    guard case .changes(_, let changes) = origin.catchUp(after: last - UInt64(retained), bytesMax: .max)
                     else {
-                        Issue.record("\(kept) changes before \(last) are gone")
+                        Issue.record("\(retained) changes before \(last) are gone")
                         return
                     }
-                    #expect(changes.count == kept)
+                    #expect(changes.count == retained)
                 }
-                if last > 2 * kept + 2 {
-                    #expect(origin.catching(after: last - UInt64(2 * kept + 2), bytesMax: .max) == .snapshot)
+                if last > 2 * retained + 2 {
+                    #expect(origin.catchUp(after: last - UInt64(2 * retained + 2), bytesMax: .max) == .snapshot)
                 }
             }
             #expect(origin.digest == 0 && origin.count == 0)
@@ -66,9 +66,9 @@ struct TableTests {
         var origin = OwnTable()
         origin.apply((0..<size).map { TableChange(filter: Array("f/\($0)".utf8), interest: 1) })
         for number in 0..<30_000 { origin.apply([TableChange(filter: Array("f/0".utf8), interest: UInt8(number % 2))]) }
-        let kept = UInt64(max(size, 1_024))
-        #expect(origin.catching(after: origin.sequence - kept, bytesMax: .max) != .snapshot)
-        #expect(origin.catching(after: origin.sequence - 2 * kept - 1, bytesMax: .max) == .snapshot)
+        let retained = UInt64(max(size, 1_024))
+        #expect(origin.catchUp(after: origin.sequence - retained, bytesMax: .max) != .snapshot)
+        #expect(origin.catchUp(after: origin.sequence - 2 * retained - 1, bytesMax: .max) == .snapshot)
     }
 
     /// One table and its replica on a peer, with broken connections, lost frames and heartbeats.
@@ -96,11 +96,11 @@ struct TableTests {
         /// Sends one frame. With `losing` the frame is lost, which a real connection would not allow.
         mutating func send(losing: Bool) throws {
             if self.snapshot == nil {
-                switch self.origin.catching(after: self.cursor, bytesMax: 60) {
+                switch self.origin.catchUp(after: self.cursor, bytesMax: 60) {
                 case .upToDate: break
                 case .changes(let first, let changes):
                     self.cursor = first + UInt64(changes.count) - 1
-                    if !losing { try self.carryOut(self.replica.onDelta(firstSequence: first, changes)) }
+                    if !losing { try self.perform(self.replica.onDelta(firstSequence: first, changes)) }
                 case .snapshot: self.startSnapshot()
                 }
             } else if let frame = self.snapshot?.next() {
@@ -109,7 +109,7 @@ struct TableTests {
                     try self.replica.onSnapshotBegin(sequence: sequence, count: count)
                 case .snapshotEntries(let entries): try self.replica.onSnapshotEntries(entries)
                 case .snapshotEnd(let digest):
-                    try self.carryOut(self.replica.onSnapshotEnd(digest: digest))
+                    try self.perform(self.replica.onSnapshotEnd(digest: digest))
                     self.snapshot = nil
                 default: Issue.record("a snapshot of \(frame)")
                 }
@@ -128,7 +128,7 @@ struct TableTests {
 
         mutating func heartbeat() throws {
             guard self.cursor == self.origin.sequence else { return }
-            try self.carryOut(self.replica.onHeartbeat(sequence: self.origin.sequence, digest: self.origin.digest))
+            try self.perform(self.replica.onHeartbeat(sequence: self.origin.sequence, digest: self.origin.digest))
         }
 
         mutating func reconnect() {
@@ -137,7 +137,7 @@ struct TableTests {
             self.cursor = self.replica.sequence
         }
 
-        private mutating func carryOut(_ outcome: PeerTable.Outcome) throws {
+        private mutating func perform(_ outcome: PeerTable.Outcome) throws {
             switch outcome {
             case .nothing: break
             case .snapshotWanted: self.startSnapshot()
@@ -200,7 +200,7 @@ struct TableTests {
     }
 
     @Test("retained messages are requested at the first difference, then only for lasting ones, with backoff")
-    func retainedPatience() {
+    func retainedGracePeriod() {
         var sync = RetainedSync()
         var requested = [sync.onHeartbeat(peerDigest: 1, ownDigest: 2)]
         #expect(requested == [true])

@@ -12,16 +12,16 @@ struct CorrectionTests {
     }
 
     /// A node of incarnation 100 that knows members p1…, each of incarnation 5.
-    private static func instance(peers: Int) throws -> Instance {
-        let settings = Instance.Settings(
+    private static func core(peers: Int) throws -> GossipCore {
+        let settings = GossipCore.Settings(
             name: "me",
             address: try Self.address(200),
             bootEpoch: 1,
             incarnation: 100,
             randomSeed: 1
         )
-        var instance = Instance(settings, now: Self.start)
-        instance.hasMetOthers = true
+        var core = GossipCore(settings, now: Self.start)
+        core.hasMergedPeerState = true
         for index in 1...peers {
             let alive = Alive(
                 incarnation: 5,
@@ -30,26 +30,26 @@ struct CorrectionTests {
                 port: 7_946,
                 versions: VersionVector.own.bytes
             )
-            _ = try Self.feed(&instance, .alive(alive), at: 0)
+            _ = try Self.feed(&core, .alive(alive), at: 0)
         }
         // Treat these broadcasts as already sent.
-        instance.queue.removeAll()
-        return instance
+        core.queue.removeAll()
+        return core
     }
 
     private static func feed(
-        _ instance: inout Instance,
-        _ message: Message,
+        _ core: inout GossipCore,
+        _ message: GossipMessage,
         at milliseconds: Int64
     ) throws -> [Directive] {
         let packet = PacketCodec.encode([message.encoded()], withCRC: false)
-        return instance.onPacket(packet, from: try Self.address(1), now: Self.start + .milliseconds(milliseconds))
+        return core.onPacket(packet, from: try Self.address(1), now: Self.start + .milliseconds(milliseconds))
     }
 
     /// The decoded messages that are sent to a member.
-    private static func heard(_ index: Int, _ directives: [Directive]) throws -> [Message] {
+    private static func heard(_ index: Int, _ directives: [Directive]) throws -> [GossipMessage] {
         let address = try Self.address(index)
-        return try directives.flatMap { directive -> [Message] in
+        return try directives.flatMap { directive -> [GossipMessage] in
             guard case .send(let bytes, address) = directive else { return [] }
             return try PacketCodec.decode(bytes).messages
         }
@@ -61,51 +61,51 @@ struct CorrectionTests {
 
     @Test("an accusation of an already refuted incarnation is corrected, and only the accuser is told")
     func refutedBefore() throws {
-        var instance = try Self.instance(peers: 3)
+        var core = try Self.core(peers: 3)
         let accusation = Accusation(incarnation: 100, node: "me", from: "p1")
-        _ = try Self.feed(&instance, .suspect(accusation), at: 1_000)
-        #expect(instance.incarnation == 101)
+        _ = try Self.feed(&core, .suspect(accusation), at: 1_000)
+        #expect(core.incarnation == 101)
         let late = Accusation(incarnation: 100, node: "me", from: "p2")
-        for message in [Message.suspect(late), .dead(late)] {
-            let directives = try Self.feed(&instance, message, at: 5_000)
-            #expect(try Self.heard(2, directives) == [.alive(instance.ownAlive)])
+        for message in [GossipMessage.suspect(late), .dead(late)] {
+            let directives = try Self.feed(&core, message, at: 5_000)
+            #expect(try Self.heard(2, directives) == [.alive(core.ownAlive)])
             #expect(Self.sends(directives) == 1)
         }
-        #expect(instance.incarnation == 101)
-        #expect(instance.statistics.refutations == 1)
-        let stranger = Message.suspect(Accusation(incarnation: 100, node: "me", from: "nobody"))
-        let directives = try Self.feed(&instance, stranger, at: 5_000)
+        #expect(core.incarnation == 101)
+        #expect(core.statistics.refutations == 1)
+        let outsider = GossipMessage.suspect(Accusation(incarnation: 100, node: "me", from: "nobody"))
+        let directives = try Self.feed(&core, outsider, at: 5_000)
         #expect(directives.isEmpty)
     }
 
     @Test("at most 32 corrections a second are sent, however many accusations arrive")
     func bounded() throws {
-        var instance = try Self.instance(peers: 3)
-        let accusation = Message.suspect(Accusation(incarnation: 99, node: "me", from: "p2"))
+        var core = try Self.core(peers: 3)
+        let accusation = GossipMessage.suspect(Accusation(incarnation: 99, node: "me", from: "p2"))
         var sent = 0
-        for _ in 0..<1_000 { sent += Self.sends(try Self.feed(&instance, accusation, at: 5_000)) }
+        for _ in 0..<1_000 { sent += Self.sends(try Self.feed(&core, accusation, at: 5_000)) }
         #expect(sent == 32)
-        sent += Self.sends(try Self.feed(&instance, accusation, at: 6_000))
+        sent += Self.sends(try Self.feed(&core, accusation, at: 6_000))
         #expect(sent == 33)
     }
 
     @Test("in a large cluster, the accuser is among the first to receive the refutation")
-    func refutationInLargeRing() throws {
+    func refutationInLargeCluster() throws {
         for index in 1...20 {
-            var instance = try Self.instance(peers: 20)
+            var core = try Self.core(peers: 20)
             let accusation = Accusation(incarnation: 100, node: "me", from: "p\(index)")
-            let directives = try Self.feed(&instance, .suspect(accusation), at: 1_000)
-            #expect(instance.incarnation == 101)
-            #expect(try Self.heard(index, directives).contains(.alive(instance.ownAlive)))
+            let directives = try Self.feed(&core, .suspect(accusation), at: 1_000)
+            #expect(core.incarnation == 101)
+            #expect(try Self.heard(index, directives).contains(.alive(core.ownAlive)))
         }
     }
 
     @Test("in a large cluster, the suspect is among the first to receive the suspicion")
-    func suspicionInLargeRing() throws {
-        var instance = try Self.instance(peers: 20)
+    func suspicionInLargeCluster() throws {
+        var core = try Self.core(peers: 20)
         var suspects = 0
-        while suspects < 6, instance.nextDeadline < Self.start + .seconds(20) {
-            let directives = instance.onTimer(now: instance.nextDeadline)
+        while suspects < 6, core.nextDeadline < Self.start + .seconds(20) {
+            let directives = core.onTimer(now: core.nextDeadline)
             for case .event(.suspected(let member)) in directives {
                 suspects += 1
                 let index = try #require(Int(member.name.dropFirst()))
@@ -118,23 +118,23 @@ struct CorrectionTests {
 
     @Test("a node that suspects a member that has left is sent the leave, once its broadcast has ended")
     func left() throws {
-        var instance = try Self.instance(peers: 3)
-        let leave = Message.dead(Accusation(incarnation: 6, node: "p1", from: "p1"))
-        _ = try Self.feed(&instance, leave, at: 1_000)
+        var core = try Self.core(peers: 3)
+        let leave = GossipMessage.dead(Accusation(incarnation: 6, node: "p1", from: "p1"))
+        _ = try Self.feed(&core, leave, at: 1_000)
         let suspicion = { (incarnation: UInt32) in
-            Message.suspect(Accusation(incarnation: incarnation, node: "p1", from: "p3"))
+            GossipMessage.suspect(Accusation(incarnation: incarnation, node: "p1", from: "p3"))
         }
-        let early = try Self.feed(&instance, suspicion(6), at: 1_001)
+        let early = try Self.feed(&core, suspicion(6), at: 1_001)
         #expect(Self.sends(early) == 0)
-        instance.queue.removeAll()
+        core.queue.removeAll()
         for incarnation in 5...6 as ClosedRange<UInt32> {
-            let directives = try Self.feed(&instance, suspicion(incarnation), at: 5_000)
+            let directives = try Self.feed(&core, suspicion(incarnation), at: 5_000)
             #expect(try Self.heard(3, directives) == [leave])
             #expect(Self.sends(directives) == 1)
         }
         // A higher incarnation means that the member has returned, which this node does not know yet.
-        let directives = try Self.feed(&instance, suspicion(7), at: 6_000)
+        let directives = try Self.feed(&core, suspicion(7), at: 6_000)
         #expect(Self.sends(directives) == 0)
-        #expect(instance.peers["p1"]?.state == .left)
+        #expect(core.peers["p1"]?.state == .left)
     }
 }

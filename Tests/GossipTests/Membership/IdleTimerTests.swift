@@ -8,13 +8,13 @@ struct IdleTimerTests {
     @Test("the timer fires only for probes and state exchanges")
     func wakeUps() throws {
         let address = try #require(NodeAddress(bytes: [10, 0, 0, 2], port: 7_946))
-        let settings = Instance.Settings(name: "me", address: address, bootEpoch: 1, incarnation: 1, randomSeed: 1)
+        let settings = GossipCore.Settings(name: "me", address: address, bootEpoch: 1, incarnation: 1, randomSeed: 1)
         let start = NIODeadline.uptimeNanoseconds(1)
-        var instance = Instance(settings, now: start)
-        while instance.nextDeadline < start + .seconds(10) { _ = instance.onTimer(now: instance.nextDeadline) }
+        var core = GossipCore(settings, now: start)
+        while core.nextDeadline < start + .seconds(10) { _ = core.onTimer(now: core.nextDeadline) }
         for _ in 0..<100 {
-            #expect(instance.nextDeadline == min(instance.nextProbe, instance.nextPushPull))
-            _ = instance.onTimer(now: instance.nextDeadline)
+            #expect(core.nextDeadline == min(core.nextProbe, core.nextPushPull))
+            _ = core.onTimer(now: core.nextDeadline)
         }
     }
 }

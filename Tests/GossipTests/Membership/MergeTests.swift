@@ -9,8 +9,8 @@ struct MergeTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
     private static let peerAddress = NodeAddress(bytes: [10, 0, 0, 2], port: 7_946)!
 
-    private static func instance(epoch: UInt64 = 50) -> Instance {
-        var instance = Instance(
+    private static func core(epoch: UInt64 = 50) -> GossipCore {
+        var core = GossipCore(
             .init(
                 name: "me",
                 address: NodeAddress(bytes: [10, 0, 0, 1], port: 7_946)!,
@@ -20,8 +20,8 @@ struct MergeTests {
             ),
             now: Self.start
         )
-        instance.hasMetOthers = true
-        return instance
+        core.hasMergedPeerState = true
+        return core
     }
 
     private static func alive(
@@ -30,7 +30,7 @@ struct MergeTests {
         address: [UInt8] = [10, 0, 0, 2],
         tags: [String: String] = [:],
         epoch: UInt64? = nil
-    ) -> Message {
+    ) -> GossipMessage {
         .alive(
             Alive(
                 incarnation: incarnation,
@@ -44,12 +44,12 @@ struct MergeTests {
     }
 
     /// Feeds messages, each in a packet of its own, and returns the last one's directives.
-    private static func feed(_ instance: inout Instance, _ messages: [Message]) -> [Directive] {
+    private static func feed(_ core: inout GossipCore, _ messages: [GossipMessage]) -> [Directive] {
         var last: [Directive] = []
         for (index, message) in messages.enumerated() {
             let packet = PacketCodec.encode([message.encoded()], withCRC: true)
             let now = Self.start + .milliseconds(Int64(index) * 20)
-            last = instance.onPacket(packet, from: Self.peerAddress, now: now)
+            last = core.onPacket(packet, from: Self.peerAddress, now: now)
         }
         return last
     }
@@ -60,8 +60,8 @@ struct MergeTests {
 
     struct Row: Sendable, CustomTestStringConvertible {
         let testDescription: String
-        let known: [Message]
-        let heard: Message
+        let known: [GossipMessage]
+        let heard: GossipMessage
         let state: MemberState?
         let incarnation: UInt32?
         /// The case name of the only event, or nil for none.
@@ -69,8 +69,8 @@ struct MergeTests {
 
         init(
             _ what: String,
-            _ known: [Message],
-            _ heard: Message,
+            _ known: [GossipMessage],
+            _ heard: GossipMessage,
             _ state: MemberState?,
             _ incarnation: UInt32?,
             _ event: String?
@@ -84,11 +84,11 @@ struct MergeTests {
         }
     }
 
-    private static func suspect(_ incarnation: UInt32, from: String = "third") -> Message {
+    private static func suspect(_ incarnation: UInt32, from: String = "third") -> GossipMessage {
         .suspect(Accusation(incarnation: incarnation, node: "peer", from: from))
     }
 
-    private static func dead(_ incarnation: UInt32, from: String = "third") -> Message {
+    private static func dead(_ incarnation: UInt32, from: String = "third") -> GossipMessage {
         .dead(Accusation(incarnation: incarnation, node: "peer", from: from))
     }
 
@@ -175,23 +175,30 @@ struct MergeTests {
         Row("dead from itself: left", [alive(5)], dead(5, from: "peer"), .left, 5, "left"),
         Row("dead again: ignored", [alive(5), dead(5)], dead(6, from: "peer"), .dead, 5, nil),
         Row("dead of a wild incarnation: ignored", [alive(5)], dead(.max), .alive, 5, nil),
-        Row("dead that nobody could refute: ignored", [alive(5)], dead(Instance.incarnationMax), .alive, 5, nil),
-        Row("suspect that nobody could refute: ignored", [alive(5)], suspect(Instance.incarnationMax), .alive, 5, nil),
+        Row("dead that nobody could refute: ignored", [alive(5)], dead(GossipCore.incarnationMax), .alive, 5, nil),
+        Row(
+            "suspect that nobody could refute: ignored",
+            [alive(5)],
+            suspect(GossipCore.incarnationMax),
+            .alive,
+            5,
+            nil
+        ),
         Row(
             "dead of the highest incarnation, refuted: back",
-            [alive(5), dead(Instance.incarnationMax - 1)],
-            alive(Instance.incarnationMax),
+            [alive(5), dead(GossipCore.incarnationMax - 1)],
+            alive(GossipCore.incarnationMax),
             .alive,
-            Instance.incarnationMax,
+            GossipCore.incarnationMax,
             "joined"
         ),
     ]
 
     @Test("a message about another member changes its state as the table of rules says", arguments: rows)
     func aboutAnother(row: Row) {
-        var instance = Self.instance()
-        let directives = Self.feed(&instance, row.known + [row.heard])
-        let member = instance.members.first { $0.name == "peer" }
+        var core = Self.core()
+        let directives = Self.feed(&core, row.known + [row.heard])
+        let member = core.members.first { $0.name == "peer" }
         #expect(member?.state == row.state)
         #expect(member?.incarnation == row.incarnation)
         let events = Self.events(directives).map { String(String(describing: $0).prefix { $0 != "(" }) }
@@ -203,70 +210,70 @@ struct MergeTests {
         arguments: [(99, 100), (100, 101), (150, 151)] as [(UInt32, UInt32)]
     )
     func refute(accused: UInt32, result: UInt32) {
-        for type in [Message.suspect, Message.dead] {
-            var instance = Self.instance()
-            _ = Self.feed(&instance, [Self.alive(1), type(Accusation(incarnation: accused, node: "me", from: "x"))])
-            #expect(instance.incarnation == result)
-            #expect(instance.statistics.refutations == (accused >= 100 ? 1 : 0))
+        for type in [GossipMessage.suspect, GossipMessage.dead] {
+            var core = Self.core()
+            _ = Self.feed(&core, [Self.alive(1), type(Accusation(incarnation: accused, node: "me", from: "x"))])
+            #expect(core.incarnation == result)
+            #expect(core.statistics.refutations == (accused >= 100 ? 1 : 0))
         }
     }
 
     @Test("an accusation of the highest incarnation leaves room to refute, or is ignored")
     func refuteAtTheTop() {
-        for accused in [Instance.incarnationMax - 1, Instance.incarnationMax, .max] {
-            var instance = Self.instance()
+        for accused in [GossipCore.incarnationMax - 1, GossipCore.incarnationMax, .max] {
+            var core = Self.core()
             let accusation = Accusation(incarnation: accused, node: "me", from: "x")
-            _ = Self.feed(&instance, [Self.alive(1), .dead(accusation), .dead(accusation), .suspect(accusation)])
-            #expect(instance.incarnation <= Instance.incarnationMax)
+            _ = Self.feed(&core, [Self.alive(1), .dead(accusation), .dead(accusation), .suspect(accusation)])
+            #expect(core.incarnation <= GossipCore.incarnationMax)
         }
     }
 
     @Test("an earlier start of this node at its own address is refuted without asking anyone")
     func earlierStart() {
-        var instance = Self.instance(epoch: 50)
+        var core = Self.core(epoch: 50)
         let echo = Self.alive(120, node: "me", address: [10, 0, 0, 1], epoch: 49)
-        let directives = Self.feed(&instance, [Self.alive(1), echo])
-        #expect(instance.incarnation == 121)
+        let directives = Self.feed(&core, [Self.alive(1), echo])
+        #expect(core.incarnation == 121)
         #expect(Self.events(directives).isEmpty)
     }
 
     @Test("a node probes an earlier holder of its name before it claims the name")
     func earlierHolder() {
-        var instance = Self.instance(epoch: 50)
+        var core = Self.core(epoch: 50)
         let holder = Self.alive(120, node: "me", address: [10, 0, 0, 7], epoch: 49)
-        let directives = Self.feed(&instance, [holder])
-        #expect(instance.incarnation == 100)
+        let directives = Self.feed(&core, [holder])
+        #expect(core.incarnation == 100)
         let opened = directives.compactMap { if case .open(_, let target, _, _) = $0 { target.bytes } else { nil } }
         #expect(opened == [[10, 0, 0, 7]])
     }
 
     @Test("a push/pull entry that could never be refuted is ignored", arguments: [MemberState.suspect, .dead, .left])
     func irrefutableInTable(state: MemberState) {
-        var instance = Self.instance()
-        _ = Self.feed(&instance, [Self.alive(5)])
+        var core = Self.core()
+        _ = Self.feed(&core, [Self.alive(5)])
         var table = PushPull()
-        guard case .alive(let alive) = Self.alive(Instance.incarnationMax) else { return }
+        guard case .alive(let alive) = Self.alive(GossipCore.incarnationMax) else { return }
         table.entries = [.init(alive: alive, state: state.rawValue)]
-        let result = instance.onStreamMessage(.pushPull(table), from: Self.peerAddress, now: Self.start)
+        let result = core.onStreamMessage(.pushPull(table), from: Self.peerAddress, now: Self.start)
         #expect(Self.events(result.directives).isEmpty)
-        #expect(instance.members[1].state == .alive)
+        #expect(core.members[1].state == .alive)
     }
 
     @Test("a dead entry in a push/pull exchange only starts a suspicion")
     func deadInTable() {
-        var instance = Self.instance()
-        _ = Self.feed(&instance, [Self.alive(5)])
+        var core = Self.core()
+        _ = Self.feed(&core, [Self.alive(5)])
         var table = PushPull()
         guard case .alive(let alive) = Self.alive(5) else { return }
         table.entries = [.init(alive: alive, state: MemberState.dead.rawValue)]
-        let result = instance.onStreamMessage(.pushPull(table), from: Self.peerAddress, now: Self.start)
+        let result = core.onStreamMessage(.pushPull(table), from: Self.peerAddress, now: Self.start)
         #expect(Self.events(result.directives).count == 1)
-        #expect(instance.members[1].state == .suspect)
+        #expect(core.members[1].state == .suspect)
     }
 
     @Test("a push/pull exchange with incompatible versions is refused as a whole")
     func incompatible() {
-        var instance = Self.instance()
+        var core = Self.core()
         var table = PushPull()
         table.entries = [
             .init(
@@ -280,9 +287,9 @@ struct MergeTests {
                 state: 0
             )
         ]
-        let result = instance.onStreamMessage(.pushPull(table), from: Self.peerAddress, now: Self.start)
+        let result = core.onStreamMessage(.pushPull(table), from: Self.peerAddress, now: Self.start)
         #expect(result.response != nil)
-        #expect(instance.members.count == 1)
+        #expect(core.members.count == 1)
         #expect(result.directives == [.notice(.incompatible(from: "old"))])
     }
 
@@ -290,17 +297,17 @@ struct MergeTests {
         "a proven death reaches Serf agents as a leave, so that they accept a new address for the name"
     )
     func provenDeath() {
-        var instance = Self.instance()
+        var core = Self.core()
         let agent = Self.alive(5, node: "agent", address: [10, 0, 0, 3])
         _ = Self.feed(
-            &instance,
+            &core,
             [Self.alive(5, epoch: 1), agent, Self.alive(5, node: "other", address: [10, 0, 0, 4], epoch: 1)]
         )
-        let directives = instance.confirmDead("peer", bootEpoch: 1, now: Self.start + .seconds(1))
+        let directives = core.confirmDead("peer", bootEpoch: 1, now: Self.start + .seconds(1))
         var heard: [[UInt8]: [Accusation]] = [:]
         for case .send(let bytes, let target) in directives {
             let messages = (try? PacketCodec.decode(bytes))?.messages ?? []
-            for case .dead(let word) in messages { heard[target.bytes, default: []].append(word) }
+            for case .dead(let claim) in messages { heard[target.bytes, default: []].append(claim) }
         }
         #expect(heard[[10, 0, 0, 3]]?.map(\.from) == ["peer"])
         #expect(heard[[10, 0, 0, 4]]?.map(\.from) == ["me"])
@@ -308,32 +315,32 @@ struct MergeTests {
 
     @Test("a ping for another node gets no response")
     func foreignPing() {
-        var instance = Self.instance()
-        #expect(Self.feed(&instance, [.ping(Ping(sequence: 1, target: "other"))]).isEmpty)
+        var core = Self.core()
+        #expect(Self.feed(&core, [.ping(Ping(sequence: 1, target: "other"))]).isEmpty)
     }
 
     @Test("a ping is acknowledged to its stated source, unless that is a public address")
     func response() {
-        var instance = Self.instance()
+        var core = Self.core()
         let source = PingSource(name: "x", address: [10, 0, 0, 9], port: 99)
-        let ping = Message.ping(Ping(sequence: 7, target: "me", source: source))
-        let expected = Message.shortAck(7)
+        let ping = GossipMessage.ping(Ping(sequence: 7, target: "me", source: source))
+        let expected = GossipMessage.shortAck(7)
         #expect(
-            Self.feed(&instance, [ping]) == [.send(expected, to: NodeAddress(bytes: [10, 0, 0, 9], port: 99)!)]
+            Self.feed(&core, [ping]) == [.send(expected, to: NodeAddress(bytes: [10, 0, 0, 9], port: 99)!)]
         )
         let reflected = PingSource(name: "x", address: [8, 8, 8, 8], port: 99)
-        #expect(Self.feed(&instance, [.ping(Ping(sequence: 7, target: "me", source: reflected))]).isEmpty)
+        #expect(Self.feed(&core, [.ping(Ping(sequence: 7, target: "me", source: reflected))]).isEmpty)
     }
 
     @Test("members beyond the limit are not added")
     func memberLimit() {
-        var settings = Self.instance().settings
+        var settings = Self.core().settings
         settings.membersMax = 3
-        var instance = Instance(settings, now: Self.start)
+        var core = GossipCore(settings, now: Self.start)
         _ = Self.feed(
-            &instance,
+            &core,
             (1...5).map { Self.alive(1, node: "p\($0)", address: [10, 0, 1, UInt8($0)]) }
         )
-        #expect(instance.members.count == 4)
+        #expect(core.members.count == 4)
     }
 }

@@ -8,7 +8,7 @@ struct PacketSizeTests {
     /// The sizes of the packets that a node sends after it learns of `members` members with long tags.
     private static func sizes(members: Int, packetBytesMax: Int) -> [Int] {
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
-        let settings = Instance.Settings(
+        let settings = GossipCore.Settings(
             name: "me",
             address: NodeAddress(literal: "10.0.0.1", port: 7_946)!,
             bootEpoch: 1,
@@ -16,7 +16,7 @@ struct PacketSizeTests {
             packetBytesMax: packetBytesMax,
             randomSeed: 1
         )
-        var instance = Instance(settings, now: start)
+        var core = GossipCore(settings, now: start)
         var directives: [Directive] = []
         for number in 0..<members {
             let address = NodeAddress(literal: "10.0.1.\(number)", port: 7_946)!
@@ -28,9 +28,9 @@ struct PacketSizeTests {
                 meta: SerfTags.encode(["note": String(repeating: "x", count: 200)]),
                 versions: [1, 5, 2, 2, 5, 5]
             )
-            directives += instance.onPacket(Message.alive(alive).encoded(), from: address, now: start)
+            directives += core.onPacket(GossipMessage.alive(alive).encoded(), from: address, now: start)
         }
-        for _ in 0..<200 { directives += instance.onTimer(now: instance.nextDeadline) }
+        for _ in 0..<200 { directives += core.onTimer(now: core.nextDeadline) }
         return directives.compactMap { if case .send(let bytes, _) = $0 { bytes.count } else { nil } }
     }
 

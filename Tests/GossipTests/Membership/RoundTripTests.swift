@@ -21,15 +21,15 @@ struct RoundTripTests {
     @Test("every member gets a round-trip time of about twice the network delay")
     func measured() {
         let simulation = Simulation(seed: 5)
-        simulation.weather.delayMilliseconds = 2...2.001
-        #expect(simulation.ring(3))
+        simulation.faultProfile.delayMilliseconds = 2...2.001
+        #expect(simulation.startCluster(3))
         let isMeasured = {
             simulation.nodes.allSatisfy { node in
-                node.instance.members.allSatisfy { $0.isLocal || $0.roundTripMicroseconds != nil }
+                node.core.members.allSatisfy { $0.isLocal || $0.roundTripMicroseconds != nil }
             }
         }
         #expect(simulation.run(until: isMeasured, atMost: .seconds(20)))
-        for member in simulation.nodes[0].instance.members where !member.isLocal {
+        for member in simulation.nodes[0].core.members where !member.isLocal {
             #expect((4_000...4_010).contains(member.roundTripMicroseconds ?? 0))
         }
     }

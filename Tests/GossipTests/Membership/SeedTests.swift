@@ -8,8 +8,8 @@ import Testing
 struct SeedTests {
     private static let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
 
-    private static func instance() -> Instance {
-        Instance(
+    private static func core() -> GossipCore {
+        GossipCore(
             .init(
                 name: "me",
                 address: NodeAddress(literal: "10.0.0.1", port: 7_946)!,
@@ -31,88 +31,89 @@ struct SeedTests {
     }
 
     /// Runs the timer until the seed is looked up again.
-    private static func nextLookUp(_ instance: inout Instance) -> NIODeadline? {
+    private static func nextLookUp(_ core: inout GossipCore) -> NIODeadline? {
         for _ in 0..<1_000 {
-            let now = instance.nextDeadline
-            if instance.onTimer(now: now).contains(.resolve(seed: 0)) { return now }
+            let now = core.nextDeadline
+            if core.onTimer(now: now).contains(.resolve(seed: 0)) { return now }
         }
         return nil
     }
 
     @Test("all of a seed's IPv4 and IPv6 addresses are tried, except this node's own and public ones")
     func allAddresses() {
-        var instance = Self.instance()
-        #expect(instance.start(now: Self.start) == [.resolve(seed: 0)])
+        var core = Self.core()
+        #expect(core.start(now: Self.start) == [.resolve(seed: 0)])
         let found = Self.addresses("10.0.0.1", "10.0.0.2", "10.0.0.3", "fd00::4", "203.0.113.9")
-        let directives = instance.onResolved(seed: 0, found, now: Self.start)
+        let directives = core.onResolved(seed: 0, found, now: Self.start)
         #expect(Self.opened(directives).map(\.host) == ["10.0.0.2", "10.0.0.3", "fd00::4"])
     }
 
     @Test("at most 64 addresses of a seed are tried at a time")
     func manyAddresses() {
-        var instance = Self.instance()
-        _ = instance.start(now: Self.start)
+        var core = Self.core()
+        _ = core.start(now: Self.start)
         let all = (0..<1_000).map { NodeAddress(literal: "10.1.\($0 / 250).\($0 % 250)", port: 7_946)! }
-        #expect(Self.opened(instance.onResolved(seed: 0, .success(all), now: Self.start)).count == 64)
+        #expect(Self.opened(core.onResolved(seed: 0, .success(all), now: Self.start)).count == 64)
     }
 
     @Test("a seed's name is resolved again for every attempt")
     func anew() throws {
-        var instance = Self.instance()
-        _ = instance.start(now: Self.start)
+        var core = Self.core()
+        _ = core.start(now: Self.start)
         var now = Self.start
         for host in ["10.0.0.2", "10.0.0.3", "fd00::4"] {
-            let opened = Self.opened(instance.onResolved(seed: 0, Self.addresses(host), now: now))
+            let opened = Self.opened(core.onResolved(seed: 0, Self.addresses(host), now: now))
             #expect(opened.map(\.host) == [host])
-            for stream in opened { _ = instance.onStream(stream.id, .failure(.unreachable("gone")), now: now) }
-            now = try #require(Self.nextLookUp(&instance))
+            for stream in opened { _ = core.onStream(stream.id, .failure(.unreachable("gone")), now: now) }
+            now = try #require(Self.nextLookUp(&core))
             #expect(now - Self.start < .seconds(60))
         }
     }
 
     @Test("a name that does not resolve is retried")
     func unknown() throws {
-        var instance = Self.instance()
-        _ = instance.start(now: Self.start)
+        var core = Self.core()
+        _ = core.start(now: Self.start)
         for attempt in 1...20 {
-            _ = instance.onResolved(seed: 0, .failure(.unreachable("unknown name")), now: instance.now)
-            let requestedAt = instance.now
-            let again = try #require(Self.nextLookUp(&instance), "attempt \(attempt)")
+            _ = core.onResolved(seed: 0, .failure(.unreachable("unknown name")), now: core.now)
+            let requestedAt = core.now
+            let again = try #require(Self.nextLookUp(&core), "attempt \(attempt)")
             #expect(again - requestedAt < .seconds(15), "attempt \(attempt)")
         }
     }
 
     @Test("a seed that turns out to be this node is skipped from then on")
     func itself() throws {
-        var instance = Self.instance()
-        _ = instance.start(now: Self.start)
+        var core = Self.core()
+        _ = core.start(now: Self.start)
         let own = Self.addresses("127.0.1.1")
-        let stream = try #require(Self.opened(instance.onResolved(seed: 0, own, now: Self.start)).first)
-        let request = Message.pushPull(PushPull(isJoin: false))
+        let stream = try #require(Self.opened(core.onResolved(seed: 0, own, now: Self.start)).first)
+        let request = GossipMessage.pushPull(PushPull(isJoin: false))
         let source = NodeAddress(literal: "127.0.0.1", port: 40_000)!
-        let bytes = try #require(instance.onStreamMessage(request, from: source, now: Self.start).response)
+        let bytes = try #require(core.onStreamMessage(request, from: source, now: Self.start).response)
         var decoder = StreamDecoder(isResponse: true)
         let response = try #require(try decoder.receive(bytes))
-        #expect(instance.onStream(stream.id, .success(response), now: Self.start).isEmpty, "nobody was joined")
-        #expect(!instance.isAnnounced && instance.members.count == 1 && instance.incarnation == 100)
-        let again = try #require(Self.nextLookUp(&instance))
-        #expect(Self.opened(instance.onResolved(seed: 0, own, now: again)).isEmpty)
+        #expect(core.onStream(stream.id, .success(response), now: Self.start).isEmpty, "nobody was joined")
+        #expect(!core.isAnnounced && core.members.count == 1 && core.incarnation == 100)
+        let again = try #require(Self.nextLookUp(&core))
+        #expect(Self.opened(core.onResolved(seed: 0, own, now: again)).isEmpty)
     }
 
     @Test("a node without peers warns of an unresponsive seed after ten seconds, then once a minute")
-    func silence() throws {
-        var instance = Self.instance()
-        _ = instance.start(now: Self.start)
+    func unresponsiveSeed() throws {
+        var core = Self.core()
+        _ = core.start(now: Self.start)
         var now = Self.start
         var warnings: [TimeAmount] = []
         while now < Self.start + .minutes(10) {
             let failure = Result<[NodeAddress], StreamFailure>.failure(.unreachable("unknown name"))
-            for directive in instance.onResolved(seed: 0, failure, now: now) {
-                if case .notice(.seedSilent(0, _, "unknown name", isAlone: true, isPersistent: true)) = directive {
+            for directive in core.onResolved(seed: 0, failure, now: now) {
+                if case .notice(.seedUnresponsive(0, _, "unknown name", isAlone: true, isPersistent: true)) = directive
+                {
                     warnings.append(now - Self.start)
                 }
             }
-            now = try #require(Self.nextLookUp(&instance))
+            now = try #require(Self.nextLookUp(&core))
         }
         #expect((8...10).contains(warnings.count))
         #expect((TimeAmount.seconds(10)...TimeAmount.seconds(20)).contains(try #require(warnings.first)))

@@ -54,7 +54,7 @@ struct HoldUpTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
     private let address = NodeAddress(bytes: [10, 0, 0, 2], port: 7_946)!
 
-    private func accused(_ instance: inout Instance, _ name: String, at now: NIODeadline) {
+    private func accused(_ core: inout GossipCore, _ name: String, at now: NIODeadline) {
         let alive = Alive(
             incarnation: 1,
             node: name,
@@ -63,13 +63,13 @@ struct HoldUpTests {
             versions: VersionVector.own.bytes
         )
         let accusation = Accusation(incarnation: 1, node: name, from: "third")
-        let parts = [Message.alive(alive).encoded(), Message.suspect(accusation).encoded()]
-        _ = instance.onPacket(PacketCodec.encode(parts, withCRC: false), from: self.address, now: now)
+        let parts = [GossipMessage.alive(alive).encoded(), GossipMessage.suspect(accusation).encoded()]
+        _ = core.onPacket(PacketCodec.encode(parts, withCRC: false), from: self.address, now: now)
     }
 
     @Test("a stall postpones earlier suspicions by its length, but not those that begin afterwards")
     func postponed() throws {
-        var instance = Instance(
+        var core = GossipCore(
             .init(
                 name: "me",
                 address: NodeAddress(bytes: [10, 0, 0, 1], port: 7_946)!,
@@ -79,41 +79,41 @@ struct HoldUpTests {
             ),
             now: self.start
         )
-        instance.hasMetOthers = true
-        self.accused(&instance, "before", at: self.start)
+        core.hasMergedPeerState = true
+        self.accused(&core, "before", at: self.start)
         let end = self.start + .seconds(20)
         // Packets that arrived during the stall are read before the timer fires.
-        self.accused(&instance, "after", at: end)
-        let due = instance.nextDeadline
-        _ = instance.onTimer(now: end)
-        #expect(instance.statistics.starvations == 1)
-        #expect(instance.suspicions["before"]?.start == self.start + (end - due))
-        #expect(instance.suspicions["after"]?.start == end)
+        self.accused(&core, "after", at: end)
+        let due = core.nextDeadline
+        _ = core.onTimer(now: end)
+        #expect(core.statistics.starvations == 1)
+        #expect(core.suspicions["before"]?.start == self.start + (end - due))
+        #expect(core.suspicions["after"]?.start == end)
     }
 
     @Test("a refutation is sent at once even just after a gossip round, but at most every ten milliseconds")
     func refutesAtOnce() throws {
         let own = try #require(NodeAddress(bytes: [10, 0, 0, 1], port: 7_946))
-        var instance = Instance(
+        var core = GossipCore(
             .init(name: "me", address: own, bootEpoch: 1, incarnation: 1, randomSeed: 1),
             now: self.start
         )
-        instance.hasMetOthers = true
-        self.accused(&instance, "peer", at: self.start)
-        #expect(instance.lastRound == self.start)
-        let accuse = { (instance: inout Instance, milliseconds: Int64) in
-            let accusation = Accusation(incarnation: instance.incarnation, node: "me", from: "peer")
-            let packet = PacketCodec.encode([Message.suspect(accusation).encoded()], withCRC: false)
-            let directives = instance.onPacket(
+        core.hasMergedPeerState = true
+        self.accused(&core, "peer", at: self.start)
+        #expect(core.lastRound == self.start)
+        let accuse = { (core: inout GossipCore, milliseconds: Int64) in
+            let accusation = Accusation(incarnation: core.incarnation, node: "me", from: "peer")
+            let packet = PacketCodec.encode([GossipMessage.suspect(accusation).encoded()], withCRC: false)
+            let directives = core.onPacket(
                 packet,
                 from: self.address,
                 now: self.start + .milliseconds(milliseconds)
             )
             return directives.count { if case .send = $0 { true } else { false } }
         }
-        #expect(accuse(&instance, 1) == 1)
-        #expect(accuse(&instance, 2) == 0)
-        #expect(instance.nextDeadline == self.start + .milliseconds(11))
+        #expect(accuse(&core, 1) == 1)
+        #expect(accuse(&core, 2) == 0)
+        #expect(core.nextDeadline == self.start + .milliseconds(11))
     }
 }
 
@@ -123,12 +123,12 @@ struct RefutedSuspicionTests {
     func restarted() throws {
         let start = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
         let address = try #require(NodeAddress(bytes: [10, 0, 0, 1], port: 7_946))
-        let settings = Instance.Settings(name: "me", address: address, bootEpoch: 1, incarnation: 1, randomSeed: 1)
-        var instance = Instance(settings, now: start)
-        instance.hasMetOthers = true
-        let feed = { (message: Message, milliseconds: Int64) in
+        let settings = GossipCore.Settings(name: "me", address: address, bootEpoch: 1, incarnation: 1, randomSeed: 1)
+        var core = GossipCore(settings, now: start)
+        core.hasMergedPeerState = true
+        let feed = { (message: GossipMessage, milliseconds: Int64) in
             let packet = PacketCodec.encode([message.encoded()], withCRC: false)
-            _ = instance.onPacket(packet, from: address, now: start + .milliseconds(milliseconds))
+            _ = core.onPacket(packet, from: address, now: start + .milliseconds(milliseconds))
         }
         let alive = Alive(
             incarnation: 4,
@@ -140,9 +140,9 @@ struct RefutedSuspicionTests {
         feed(.alive(alive), 0)
         feed(.suspect(Accusation(incarnation: 4, node: "peer", from: "a")), 10)
         feed(.suspect(Accusation(incarnation: 5, node: "peer", from: "b")), 1_400)
-        #expect(instance.suspicions["peer"]?.accusers == ["b"])
-        #expect(instance.suspicions["peer"]?.start == start + .milliseconds(1_400))
-        #expect(instance.peers["peer"]?.incarnation == 5)
+        #expect(core.suspicions["peer"]?.accusers == ["b"])
+        #expect(core.suspicions["peer"]?.start == start + .milliseconds(1_400))
+        #expect(core.peers["peer"]?.incarnation == 5)
     }
 }
 

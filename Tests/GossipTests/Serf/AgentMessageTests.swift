@@ -23,14 +23,14 @@ private enum Captured {
         6f7574ce5f5e1000
         """
     /// The response of s3 to the holder of the name.
-    static let holderIsTold = """
+    static let responseToHolder = """
         0585a5466c61677300a446726f6da27333a24944ce3ae38b1da54c54696d6502a75061796c6f6164da0083068ba441646472a47f006201ab44\
         656c656761746543757205ab44656c65676174654d617805ab44656c65676174654d696e02a44e616d65a27331a4506f7274cd1f0aab50726f\
         746f636f6c43757202ab50726f746f636f6c4d617805ab50726f746f636f6c4d696e01a653746174757301a45461677381a46b696e64a56167\
         656e74
         """
     /// The response of s3 to the claimant.
-    static let claimantIsTold = """
+    static let responseToClaimant = """
         0585a5466c61677300a446726f6da27333a24944ce31d61264a54c54696d6502a75061796c6f6164da0083068ba441646472a47f006201ab44\
         656c656761746543757205ab44656c65676174654d617805ab44656c65676174654d696e02a44e616d65a27331a4506f7274cd1f0aab50726f\
         746f636f6c43757202ab50726f746f636f6c4d617805ab50726f746f636f6c4d696e01a653746174757301a45461677381a46b696e64a56167\
@@ -40,14 +40,14 @@ private enum Captured {
 
 /// A Dunlin node among Serf agents, which records what it sends to them.
 private struct Neighbour {
-    var instance: Instance
+    var core: GossipCore
     private(set) var events: [MembershipEvent] = []
 
     static func address(_ number: UInt8) -> NodeAddress { NodeAddress(bytes: [127, 0, 98, number], port: 7_946)! }
 
     /// - Parameter agents: the numbers of the agents that it knows: s1 is at 127.0.98.1.
     init(_ name: String = "s3", at number: UInt8 = 3, agents: [UInt8] = [1, 2], hasKeys: Bool = false) {
-        self.instance = Instance(
+        self.core = GossipCore(
             .init(
                 name: name,
                 address: Self.address(number),
@@ -60,11 +60,11 @@ private struct Neighbour {
         )
         var table = PushPull(isJoin: true)
         table.entries = agents.map { .init(alive: Self.alive("s\($0)", at: $0)) }
-        let instant = self.instance.now
+        let instant = self.core.now
         self.take(
-            self.instance.onStreamMessage(.pushPull(table), from: Self.address(agents[0]), now: instant).directives
+            self.core.onStreamMessage(.pushPull(table), from: Self.address(agents[0]), now: instant).directives
         )
-        self.instance.queue.removeAll()
+        self.core.queue.removeAll()
     }
 
     static func alive(_ name: String, at number: UInt8, incarnation: UInt32 = 1) -> Alive {
@@ -86,14 +86,14 @@ private struct Neighbour {
     ///
     /// - Returns: the Serf messages that the node sends, with their destinations.
     mutating func hear(
-        _ message: Message,
+        _ message: GossipMessage,
         after delay: TimeAmount = .milliseconds(1)
     ) -> [(hex: String, to: NodeAddress)] {
         let packet = PacketCodec.encode([message.encoded()], withCRC: false)
-        let now = self.instance.now + delay
+        let now = self.core.now + delay
         let directives =
-            self.instance.onPacket(packet, from: Self.address(2), now: now)
-            + self.instance.onTimer(now: now + GossipProfile.roundDistance)
+            self.core.onPacket(packet, from: Self.address(2), now: now)
+            + self.core.onTimer(now: now + GossipProfile.roundIntervalMin)
         self.take(directives)
         return directives.flatMap { directive -> [(hex: String, to: NodeAddress)] in
             guard case .send(let bytes, let target) = directive else { return [] }
@@ -129,7 +129,7 @@ struct AgentIntentTests {
         let sent = node.hear(Captured.prune)
         #expect(Set(sent.map(\.hex)) == [Captured.prune])
         #expect(Set(sent.map(\.to)) == Set(agents.map(Neighbour.address)))
-        node.instance.queue.removeAll()
+        node.core.queue.removeAll()
         #expect(node.hear(Captured.prune).isEmpty)
     }
 
@@ -145,15 +145,15 @@ struct AgentIntentTests {
         var node = Neighbour()
         let packet = PacketCodec.encode(
             (0..<100).map { number in
-                Message.user(SerfIntent(kind: .leave, node: "x\(number)", time: UInt64(10 + number)).encoded())
+                GossipMessage.user(SerfIntent(kind: .leave, node: "x\(number)", time: UInt64(10 + number)).encoded())
                     .encoded()
             },
             withCRC: false
         )
-        let now = node.instance.now
-        _ = node.instance.onPacket(packet, from: Neighbour.address(2), now: now)
-        #expect(node.instance.queue.count == 64)
-        #expect(node.instance.statistics.ignored == 36)
+        let now = node.core.now
+        _ = node.core.onPacket(packet, from: Neighbour.address(2), now: now)
+        #expect(node.core.queue.count == 64)
+        #expect(node.core.statistics.ignored == 36)
     }
 
     @Test("a node refutes a false leave intent once, with a join intent of a later time")
@@ -164,7 +164,7 @@ struct AgentIntentTests {
         let response = try #require(sent.first.flatMap { SerfIntent(payload: [UInt8](hex: $0.hex)) })
         #expect(Set(sent.map(\.hex)).count == 1)
         #expect(response == SerfIntent(kind: .join, node: "s3", time: 41))
-        node.instance.queue.removeAll()
+        node.core.queue.removeAll()
         #expect(node.hear(leave).isEmpty)
     }
 }
@@ -175,11 +175,11 @@ struct AgentConflictTests {
     func responses() {
         var node = Neighbour()
         let holder = node.hear(Captured.holderQuery).filter { $0.hex.hasPrefix("05") }
-        #expect(holder.map(\.hex) == [Captured.holderIsTold])
+        #expect(holder.map(\.hex) == [Captured.responseToHolder])
         #expect(holder.map(\.to) == [Neighbour.address(1)])
         #expect(node.conflicts.isEmpty)
         let claimant = node.hear(Captured.claimantQuery).filter { $0.hex.hasPrefix("05") }
-        #expect(claimant.map(\.hex) == [Captured.claimantIsTold])
+        #expect(claimant.map(\.hex) == [Captured.responseToClaimant])
         #expect(claimant.map(\.to) == [Neighbour.address(9)])
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])
     }
@@ -195,7 +195,7 @@ struct AgentConflictTests {
         var node = Neighbour("s1", at: 1, agents: [2])
         #expect(node.hear(Captured.claimantQuery).allSatisfy { !$0.hex.hasPrefix("05") })
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])
-        #expect(node.instance.phase == .running)
+        #expect(node.core.phase == .running)
     }
 
     @Test(
@@ -209,13 +209,13 @@ struct AgentConflictTests {
         #expect(node.conflicts.isEmpty)
         for _ in 0..<3 { _ = node.hear(.alive(Neighbour.alive("s1", at: 9))) }
         #expect(node.conflicts == [["s1", "127.0.98.1:7946", "127.0.98.9:7946"]])
-        #expect(node.instance.incarnation == 100)
+        #expect(node.core.incarnation == 100)
         _ = node.hear(.alive(Neighbour.alive("s1", at: 9)), after: .seconds(31))
         #expect(node.conflicts.count == 2)
     }
 
     @Test("without a key, a non-member gets at most two responses a second", arguments: [false, true])
-    func strangers(hasKeys: Bool) throws {
+    func outsiders(hasKeys: Bool) throws {
         var node = Neighbour(hasKeys: hasKeys)
         var query = try SerfQuery(payload: [UInt8](hex: Captured.claimantQuery))
         query.flags = SerfQuery.noBroadcastFlag
@@ -225,7 +225,7 @@ struct AgentConflictTests {
             responses += node.hear(.user(query.encoded())).count
         }
         #expect(responses == (hasKeys ? 5 : 2))
-        #expect(node.instance.statistics.unanswered == (hasKeys ? 0 : 3))
+        #expect(node.core.statistics.unanswered == (hasKeys ? 0 : 3))
     }
 
     @Test("tags are omitted if they would make the response too long")
@@ -252,7 +252,7 @@ struct AgentConflictTests {
             query.payload = Array("s\(number)".utf8)
             _ = node.hear(.user(query.encoded()))
         }
-        #expect(node.conflicts.count == Instance.conflictsMax)
+        #expect(node.conflicts.count == GossipCore.conflictsMax)
     }
 }
 
@@ -278,9 +278,9 @@ struct AgentRelayTests {
         #expect(node.hear(.user(relay.encoded())).isEmpty)
         relay.payload = []
         #expect(node.hear(.user(relay.encoded())).isEmpty)
-        #expect(node.instance.statistics.ignored == 3)
+        #expect(node.core.statistics.ignored == 3)
         _ = node.hear("0981a8446573744164647205")
-        #expect(node.instance.statistics.malformed == 1)
+        #expect(node.core.statistics.malformed == 1)
     }
 
     @Test(

@@ -10,8 +10,8 @@ struct QueryTests {
     private static let peerAddress = NodeAddress(bytes: [10, 0, 0, 2], port: 7_946)!
 
     /// A node that knows one member.
-    private static func instance(hasKeys: Bool = false, name: String = "me", packetBytesMax: Int = 1_400) -> Instance {
-        var instance = Instance(
+    private static func core(hasKeys: Bool = false, name: String = "me", packetBytesMax: Int = 1_400) -> GossipCore {
+        var core = GossipCore(
             .init(
                 name: name,
                 address: NodeAddress(bytes: [10, 0, 0, 1], port: 7_946)!,
@@ -31,20 +31,20 @@ struct QueryTests {
             meta: SerfTags.encode([:]),
             versions: [1, 5, 2, 2, 5, 5]
         )
-        _ = Self.feed(&instance, .alive(alive), after: .zero)
-        return instance
+        _ = Self.feed(&core, .alive(alive), after: .zero)
+        return core
     }
 
     /// Feeds a message, and waits for the round of gossip that follows.
     private static func feed(
-        _ instance: inout Instance,
-        _ message: Message,
+        _ core: inout GossipCore,
+        _ message: GossipMessage,
         after delay: TimeAmount = .milliseconds(1)
     ) -> [Directive] {
         let packet = PacketCodec.encode([message.encoded()], withCRC: false)
-        let now = instance.now + delay
-        return instance.onPacket(packet, from: Self.peerAddress, now: now)
-            + instance.onTimer(now: now + GossipProfile.roundDistance)
+        let now = core.now + delay
+        return core.onPacket(packet, from: Self.peerAddress, now: now)
+            + core.onTimer(now: now + GossipProfile.roundIntervalMin)
     }
 
     /// The user messages that are sent, and where to.
@@ -80,27 +80,27 @@ struct QueryTests {
         return query
     }
 
-    private static func message(_ query: SerfQuery) -> Message { .user(query.encoded()) }
+    private static func message(_ query: SerfQuery) -> GossipMessage { .user(query.encoded()) }
 
     // MARK: Forwarding
 
     @Test("an unknown query is forwarded once, and gets neither a response nor an unrequested acknowledgement")
     func unknown() {
-        var instance = Self.instance()
+        var core = Self.core()
         let query = Self.query("uptime")
-        let sent = Self.sent(Self.feed(&instance, Self.message(query)))
+        let sent = Self.sent(Self.feed(&core, Self.message(query)))
         #expect(sent.map(\.payload) == [query.encoded()])
-        let queued = instance.queue.count
-        _ = Self.feed(&instance, Self.message(query))
-        #expect(instance.queue.count <= queued)
-        #expect(instance.statistics.malformed == 0 && instance.statistics.ignored == 0)
+        let queued = core.queue.count
+        _ = Self.feed(&core, Self.message(query))
+        #expect(core.queue.count <= queued)
+        #expect(core.statistics.malformed == 0 && core.statistics.ignored == 0)
     }
 
     @Test("a query's flags can suppress forwarding and request an acknowledgement")
     func flags() throws {
-        var instance = Self.instance()
+        var core = Self.core()
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
-        let sent = Self.sent(Self.feed(&instance, Self.message(Self.query("uptime", flags: flags))))
+        let sent = Self.sent(Self.feed(&core, Self.message(Self.query("uptime", flags: flags))))
         #expect(sent.map(\.to) == [Self.peerAddress])
         let response = try SerfQueryResponse(payload: #require(sent.first).payload)
         #expect(response.isAcknowledgement)
@@ -110,12 +110,12 @@ struct QueryTests {
     @Test("without a key only members get responses, so that responses cannot be reflected to others")
     func reflection() {
         let flags = SerfQuery.noBroadcastFlag | SerfQuery.acknowledgeFlag
-        var open = Self.instance()
+        var open = Self.core()
         for (id, address) in [[10, 0, 0, 9], [8, 8, 8, 8], [0, 0, 0, 0], [10, 0, 0, 1], []].enumerated() {
             let query = Self.query("_serf_list-keys", id: UInt32(id), address: address.map(UInt8.init), flags: flags)
             #expect(Self.sent(Self.feed(&open, Self.message(query))).isEmpty, "\(address)")
         }
-        var closed = Self.instance(hasKeys: true)
+        var closed = Self.core(hasKeys: true)
         let query = Self.query("uptime", address: [8, 8, 8, 8], flags: flags)
         #expect(Self.sent(Self.feed(&closed, Self.message(query))).count == 1)
     }
@@ -125,52 +125,52 @@ struct QueryTests {
         let packet = try #require(GoldenPacket.datagrams.first { $0.id == "user-serf-event" })
         let message = try #require(try PacketCodec.decode(packet.bytes).messages.first)
         guard case .user(let payload) = message else { return }
-        var instance = Self.instance()
-        #expect(Self.sent(Self.feed(&instance, message)).map(\.payload) == [payload])
-        let queued = instance.queue.count
-        _ = Self.feed(&instance, message)
-        #expect(instance.queue.count <= queued)
+        var core = Self.core()
+        #expect(Self.sent(Self.feed(&core, message)).map(\.payload) == [payload])
+        let queued = core.queue.count
+        _ = Self.feed(&core, message)
+        #expect(core.queue.count <= queued)
         // An event with the same time and another payload is a new event.
         var other = payload
         other[other.count - 1] ^= 1
-        let passedOn = Self.sent(Self.feed(&instance, .user(other))).map(\.payload)
+        let passedOn = Self.sent(Self.feed(&core, .user(other))).map(\.payload)
         #expect(passedOn.contains(other))
     }
 
     @Test("a query that is too large for a gossip packet is not queued")
     func large() {
-        var instance = Self.instance(packetBytesMax: 1_000)
+        var core = Self.core(packetBytesMax: 1_000)
         let query = Self.query("big", payload: [UInt8](repeating: 1, count: 1_200))
-        #expect(Self.sent(Self.feed(&instance, Self.message(query))).isEmpty)
-        #expect(!instance.queue.contains(.query(time: 3, id: 7)))
+        #expect(Self.sent(Self.feed(&core, Self.message(query))).isEmpty)
+        #expect(!core.queue.contains(.query(time: 3, id: 7)))
         let fits = Self.query("fits", id: 8, payload: [UInt8](repeating: 1, count: 820))
-        #expect(Self.sent(Self.feed(&instance, Self.message(fits))).count == 1)
+        #expect(Self.sent(Self.feed(&core, Self.message(fits))).count == 1)
     }
 
     @Test("at most 64 events or queries are forwarded in a second", arguments: [3, 4])
     func flood(type: UInt8) {
-        var instance = Self.instance()
+        var core = Self.core()
         let message = { (id: Int) -> [UInt8] in
             var query = Self.query("flood", id: UInt32(id), time: UInt64(100 + id / 16))
             query.flags = 0
             let payload = query.encoded()
-            return Message.user([type] + payload.dropFirst()).encoded()
+            return GossipMessage.user([type] + payload.dropFirst()).encoded()
         }
         let packet = { (ids: Range<Int>) in PacketCodec.encode(ids.map(message), withCRC: false) }
-        instance.queue.removeAll()
-        let now = instance.now
-        _ = instance.onPacket(packet(0..<100), from: Self.peerAddress, now: now)
-        #expect(instance.queue.count == 64)
-        #expect(instance.statistics.ignored == 36)
+        core.queue.removeAll()
+        let now = core.now
+        _ = core.onPacket(packet(0..<100), from: Self.peerAddress, now: now)
+        #expect(core.queue.count == 64)
+        #expect(core.statistics.ignored == 36)
         // The messages that were dropped are not marked as seen.
-        _ = instance.onPacket(packet(60..<100), from: Self.peerAddress, now: now + .seconds(1))
-        #expect(instance.queue.count == 100)
-        #expect(instance.statistics.ignored == 36)
+        _ = core.onPacket(packet(60..<100), from: Self.peerAddress, now: now + .seconds(1))
+        #expect(core.queue.count == 100)
+        #expect(core.statistics.ignored == 36)
     }
 
     @Test("without a key, at most eight queries a second are acknowledged", arguments: [false, true])
     func responses(hasKeys: Bool) {
-        var instance = Self.instance(hasKeys: hasKeys)
+        var core = Self.core(hasKeys: hasKeys)
         let packet = { (ids: Range<UInt32>) in
             let flags = SerfQuery.acknowledgeFlag | SerfQuery.noBroadcastFlag
             return PacketCodec.encode(
@@ -178,74 +178,74 @@ struct QueryTests {
                 withCRC: false
             )
         }
-        let now = instance.now
-        var sent = Self.sent(instance.onPacket(packet(0..<12), from: Self.peerAddress, now: now))
+        let now = core.now
+        var sent = Self.sent(core.onPacket(packet(0..<12), from: Self.peerAddress, now: now))
         #expect(sent.count == (hasKeys ? 12 : 8))
-        #expect(instance.statistics.unanswered == (hasKeys ? 0 : 4))
-        sent = Self.sent(instance.onPacket(packet(20..<22), from: Self.peerAddress, now: now + .seconds(1)))
+        #expect(core.statistics.unanswered == (hasKeys ? 0 : 4))
+        sent = Self.sent(core.onPacket(packet(20..<22), from: Self.peerAddress, now: now + .seconds(1)))
         #expect(sent.count == 2)
     }
 
     @Test("an intent with an implausible time is ignored, so the node's own clock cannot overflow")
     func madeUpIntents() {
         for time in [UInt64.max, UInt64.max / 2 + 1] {
-            var instance = Self.instance()
+            var core = Self.core()
             let intent = SerfIntent(kind: .leave, node: "peer", time: time)
-            #expect(Self.sent(Self.feed(&instance, .user(intent.encoded()))).isEmpty)
-            #expect(instance.statistics.ignored == 1)
-            instance.witness(userState: SerfClocks(members: time).userState)
-            #expect(instance.lamportTime == 0)
+            #expect(Self.sent(Self.feed(&core, .user(intent.encoded()))).isEmpty)
+            #expect(core.statistics.ignored == 1)
+            core.witness(userState: SerfClocks(members: time).userState)
+            #expect(core.lamportTime == 0)
             #expect(
-                Self.sent(Self.feed(&instance, .user(SerfIntent(kind: .leave, node: "peer", time: 5).encoded()))).count
+                Self.sent(Self.feed(&core, .user(SerfIntent(kind: .leave, node: "peer", time: 5).encoded()))).count
                     == 1
             )
         }
-        var instance = Self.instance()
-        instance.witness(userState: SerfClocks(members: UInt64.max / 2).userState)
-        instance.broadcastIntent(.leave)
-        #expect(instance.lamportTime == UInt64.max / 2)
+        var core = Self.core()
+        core.witness(userState: SerfClocks(members: UInt64.max / 2).userState)
+        core.broadcastIntent(.leave)
+        #expect(core.lamportTime == UInt64.max / 2)
     }
 
     @Test("malformed messages are counted")
     func malformed() {
-        var instance = Self.instance()
-        for payload in [[4], [4, 0xff], [5, 0x81], [3, 0xc1]] as [[UInt8]] { _ = Self.feed(&instance, .user(payload)) }
-        #expect(instance.statistics.malformed == 4)
+        var core = Self.core()
+        for payload in [[4], [4, 0xff], [5, 0x81], [3, 0xc1]] as [[UInt8]] { _ = Self.feed(&core, .user(payload)) }
+        #expect(core.statistics.malformed == 4)
     }
 
     // MARK: Responding
 
     @Test("a key query is passed to the shell, and its outcome is sent back only before the deadline")
     func keys() throws {
-        var instance = Self.instance(hasKeys: true)
+        var core = Self.core(hasKeys: true)
         let operation = KeyOperation.add(CapturedKeys.new)
         let query = Self.query(operation.queryName, payload: operation.payload)
-        let requests = Self.feed(&instance, Self.message(query)).compactMap { directive -> KeyQuery? in
+        let requests = Self.feed(&core, Self.message(query)).compactMap { directive -> KeyQuery? in
             if case .serf(.keys(operation, let source)) = directive { source } else { nil }
         }
         let source = try #require(requests.first)
         let ring = KeyRing(CapturedKeys.new)
-        let now = instance.now
+        let now = core.now
         for (outcome, refusal) in [
             (Result<KeyRing, KeyRefusal>.success(ring), nil), (.failure(KeyRefusal("disk full")), "disk full"),
         ] {
-            let sent = Self.sent(instance.onKeys(operation, outcome, for: source, now: now))
+            let sent = Self.sent(core.onKeys(operation, outcome, for: source, now: now))
             #expect(sent.map(\.to) == [Self.peerAddress])
             let response = try SerfQueryResponse(payload: #require(sent.first).payload)
             #expect((response.time, response.id, response.from) == (3, 7, "me"))
             #expect(KeyResponse(payload: response.payload).refusal == refusal)
         }
-        let late = instance.onKeys(operation, .success(ring), for: source, now: now + .seconds(3))
+        let late = core.onKeys(operation, .success(ring), for: source, now: now + .seconds(3))
         #expect(Self.sent(late).isEmpty)
     }
 
     @Test("a key of the wrong length is refused with an explanation")
     func length() throws {
-        var instance = Self.instance(hasKeys: true)
+        var core = Self.core(hasKeys: true)
         var query = try SerfQuery(payload: [UInt8](hex: CapturedKeys.shortKeyQuery))
         query.address = [10, 0, 0, 2]
         query.flags = SerfQuery.noBroadcastFlag
-        let sent = Self.sent(Self.feed(&instance, Self.message(query)))
+        let sent = Self.sent(Self.feed(&core, Self.message(query)))
         let response = try SerfQueryResponse(payload: #require(sent.first).payload)
         #expect(KeyResponse(payload: response.payload).refusal == "a key must be 16, 24 or 32 bytes long")
     }
@@ -257,14 +257,14 @@ struct QueryTests {
             try ring.add(#require(KeyRing.Key(bytes: [UInt8](repeating: byte, count: 32))))
         }
         for (name, packet, count) in [("me", 1_400, 16), (String(repeating: "n", count: 255), 1_000, 11)] {
-            var instance = Self.instance(hasKeys: true, name: name, packetBytesMax: packet)
+            var core = Self.core(hasKeys: true, name: name, packetBytesMax: packet)
             let source = KeyQuery(
                 query: Self.query("_serf_list-keys"),
-                asker: Self.peerAddress,
-                deadline: instance.now + .seconds(1)
+                requester: Self.peerAddress,
+                deadline: core.now + .seconds(1)
             )
-            let now = instance.now
-            let directives = instance.onKeys(.list, .success(ring), for: source, now: now)
+            let now = core.now
+            let directives = core.onKeys(.list, .success(ring), for: source, now: now)
             guard case .send(let bytes, _)? = directives.first else {
                 Issue.record("no answer")
                 return
@@ -295,16 +295,16 @@ struct QueryTests {
     private static func runQuery(
         _ simulation: Simulation,
         refusing: Set<String> = []
-    ) -> (responses: [String: KeyResponse], silent: [String])? {
-        let asker = simulation.nodes[0]
-        simulation.drive(asker) { $0.startQuery(.list, now: $1) }
-        var outcome: (responses: [String: KeyResponse], silent: [String])?
+    ) -> (responses: [String: KeyResponse], unresponsive: [String])? {
+        let requester = simulation.nodes[0]
+        simulation.drive(requester) { $0.startQuery(.list, now: $1) }
+        var outcome: (responses: [String: KeyResponse], unresponsive: [String])?
         simulation.run(
             until: {
                 Self.respondToQueries(simulation, refusing: refusing)
-                if case .queryFinished(let responses, let silent)? = asker.serf.first {
-                    asker.serf.removeFirst()
-                    outcome = (responses, silent)
+                if case .queryFinished(let responses, let unresponsive)? = requester.serf.first {
+                    requester.serf.removeFirst()
+                    outcome = (responses, unresponsive)
                 }
                 return outcome != nil
             },
@@ -316,11 +316,11 @@ struct QueryTests {
     @Test("every member responds to a query, in small and large clusters", arguments: [2, 5, 16, 40])
     func everyone(count: Int) throws {
         let simulation = Simulation(seed: UInt64(count))
-        #expect(simulation.ring(count))
+        #expect(simulation.startCluster(count))
         for _ in 0..<3 {
             let start = simulation.now
             let outcome = try #require(Self.runQuery(simulation, refusing: ["n2"]))
-            #expect(outcome.silent == [])
+            #expect(outcome.unresponsive == [])
             #expect(Set(outcome.responses.keys) == Set((2...count).map { "n\($0)" }))
             #expect(outcome.responses["n2"]?.refusal == "no")
             #expect(outcome.responses.values.count { $0.refusal == nil } == count - 2)
@@ -331,23 +331,23 @@ struct QueryTests {
     @Test("a query is repeated to make up for lost packets", arguments: [1, 2, 3, 4, 5, 6, 7, 8])
     func loss(seed: UInt64) throws {
         let simulation = Simulation(seed: seed)
-        #expect(simulation.ring(8))
-        simulation.weather.loss = 0.3
+        #expect(simulation.startCluster(8))
+        simulation.faultProfile.loss = 0.3
         let outcome = try #require(Self.runQuery(simulation))
-        #expect(outcome.silent == [])
+        #expect(outcome.unresponsive == [])
     }
 
     @Test("an unresponsive member is reported, and one that is already dead is not waited for")
-    func silence() throws {
+    func unresponsiveMember() throws {
         let simulation = Simulation(seed: 3)
-        #expect(simulation.ring(4))
+        #expect(simulation.startCluster(4))
         simulation.crash(simulation.nodes[3])
-        let isDead = { simulation.nodes[0].instance.members.contains { $0.name == "n4" && $0.state == .dead } }
+        let isDead = { simulation.nodes[0].core.members.contains { $0.name == "n4" && $0.state == .dead } }
         #expect(simulation.run(until: isDead, atMost: .seconds(10)))
-        #expect(try #require(Self.runQuery(simulation)).silent == [])
+        #expect(try #require(Self.runQuery(simulation)).unresponsive == [])
         simulation.pause(simulation.nodes[2], for: .seconds(60))
         let outcome = try #require(Self.runQuery(simulation))
-        #expect(outcome.silent == ["n3"])
+        #expect(outcome.unresponsive == ["n3"])
         #expect(Set(outcome.responses.keys) == ["n2"])
     }
 
@@ -356,49 +356,49 @@ struct QueryTests {
         let simulation = Simulation(seed: 1)
         simulation.add("n1", at: 1)
         let outcome = try #require(Self.runQuery(simulation))
-        #expect(outcome.responses.isEmpty && outcome.silent.isEmpty)
+        #expect(outcome.responses.isEmpty && outcome.unresponsive.isEmpty)
     }
 
     @Test("a query on a node that is leaving completes at once")
     func leaving() throws {
-        var instance = Self.instance(hasKeys: true)
-        let now = instance.now
-        _ = instance.leave(now: now)
-        #expect(instance.startQuery(.list, now: now) == [.serf(.queryFinished([:], silent: []))])
-        #expect(instance.serf.running == nil)
+        var core = Self.core(hasKeys: true)
+        let now = core.now
+        _ = core.leave(now: now)
+        #expect(core.startQuery(.list, now: now) == [.serf(.queryFinished([:], unresponsive: []))])
+        #expect(core.serf.running == nil)
     }
 
     @Test("a joining node learns the query clock, so that its queries are not mistaken for old ones")
     func clock() throws {
         let simulation = Simulation(seed: 4)
-        #expect(simulation.ring(2))
-        for node in simulation.nodes { node.instance.serf.queries.witness(clock: 5_000) }
+        #expect(simulation.startCluster(2))
+        for node in simulation.nodes { node.core.serf.queries.witness(clock: 5_000) }
         let late = simulation.add("n3", at: 3, seeds: ["n1"])
         #expect(simulation.run(until: { simulation.isConverged }, atMost: .seconds(10)))
-        #expect(late.instance.serf.queries.clock == 5_000)
+        #expect(late.core.serf.queries.clock == 5_000)
     }
 
     @Test("responses from non-members or to other queries are ignored, and so are acknowledgements")
-    func strangers() throws {
-        var instance = Self.instance(hasKeys: true)
-        let now = instance.now
-        let requests = Self.sent(instance.startQuery(.list, now: now) + instance.onTimer(now: now + .milliseconds(20)))
+    func outsiders() throws {
+        var core = Self.core(hasKeys: true)
+        let now = core.now
+        let requests = Self.sent(core.startQuery(.list, now: now) + core.onTimer(now: now + .milliseconds(20)))
         let query = try SerfQuery(payload: #require(requests.first).payload)
         #expect(query.name == "_serf_list-keys" && query.sourceNode == "me")
         let response = KeyResponse(KeyRing(CapturedKeys.old), to: .list)
-        var stranger = SerfQueryResponse(to: query, from: "stranger", payload: response.encoded())
-        _ = Self.feed(&instance, .user(stranger.encoded()))
-        stranger = SerfQueryResponse(to: query, from: "peer", payload: response.encoded())
-        stranger.id ^= 1
-        _ = Self.feed(&instance, .user(stranger.encoded()))
+        var outsider = SerfQueryResponse(to: query, from: "stranger", payload: response.encoded())
+        _ = Self.feed(&core, .user(outsider.encoded()))
+        outsider = SerfQueryResponse(to: query, from: "peer", payload: response.encoded())
+        outsider.id ^= 1
+        _ = Self.feed(&core, .user(outsider.encoded()))
         let acknowledgement = SerfQueryResponse(to: query, from: "peer", flags: SerfQuery.acknowledgeFlag)
-        _ = Self.feed(&instance, .user(acknowledgement.encoded()))
-        #expect(instance.serf.running?.responses.isEmpty == true)
-        let right = SerfQueryResponse(to: query, from: "peer", payload: response.encoded())
-        let directives = Self.feed(&instance, .user(right.encoded()))
-        #expect(directives.contains(.serf(.queryFinished(["peer": response], silent: []))))
-        #expect(instance.serf.running == nil)
+        _ = Self.feed(&core, .user(acknowledgement.encoded()))
+        #expect(core.serf.running?.responses.isEmpty == true)
+        let valid = SerfQueryResponse(to: query, from: "peer", payload: response.encoded())
+        let directives = Self.feed(&core, .user(valid.encoded()))
+        #expect(directives.contains(.serf(.queryFinished(["peer": response], unresponsive: []))))
+        #expect(core.serf.running == nil)
         // When the node's own query is gossiped back to it, it is not handled again.
-        #expect(!Self.feed(&instance, Self.message(query)).contains { if case .serf = $0 { true } else { false } })
+        #expect(!Self.feed(&core, Self.message(query)).contains { if case .serf = $0 { true } else { false } })
     }
 }

@@ -89,7 +89,7 @@ struct SerfQueryTests {
             }
             if isQuery {
                 let query = try SerfQuery(payload: payload)
-                #expect(query.wantsAcknowledgement && query.isForOthersToo && query.name == "uptime")
+                #expect(query.wantsAcknowledgement && query.isBroadcast && query.name == "uptime")
                 #expect(query.encoded() == payload)
             } else {
                 let response = try SerfQueryResponse(payload: payload)
@@ -108,7 +108,9 @@ struct SerfQueryTests {
         #expect(keys.keys == [CapturedKeys.old.base64] && keys.primaryKey == CapturedKeys.old.base64)
         #expect(keys.encoded() == list.payload)
         let done = try SerfQueryResponse(payload: [UInt8](hex: CapturedKeys.doneResponse))
-        #expect(KeyResponse(payload: done.payload) == KeyResponse(KeyRing(CapturedKeys.new), to: .use(CapturedKeys.new)))
+        #expect(
+            KeyResponse(payload: done.payload) == KeyResponse(KeyRing(CapturedKeys.new), to: .use(CapturedKeys.new))
+        )
         #expect(KeyResponse(payload: done.payload).encoded() == done.payload)
         let refused = try SerfQueryResponse(payload: [UInt8](hex: CapturedKeys.refusedResponse))
         #expect(KeyResponse(payload: refused.payload).refusal == "Removing the primary key is not allowed")

@@ -8,7 +8,7 @@ struct Agenda {
         case packet([UInt8], from: NodeAddress, to: NodeAddress)
         case connected(SimulatedStream, Simulation.Node)
         case stream(SimulatedStream, Simulation.Node)
-        case outcome(Simulation.Node, StreamID, Result<Message, StreamFailure>)
+        case outcome(Simulation.Node, StreamID, Result<GossipMessage, StreamFailure>)
         case resolved(Simulation.Node, seed: Int, Result<[NodeAddress], StreamFailure>)
         case timer(Simulation.Node)
         case resume(Simulation.Node)

@@ -16,7 +16,7 @@ struct BoundsTests {
         let theory = Theory(profile: profile, size: size)
         for seed in Seeds.first(3) {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size, profile: profile)
+            simulation.settledCluster(size, profile: profile)
             simulation.run(atMost: profile.probeInterval.scaled(2 + Double(seed) * 0.37))
             let victim = simulation.nodes[Int(seed) % size]
             let start = simulation.now
@@ -38,8 +38,8 @@ struct BoundsTests {
         var all = 0
         for seed in Seeds.first(12) {
             let simulation = Simulation(seed: seed)
-            simulation.weather.loss = 0.1
-            simulation.settledRing(size)
+            simulation.faultProfile.loss = 0.1
+            simulation.settledCluster(size)
             simulation.run(atMost: .milliseconds(2_000 + Int64(seed) * 137))
             let victim = simulation.nodes[Int(seed) % size]
             let start = simulation.now
@@ -64,16 +64,16 @@ struct BoundsTests {
         let theory = Theory(profile: .lan, size: size)
         for seed in Seeds.first(3) {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             simulation.run(atMost: .seconds(1))
-            let teller = simulation.nodes[size / 2]
+            let origin = simulation.nodes[size / 2]
             let start = simulation.now
-            simulation.drive(teller) { $0.setTags(["news": "yes"], now: $1) ?? [] }
+            simulation.drive(origin) { $0.setTags(["news": "yes"], now: $1) ?? [] }
             simulation.run(atMost: theory.dissemination)
-            let told = simulation.nodes.count { node in
-                node !== teller && node.count { if case .updated = $0 { true } else { false } } > 0
+            let notified = simulation.nodes.count { node in
+                node !== origin && node.count { if case .updated = $0 { true } else { false } } > 0
             }
-            #expect(told == size - 1, "\(Seeds.replay(seed)): after \((simulation.now - start)) \(told) know")
+            #expect(notified == size - 1, "\(Seeds.replay(seed)): after \((simulation.now - start)) \(notified) know")
         }
     }
 
@@ -84,7 +84,7 @@ struct BoundsTests {
         for (size, seconds) in runs where size < 1_000 || TestEnvironment.isFull {
             let simulation = Simulation(seed: 1)
             simulation.keepsEvents = false
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             simulation.run(atMost: .seconds(seconds))
             rates.append(Double(simulation.packets) / Double(seconds) / Double(size))
         }

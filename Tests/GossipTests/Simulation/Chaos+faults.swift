@@ -8,11 +8,11 @@ extension Chaos {
         case crash, kill, restart, restartElsewhere, leave, new, flap
         case split, deaf, mute, pair, datagrams
         case pause, longPause, starve
-        case weather, tags, proof
+        case faultProfile, tags, confirmedDeath
     }
 
     func fault() {
-        switch Fault.allCases.randomElement(using: &self.generator) ?? .weather {
+        switch Fault.allCases.randomElement(using: &self.generator) ?? .faultProfile {
         case .crash: self.end(hostStays: false)
         case .kill: self.end(hostStays: true)
         case .restart: if let life = self.pickDown() { self.restart(life, elsewhere: false) }
@@ -22,47 +22,47 @@ extension Chaos {
         case .flap:
             if let life = self.pickUp() { self.flap(life, times: Int.random(in: 2...6, using: &self.generator)) }
         case .split: self.split()
-        case .deaf: self.cutOff { one, other, node in other == node }
-        case .mute: self.cutOff { one, other, node in one == node }
-        case .pair: self.cutPair()
-        case .datagrams: self.cutDatagrams()
+        case .deaf: self.partition { one, other, node in other == node }
+        case .mute: self.partition { one, other, node in one == node }
+        case .pair: self.partitionPair()
+        case .datagrams: self.blockDatagrams()
         case .pause: self.pause(milliseconds: 100...3_000)
         case .longPause: self.pause(milliseconds: 3_000...35_000)
         case .starve: self.starve()
-        case .weather: self.changeWeather()
+        case .faultProfile: self.changeFaultProfile()
         case .tags: self.setTags()
-        case .proof: self.bringProof()
+        case .confirmedDeath: self.confirmDeath()
         }
     }
 
     func endFaults() {
-        self.cuts = [:]
-        self.simulation.datagramCut = { _, _ in false }
-        self.simulation.weather = self.weatherLast
+        self.partitions = [:]
+        self.simulation.blocksDatagrams = { _, _ in false }
+        self.simulation.faultProfile = self.finalFaultProfile
         // Resume the stalled processes, and wait for leaves and for messages in flight. A stream's message can be in
         // flight for the initiator's timeout plus the acceptor's.
         for node in self.simulation.nodes where node.isPaused {
             node.pausedUntil = self.simulation.now
             self.simulation.resume(node)
         }
-        self.isCalm = true
+        self.isFaultFree = true
         self.simulation.run(atMost: GossipProfile.lan.streamTimeout.scaled(2))
         // Without a live seed, two partitions that have forgotten each other could not merge.
         let seeds = self.lives.filter { Self.seeds.contains($0.name) }
         if let first = seeds.first, seeds.allSatisfy({ !$0.node.isUp }) { self.restart(first, elsewhere: false) }
-        self.simulation.tell("the faults have ended")
+        self.simulation.addTrace("the faults have ended")
     }
 
     private var upCount: Int { self.lives.count { $0.node.isUp } }
 
     private func pickUp() -> Life? {
-        self.lives.filter { $0.node.isUp && $0.node.instance.phase == .running }.randomElement(using: &self.generator)
+        self.lives.filter { $0.node.isUp && $0.node.core.phase == .running }.randomElement(using: &self.generator)
     }
 
     private func pickDown() -> Life? { self.lives.filter { !$0.node.isUp }.randomElement(using: &self.generator) }
 
-    private func briefly(_ most: Int64 = 40_000) -> TimeAmount {
-        .milliseconds(Int64.random(in: 200...most, using: &self.generator))
+    private func briefly(_ maximum: Int64 = 40_000) -> TimeAmount {
+        .milliseconds(Int64.random(in: 200...maximum, using: &self.generator))
     }
 
     // MARK: Processes
@@ -90,7 +90,7 @@ extension Chaos {
             life.clockOffset -= Int64.random(in: 10...100_000, using: &self.generator)
         }
         let milliseconds = Int64(self.simulation.now.uptimeNanoseconds / 1_000_000)
-        self.simulation.tell("\(life.name) starts anew at \(life.index), its clock off by \(life.clockOffset) s")
+        self.simulation.addTrace("\(life.name) starts anew at \(life.index), its clock off by \(life.clockOffset) s")
         life.node = self.simulation.add(
             life.name,
             at: life.index,
@@ -107,11 +107,11 @@ extension Chaos {
     }
 
     private func flap(_ life: Life, times: Int) {
-        guard times > 0, !self.isCalm else { return }
+        guard times > 0, !self.isFaultFree else { return }
         let node = life.node
         if node.isUp, self.upCount > 1 { self.simulation.crash(node, hostStays: Bool.random(using: &self.generator)) }
         self.simulation.after(.seconds(1)) {
-            guard life.node === node, !node.isUp, !self.isCalm else { return }
+            guard life.node === node, !node.isUp, !self.isFaultFree else { return }
             self.restart(life, elsewhere: false)
             self.simulation.after(.seconds(1)) { self.flap(life, times: times - 1) }
         }
@@ -126,7 +126,7 @@ extension Chaos {
     private func starve() {
         guard let life = self.pickUp() else { return }
         let end = self.simulation.now + self.briefly(20_000)
-        self.simulation.tell(life.node, "is starved")
+        self.simulation.addTrace(life.node, "is starved")
         let node = life.node
         self.simulation.starve(node, stalls: 100...1_500, runs: 20...500, until: end)
     }
@@ -138,25 +138,26 @@ extension Chaos {
     }
 
     /// Simulates a link that reports a process as dead, rightly or wrongly.
-    private func bringProof() {
+    private func confirmDeath() {
         guard let witness = self.pickUp(), let accused = self.lives.randomElement(using: &self.generator) else {
             return
         }
-        self.simulation.tell(witness.node, "has proof that \(accused.name) is gone")
+        self.simulation.addTrace(witness.node, "has proof that \(accused.name) is gone")
         self.simulation.drive(witness.node) { $0.confirmDead(accused.name, bootEpoch: nil, now: $1) }
     }
 
     // MARK: Network
 
-    func changeWeather() {
-        var weather = Weather()
-        weather.loss = Double.random(in: 0...0.3, using: &self.generator)
-        weather.duplicates = Double.random(in: 0...0.1, using: &self.generator)
+    func changeFaultProfile() {
+        var faultProfile = FaultProfile()
+        faultProfile.loss = Double.random(in: 0...0.3, using: &self.generator)
+        faultProfile.duplicates = Double.random(in: 0...0.1, using: &self.generator)
         let slowest: [Double] = [1, 5, 20, 80]
-        weather.delayMilliseconds = 0.1...(slowest.randomElement(using: &self.generator) ?? 1)
-        weather.tail = Bool.random(using: &self.generator) ? Double.random(in: 0...0.05, using: &self.generator) : 0
-        self.simulation.weather = weather
-        self.simulation.tell("weather: \(weather)")
+        faultProfile.delayMilliseconds = 0.1...(slowest.randomElement(using: &self.generator) ?? 1)
+        faultProfile.tail =
+            Bool.random(using: &self.generator) ? Double.random(in: 0...0.05, using: &self.generator) : 0
+        self.simulation.faultProfile = faultProfile
+        self.simulation.addTrace("weather: \(faultProfile)")
     }
 
     private func split() {
@@ -165,34 +166,34 @@ extension Chaos {
                 Bool.random(using: &self.generator)
             }
         )
-        self.simulation.tell("the network is split, on one side \(side.map(\.host).sorted())")
-        self.cut { side.contains($0) != side.contains($1) }
+        self.simulation.addTrace("the network is split, on one side \(side.map(\.host).sorted())")
+        self.block { side.contains($0) != side.contains($1) }
     }
 
-    private func cutOff(_ isCut: @escaping (NodeAddress, NodeAddress, NodeAddress) -> Bool) {
+    private func partition(_ isBlocked: @escaping (NodeAddress, NodeAddress, NodeAddress) -> Bool) {
         guard let life = self.pickUp() else { return }
         let address = life.node.address
-        self.simulation.tell(life.node, "is cut off one way")
-        self.cut { isCut($0, $1, address) }
+        self.simulation.addTrace(life.node, "is cut off one way")
+        self.block { isBlocked($0, $1, address) }
     }
 
-    private func cutPair() {
+    private func partitionPair() {
         guard let one = self.pickUp()?.node.address, let other = self.pickUp()?.node.address else { return }
-        self.simulation.tell("\(one) and \(other) do not reach each other")
-        self.cut { $0 == one && $1 == other || $0 == other && $1 == one }
+        self.simulation.addTrace("\(one) and \(other) do not reach each other")
+        self.block { $0 == one && $1 == other || $0 == other && $1 == one }
     }
 
-    private func cutDatagrams() {
+    private func blockDatagrams() {
         guard let address = self.pickUp()?.node.address else { return }
-        self.simulation.tell("no datagrams to \(address)")
-        self.simulation.datagramCut = { $1 == address }
-        self.simulation.after(self.briefly()) { self.simulation.datagramCut = { _, _ in false } }
+        self.simulation.addTrace("no datagrams to \(address)")
+        self.simulation.blocksDatagrams = { $1 == address }
+        self.simulation.after(self.briefly()) { self.simulation.blocksDatagrams = { _, _ in false } }
     }
 
-    private func cut(_ isCut: @escaping (NodeAddress, NodeAddress) -> Bool) {
-        self.lastCut += 1
-        let number = self.lastCut
-        self.cuts[number] = isCut
-        self.simulation.after(self.briefly()) { self.cuts[number] = nil }
+    private func block(_ isBlocked: @escaping (NodeAddress, NodeAddress) -> Bool) {
+        self.lastPartition += 1
+        let number = self.lastPartition
+        self.partitions[number] = isBlocked
+        self.simulation.after(self.briefly()) { self.partitions[number] = nil }
     }
 }

@@ -29,26 +29,26 @@ final class Chaos {
     static let agreedFor = TimeAmount.seconds(20)
 
     let simulation: Simulation
-    let weatherLast: Weather
+    let finalFaultProfile: FaultProfile
     var generator: SeededGenerator
     var lives: [Life] = []
-    var cuts: [Int: (NodeAddress, NodeAddress) -> Bool] = [:]
-    var lastCut = 0
+    var partitions: [Int: (NodeAddress, NodeAddress) -> Bool] = [:]
+    var lastPartition = 0
     var lastIndex = 0
     /// Whether the faults have ended. Faults in progress stop too.
-    var isCalm = false
+    var isFaultFree = false
     var brokenRule: String?
     private(set) var settledAfter: TimeAmount?
     private let size: Int
 
-    init(seed: UInt64, isTelling: Bool = false) {
+    init(seed: UInt64, isTracing: Bool = false) {
         self.simulation = Simulation(seed: seed)
-        self.simulation.isTelling = isTelling
+        self.simulation.isTracing = isTracing
         self.generator = SeededGenerator(seed: seed ^ 0x5eed_0fcc_a05e)
         self.size = Self.sizes.randomElement(using: &self.generator) ?? 3
-        self.weatherLast = Weather(loss: Bool.random(using: &self.generator) ? 0 : 0.05)
-        self.simulation.cut = { [unowned self] one, other in
-            !self.cuts.isEmpty && one != other && self.cuts.values.contains { $0(one, other) }
+        self.finalFaultProfile = FaultProfile(loss: Bool.random(using: &self.generator) ? 0 : 0.05)
+        self.simulation.blocksTraffic = { [unowned self] one, other in
+            !self.partitions.isEmpty && one != other && self.partitions.values.contains { $0(one, other) }
         }
     }
 
@@ -56,7 +56,7 @@ final class Chaos {
 
     /// - Returns: The rule that was broken, if any.
     func run() -> String? {
-        self.changeWeather()
+        self.changeFaultProfile()
         for _ in 0..<self.size { self.startNew() }
         let end = self.simulation.now + .seconds(Int64.random(in: 20...120, using: &self.generator))
         while self.simulation.now < end, self.brokenRule == nil {
@@ -69,7 +69,7 @@ final class Chaos {
             }
         }
         self.endFaults()
-        let calmSince = self.simulation.now
+        let faultFreeSince = self.simulation.now
         let isSettled = self.simulation.run(
             until: { self.simulation.isConverged },
             every: .milliseconds(50),
@@ -77,14 +77,14 @@ final class Chaos {
         )
         guard self.brokenRule == nil else { return self.brokenRule }
         guard isSettled else { return "no agreement within \(Self.settleMax): \(self.disagreement)" }
-        self.settledAfter = self.simulation.now - calmSince
-        self.checkPeace()
+        self.settledAfter = self.simulation.now - faultFreeSince
+        self.checkStability()
         self.checkEvents()
         return self.brokenRule
     }
 
     /// Checks that the membership stays stable after convergence: no live node fails, and no dead node returns.
-    private func checkPeace() {
+    private func checkStability() {
         let start = self.simulation.now
         self.simulation.run(atMost: Self.agreedFor)
         // With packet loss, a member may be suspected at this moment.
@@ -124,27 +124,27 @@ final class Chaos {
     private func checkBounds() {
         let names = self.lives.count
         for life in self.lives where life.node.isUp && !life.node.isPaused {
-            let instance = life.node.instance
-            if instance.phase == .refused { self.breaks("\(life.name) was refused its own name") }
+            let core = life.node.core
+            if core.phase == .refused { self.breaks("\(life.name) was refused its own name") }
             let bounds: [(String, Int, Int)] = [
-                ("peers", instance.peers.count, names - 1),
-                ("suspicions", instance.suspicions.count, instance.activeCount),
-                ("probes", instance.probes.count, instance.peers.count),
-                ("relays", instance.relayedPings.count, 256),
-                ("names to probe", instance.probeList.names.count, instance.peers.count),
-                ("broadcasts", instance.queue.count, 2 * names),
+                ("peers", core.peers.count, names - 1),
+                ("suspicions", core.suspicions.count, core.activeCount),
+                ("probes", core.probes.count, core.peers.count),
+                ("relays", core.relayedPings.count, 256),
+                ("names to probe", core.probeList.names.count, core.peers.count),
+                ("broadcasts", core.queue.count, 2 * names),
                 // There is one stream for each probe, and one exchange for each member that has responded to a rejoin
                 // probe. The constant covers the exchanges and rejoin probes that their timeouts and intervals let
                 // overlap.
-                ("streams", instance.streams.count, instance.probes.count + instance.seeds.count + names + 26),
-                ("open streams", life.node.openStreams.count, instance.streams.count),
+                ("streams", core.streams.count, core.probes.count + core.seeds.count + names + 26),
+                ("open streams", life.node.openStreams.count, core.streams.count),
             ]
             for (what, count, most) in bounds where count > most {
                 self.breaks("\(life.name) has \(count) \(what), at most \(most) make sense")
             }
-            guard instance.phase == .running else { continue }
-            for (name, suspicion) in instance.suspicions
-            where instance.deadline(of: name, suspicion) < instance.nextDeadline {
+            guard core.phase == .running else { continue }
+            for (name, suspicion) in core.suspicions
+            where core.deadline(of: name, suspicion) < core.nextDeadline {
                 self.breaks("\(life.name) would be late to declare \(name) dead")
             }
         }
@@ -153,27 +153,27 @@ final class Chaos {
     /// Checks that replaying each node's events reproduces its core's member table.
     private func checkEvents() {
         for life in self.lives where life.node.isUp {
-            var told: [String: MemberState] = [:]
+            var notified: [String: MemberState] = [:]
             for (_, event) in life.node.events {
                 switch event {
                 case .joined(let member):
-                    if told[member.name] == .alive || told[member.name] == .suspect {
+                    if notified[member.name] == .alive || notified[member.name] == .suspect {
                         self.breaks("\(life.name) was told twice that \(member.name) joined")
                     }
-                    told[member.name] = .alive
-                case .updated(let member): told[member.name] = member.state
-                case .suspected(let member): told[member.name] = .suspect
+                    notified[member.name] = .alive
+                case .updated(let member): notified[member.name] = member.state
+                case .suspected(let member): notified[member.name] = .suspect
                 case .failed(let member), .left(let member):
-                    if told[member.name] != .alive, told[member.name] != .suspect {
+                    if notified[member.name] != .alive, notified[member.name] != .suspect {
                         self.breaks("\(life.name) was told of the end of \(member.name), which was not there")
                     }
-                    told[member.name] = event.isAnyFailure ? .dead : .left
-                case .replaced(_, let new): told[new.name] = .alive
+                    notified[member.name] = event.isAnyFailure ? .dead : .left
+                case .replaced(_, let new): notified[new.name] = .alive
                 case .nameConflict, .renumbered: break
                 }
             }
-            for peer in life.node.instance.peers.values where told[peer.name] != peer.state {
-                let heard = told[peer.name].map { "\($0)" } ?? "nothing"
+            for peer in life.node.core.peers.values where notified[peer.name] != peer.state {
+                let heard = notified[peer.name].map { "\($0)" } ?? "nothing"
                 self.breaks("\(life.name) holds \(peer.name) for \(peer.state) and was told \(heard)")
             }
         }

@@ -13,10 +13,10 @@ struct ChaosTests {
         for seed in Seeds.first(12) {
             let chaos = Chaos(seed: seed)
             if let rule = chaos.run() {
-                let again = Chaos(seed: seed, isTelling: true)
+                let again = Chaos(seed: seed, isTracing: true)
                 _ = again.run()
-                let story = again.simulation.story.suffix(200).joined(separator: "\n")
-                Issue.record("\(Seeds.replay(seed)): \(rule)\n\(story)")
+                let trace = again.simulation.trace.suffix(200).joined(separator: "\n")
+                Issue.record("\(Seeds.replay(seed)): \(rule)\n\(trace)")
                 return
             }
             let seconds = Double(chaos.settledAfter?.nanoseconds ?? 0) / 1e9

@@ -16,26 +16,26 @@ struct FaultTests {
     func massJoin(loss: Double) {
         for seed in Self.seeds.prefix(1) {
             let simulation = Simulation(seed: seed)
-            simulation.weather.loss = loss
+            simulation.faultProfile.loss = loss
             simulation.keepsEvents = false
             for index in 1...TestEnvironment.scaled(20, full: 100) {
                 simulation.add("n\(index)", at: index, seeds: index == 1 ? [] : ["n1"])
             }
-            let isRing = simulation.run(
+            let hasConverged = simulation.run(
                 until: { simulation.isConverged },
                 every: .milliseconds(100),
                 atMost: .seconds(loss == 0 ? 3 : 20)
             )
-            #expect(isRing, "\(Seeds.replay(seed))")
+            #expect(hasConverged, "\(Seeds.replay(seed))")
         }
     }
 
     @Test("no member is suspected when UDP is blocked but TCP works", arguments: [2, 5])
-    func datagramsCut(size: Int) {
+    func datagramsBlocked(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
-            simulation.datagramCut = { _, _ in true }
+            simulation.settledCluster(size)
+            simulation.blocksDatagrams = { _, _ in true }
             simulation.run(atMost: .minutes(1))
             for node in simulation.nodes {
                 #expect(node.events.isEmpty, "\(Seeds.replay(seed)): \(node.events.map(\.event.line))")
@@ -50,17 +50,17 @@ struct FaultTests {
     func mute(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             let mute = simulation.nodes[size / 2]
             let address = mute.address
-            simulation.cut = { one, _ in one == address }
+            simulation.blocksTraffic = { one, _ in one == address }
             simulation.run(atMost: .minutes(1))
             for node in simulation.nodes where node !== mute {
                 #expect(node.count { $0.isFailed(mute.name) } == 1, "\(Seeds.replay(seed)) at \(node.name)")
                 let others = node.count { $0.isAnyFailure && !$0.isFailed(mute.name) }
                 #expect(others == 0, "\(Seeds.replay(seed)): \(node.name) believed the node that is not heard")
             }
-            simulation.cut = { _, _ in false }
+            simulation.blocksTraffic = { _, _ in false }
             #expect(Self.agrees(simulation, within: .seconds(10)), "\(Seeds.replay(seed))")
         }
     }
@@ -72,11 +72,11 @@ struct FaultTests {
     func longPartition(size: Int) {
         for seed in Self.seeds.prefix(1) {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             let half = UInt8(size / 2)
-            simulation.cut = { ($0.bytes[3] <= half) != ($1.bytes[3] <= half) }
+            simulation.blocksTraffic = { ($0.bytes[3] <= half) != ($1.bytes[3] <= half) }
             simulation.run(atMost: .minutes(10))
-            simulation.cut = { _, _ in false }
+            simulation.blocksTraffic = { _, _ in false }
             let healed = simulation.now
             // However long the partition lasted, each node probes two of the lost members about once a second.
             #expect(Self.agrees(simulation, within: .seconds(2)), "\(Seeds.replay(seed))")
@@ -92,12 +92,12 @@ struct FaultTests {
     func partitionAmongTheLost() {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(40)
+            simulation.settledCluster(40)
             for node in simulation.nodes.suffix(38) { simulation.crash(node) }
             simulation.run(atMost: .minutes(1))
-            simulation.cut = { ($0.bytes[3] <= 1) != ($1.bytes[3] <= 1) }
+            simulation.blocksTraffic = { ($0.bytes[3] <= 1) != ($1.bytes[3] <= 1) }
             simulation.run(atMost: .minutes(1))
-            simulation.cut = { _, _ in false }
+            simulation.blocksTraffic = { _, _ in false }
             #expect(Self.agrees(simulation, within: .seconds(2)), "\(Seeds.replay(seed))")
         }
     }
@@ -106,7 +106,7 @@ struct FaultTests {
     func longPause(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             let paused = simulation.nodes[1]
             simulation.pause(paused, for: .seconds(30))
             simulation.run(atMost: .seconds(30))
@@ -125,7 +125,7 @@ struct FaultTests {
     func flapping(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             var flapper = simulation.nodes[size - 1]
             for start in 2...31 as ClosedRange<UInt64> {
                 simulation.crash(flapper, hostStays: start % 2 == 0)
@@ -137,7 +137,7 @@ struct FaultTests {
             for node in simulation.nodes where node.isUp {
                 let others = node.count { $0.isAnyFailure && !$0.isFailed(flapper.name) }
                 #expect(others == 0, "\(Seeds.replay(seed))")
-                #expect(node.instance.queue.count <= 2 * size && node.instance.peers.count == size - 1)
+                #expect(node.core.queue.count <= 2 * size && node.core.peers.count == size - 1)
             }
         }
     }
@@ -146,7 +146,7 @@ struct FaultTests {
     func restartElsewhereClockBack(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             simulation.run(atMost: .seconds(2))
             simulation.crash(simulation.nodes[size - 1])
             simulation.add("n\(size)", at: 200, seeds: ["n1"], epoch: 0, clockOffset: -86_400)
@@ -158,17 +158,17 @@ struct FaultTests {
     func twoStarts() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(8)
+            simulation.settledCluster(8)
             // One half knows the run with the later epoch, and the other half the run with the higher incarnation.
             let isFirst = { (address: NodeAddress) in address.bytes[3] <= 4 || address.bytes[3] == 100 }
-            simulation.cut = { isFirst($0) != isFirst($1) }
+            simulation.blocksTraffic = { isFirst($0) != isFirst($1) }
             simulation.crash(simulation.nodes[7], hostStays: true)
             let first = simulation.add("n8", at: 100, seeds: ["n1"], epoch: 9)
             simulation.run(atMost: .seconds(5))
             simulation.crash(first)
             simulation.add("n8", at: 101, seeds: ["n5"], epoch: 3, clockOffset: -86_400)
             simulation.run(atMost: .seconds(5))
-            simulation.cut = { _, _ in false }
+            simulation.blocksTraffic = { _, _ in false }
             #expect(Self.agrees(simulation, within: .seconds(15)), "\(Seeds.replay(seed))")
             let before = simulation.nodes.map { $0.events.count }
             simulation.run(atMost: .seconds(10))
@@ -183,7 +183,7 @@ struct FaultTests {
     func starvedAccusers(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             let starved = simulation.nodes.prefix(size / 4)
             for node in starved { simulation.starve(node, stalls: 200...1_200, runs: 1...200) }
             simulation.run(atMost: .minutes(1))
@@ -198,7 +198,7 @@ struct FaultTests {
     func rebornAtOnce(size: Int) {
         for seed in Seeds.first(30) {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             let old = simulation.nodes[0]
             simulation.crash(old, hostStays: true)
             simulation.run(atMost: .milliseconds(Int64(seed % 7) * 10))
@@ -216,13 +216,13 @@ struct FaultTests {
         var suspicions = 0
         for seed in Seeds.first(8) {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size)
+            simulation.settledCluster(size)
             let absent = simulation.nodes[size - 1]
             let address = absent.address
-            simulation.datagramCut = { $0 == address || $1 == address }
+            simulation.blocksDatagrams = { $0 == address || $1 == address }
             simulation.leave(simulation.nodes[1])
             simulation.run(atMost: .seconds(1))
-            simulation.datagramCut = { _, _ in false }
+            simulation.blocksDatagrams = { _, _ in false }
             let healed = simulation.now
             // A suspicion raised during the partition reached no other node, so it cannot be corrected.
             guard absent.count(of: { $0.isSuspected("n2") }) == 0 else { continue }
@@ -246,12 +246,12 @@ struct FaultTests {
     func leaveWithLoss(size: Int) {
         for seed in Seeds.first(20) {
             let simulation = Simulation(seed: seed)
-            simulation.settledRing(size + 1)
-            simulation.weather.loss = 0.1
+            simulation.settledCluster(size + 1)
+            simulation.faultProfile.loss = 0.1
             simulation.leave(simulation.nodes[1])
             simulation.run(atMost: .seconds(1))
-            let told = simulation.nodes.count { $0.count { $0.isLeft("n2") } == 1 }
-            #expect(told == size, "\(Seeds.replay(seed))")
+            let notified = simulation.nodes.count { $0.count { $0.isLeft("n2") } == 1 }
+            #expect(notified == size, "\(Seeds.replay(seed))")
         }
     }
 

@@ -38,13 +38,13 @@ struct GossipTable {
 
     var name: String { self.usesLifeguard ? "Dunlin" : "plain SWIM" }
 
-    private func ring(_ seed: UInt64, loss: Double) -> Simulation {
+    private func startCluster(_ seed: UInt64, loss: Double) -> Simulation {
         let simulation = Simulation(seed: seed)
         simulation.usesLifeguard = self.usesLifeguard
-        simulation.callsAbsentees = false
+        simulation.sendsRejoinProbes = false
         simulation.keepsEvents = false
-        simulation.settledRing(self.size)
-        simulation.weather.loss = loss
+        simulation.settledCluster(self.size)
+        simulation.faultProfile.loss = loss
         return simulation
     }
 
@@ -55,7 +55,7 @@ struct GossipTable {
         var times = Times()
         let (rings, victimCount) = self.size >= 1_000 ? (1, 5) : self.size >= 100 ? (6, 3) : (1_200 / self.size, 1)
         for seed in 1...UInt64(rings) {
-            let simulation = self.ring(seed, loss: loss)
+            let simulation = self.startCluster(seed, loss: loss)
             simulation.run(atMost: .milliseconds(2_000 + Int64.random(in: 0..<1_000, using: &simulation.generator)))
             let start = simulation.now
             let victims = simulation.nodes.prefix(victimCount)
@@ -82,7 +82,7 @@ struct GossipTable {
     /// How often live members are declared dead, per node-hour. Each false death counts once, however many nodes hear
     /// of it.
     func falseDeaths(loss: Double) -> (rate: Double, load: Load) {
-        let simulation = self.ring(99, loss: loss)
+        let simulation = self.startCluster(99, loss: loss)
         var deaths: Set<String> = []
         simulation.onEvent = { _, event in
             if case .failed(let member) = event { deaths.insert("\(member.name) \(member.incarnation)") }
@@ -105,7 +105,7 @@ struct GossipTable {
 
     /// The rates of false deaths when a tenth of the nodes, or at least one, run only intermittently.
     func falseDeathsWhereStarved(stalls: ClosedRange<Int64>) -> (healthy: Double, starved: Double) {
-        let simulation = self.ring(98, loss: 0)
+        let simulation = self.startCluster(98, loss: 0)
         let starved = simulation.nodes.prefix(max(1, self.size / 10))
         let starvedNames = Set(starved.map(\.name))
         var deaths: Set<String> = []
@@ -130,7 +130,7 @@ struct GossipTable {
     func join(loss: Double) -> Times {
         var times = Times()
         for seed in 1...UInt64(self.repetitions) {
-            let simulation = self.ring(seed, loss: loss)
+            let simulation = self.startCluster(seed, loss: loss)
             simulation.run(atMost: .seconds(1))
             let start = simulation.now
             var known: Set<String> = []
@@ -138,7 +138,7 @@ struct GossipTable {
                 if case .joined(let member) = event, member.name == "new" { known.insert(node.name) }
             }
             let node = simulation.add("new", at: 60_000, seeds: ["n1"])
-            let isDone = { known.count == self.size && node.instance.peers.count == self.size }
+            let isDone = { known.count == self.size && node.core.peers.count == self.size }
             if simulation.run(until: isDone, every: .milliseconds(1), atMost: .seconds(60)) {
                 times.add(simulation.now - start)
             }
@@ -150,7 +150,7 @@ struct GossipTable {
     func leave(loss: Double) -> Times {
         var times = Times()
         for seed in 1...UInt64(self.repetitions) {
-            let simulation = self.ring(seed, loss: loss)
+            let simulation = self.startCluster(seed, loss: loss)
             simulation.run(atMost: .seconds(1))
             let start = simulation.now
             var known: Set<String> = []

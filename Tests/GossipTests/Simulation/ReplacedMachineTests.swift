@@ -13,7 +13,7 @@ struct ReplacedMachineTests {
     func blankSeed(gap: Int64, leaves: Bool) {
         for seed: UInt64 in 1...3 {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(3))
+            #expect(simulation.startCluster(3))
             if leaves {
                 simulation.leave(simulation.nodes[0])
                 simulation.run(atMost: .seconds(1))
@@ -28,20 +28,20 @@ struct ReplacedMachineTests {
     @Test("two clusters with the same names keep them when a node joins both", arguments: 1...5 as ClosedRange<UInt64>)
     func twoClusters(seed: UInt64) {
         let simulation = Simulation(seed: seed)
-        simulation.settledRing(3)
-        let second = Acquaintance(name: "n1", address: Simulation.address(11))
+        simulation.settledCluster(3)
+        let second = RememberedMember(name: "n1", address: Simulation.address(11))
         for index in 1...3 {
-            simulation.add("n\(index)", at: 10 + index, epoch: 2, acquaintances: index == 1 ? [] : [second])
+            simulation.add("n\(index)", at: 10 + index, epoch: 2, rememberedMembers: index == 1 ? [] : [second])
         }
         simulation.run(atMost: .seconds(3))
         simulation.add(
             "n4",
             at: 14,
             epoch: 3,
-            acquaintances: [second, Acquaintance(name: "n2", address: Simulation.address(2))]
+            rememberedMembers: [second, RememberedMember(name: "n2", address: Simulation.address(2))]
         )
         simulation.run(atMost: .seconds(60))
-        #expect(simulation.nodes.allSatisfy { $0.instance.phase == .running })
+        #expect(simulation.nodes.allSatisfy { $0.core.phase == .running })
         for node in simulation.nodes[3...] { simulation.leave(node) }
         simulation.run(atMost: .seconds(20))
         for node in simulation.nodes[..<3] {
@@ -62,15 +62,15 @@ struct ReplacedMachineTests {
     )
     func returningMachine(seed: UInt64) {
         let simulation = Simulation(seed: seed)
-        simulation.settledRing(3)
+        simulation.settledCluster(3)
         let old = simulation.nodes[2]
         simulation.pause(old, for: .seconds(30))
         simulation.run(atMost: .seconds(15))
         let new = simulation.add("n3", at: 13, seeds: ["n1"], epoch: 2)
         simulation.run(atMost: .seconds(40))
-        #expect(old.instance.phase == .refused && new.instance.phase == .running)
-        #expect(simulation.nodes[..<2].allSatisfy { $0.instance.peers["n3"]?.bootEpoch == 2 })
-        var loser = old.instance
+        #expect(old.core.phase == .refused && new.core.phase == .running)
+        #expect(simulation.nodes[..<2].allSatisfy { $0.core.peers["n3"]?.bootEpoch == 2 })
+        var loser = old.core
         #expect(loser.setTags(["draining": "1"], now: simulation.now) == [])
     }
 }

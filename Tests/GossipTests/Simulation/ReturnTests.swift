@@ -9,12 +9,12 @@ import Testing
 struct ReturnTests {
     private static let seeds = Seeds.first(6)
 
-    enum Going: CaseIterable {
+    enum Exit: CaseIterable {
         case leaves, isKilled, vanishes
     }
 
     /// Stops a node, and lets the other nodes learn of it.
-    private static func end(_ node: Simulation.Node, _ going: Going, in simulation: Simulation) {
+    private static func end(_ node: Simulation.Node, _ going: Exit, in simulation: Simulation) {
         switch going {
         case .leaves:
             simulation.leave(node)
@@ -28,7 +28,7 @@ struct ReturnTests {
         case .vanishes:
             simulation.crash(node)
             simulation.run(
-                until: { simulation.nodes.allSatisfy { !$0.isUp || $0.instance.peers[node.name]?.state == .dead } },
+                until: { simulation.nodes.allSatisfy { !$0.isUp || $0.core.peers[node.name]?.state == .dead } },
                 atMost: .seconds(20)
             )
         }
@@ -36,19 +36,19 @@ struct ReturnTests {
 
     /// Whether a node is found before it stops waiting for rejoin probes, and the cluster then converges quickly.
     private static func isFound(_ node: Simulation.Node, in simulation: Simulation) -> Bool {
-        simulation.run(until: { node.instance.activeCount > 0 }, atMost: GossipProfile.lan.callsAwaited)
+        simulation.run(until: { node.core.activeCount > 0 }, atMost: GossipProfile.lan.rejoinProbeWait)
             && simulation.run(until: { simulation.isConverged }, atMost: .seconds(1))
     }
 
     @Test(
         "a first node that restarts without seeds is found by the others before it serves clients",
         arguments: [2, 3, 5, 20],
-        Going.allCases
+        Exit.allCases
     )
-    func firstNode(size: Int, going: Going) {
+    func firstNode(size: Int, going: Exit) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(size), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(size), "\(Seeds.replay(seed))")
             Self.end(simulation.nodes[0], going, in: simulation)
             simulation.run(atMost: .milliseconds([0, 300, 5_000, 60_000][Int(seed % 4)]))
             let first = simulation.add("n1", at: 1, epoch: 2)
@@ -63,11 +63,11 @@ struct ReturnTests {
     func clockSetBack(epoch: UInt64) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(3), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(3), "\(Seeds.replay(seed))")
             Self.end(simulation.nodes[0], seed % 2 == 0 ? .leaves : .isKilled, in: simulation)
             let first = simulation.add("n1", at: 1, epoch: epoch, clockOffset: epoch == 0 ? -1_700_000_000 : 0)
             #expect(Self.isFound(first, in: simulation), "\(Seeds.replay(seed))")
-            #expect(first.instance.bootEpoch == 2, "the earlier start had 1: \(Seeds.replay(seed))")
+            #expect(first.core.bootEpoch == 2, "the earlier start had 1: \(Seeds.replay(seed))")
         }
     }
 
@@ -75,7 +75,7 @@ struct ReturnTests {
     func oneAfterTheOther() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(3), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(3), "\(Seeds.replay(seed))")
             for index in 1...3 {
                 let node = simulation.nodes[index - 1]
                 Self.end(node, .leaves, in: simulation)
@@ -89,17 +89,17 @@ struct ReturnTests {
     func elsewhere() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(4), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(4), "\(Seeds.replay(seed))")
             let first = simulation.nodes[0]
-            let kept = first.instance.acquaintances
-            #expect(kept.map(\.name) == ["n2", "n3", "n4"])
+            let stored = first.core.rememberedMembers
+            #expect(stored.map(\.name) == ["n2", "n3", "n4"])
             Self.end(first, .leaves, in: simulation)
             simulation.run(atMost: .minutes(seed % 2 == 0 ? 0 : TestEnvironment.scaled(2, full: 70)))
             // One of the remembered members has moved to another address.
             simulation.crash(simulation.nodes[1])
             simulation.add("n2", at: 100, seeds: ["n3"], epoch: 2)
             simulation.run(until: { simulation.isConverged }, atMost: .seconds(5))
-            let next = simulation.add("n1", at: 200, epoch: 2, acquaintances: kept)
+            let next = simulation.add("n1", at: 200, epoch: 2, rememberedMembers: stored)
             #expect(
                 simulation.run(until: { simulation.isConverged }, atMost: .seconds(1)),
                 "\(Seeds.replay(seed)): \(next.alive)"
@@ -115,22 +115,27 @@ struct ReturnTests {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
             let names = ["n1", "n2", "n3"]
-            let all = names.enumerated().map { Acquaintance(name: $1, address: Simulation.address($0 + 1)) }
+            let all = names.enumerated().map { RememberedMember(name: $1, address: Simulation.address($0 + 1)) }
             for (index, name) in names.enumerated() {
                 simulation.run(atMost: .microseconds(Int64(seed) * 700))
-                simulation.add(name, at: index + 1, seeds: areSeeds ? names : [], acquaintances: areSeeds ? [] : all)
+                simulation.add(
+                    name,
+                    at: index + 1,
+                    seeds: areSeeds ? names : [],
+                    rememberedMembers: areSeeds ? [] : all
+                )
             }
             #expect(simulation.run(until: { simulation.isConverged }, atMost: .seconds(1)), "\(Seeds.replay(seed))")
-            #expect(simulation.nodes.allSatisfy { $0.instance.phase == .running }, "\(Seeds.replay(seed))")
+            #expect(simulation.nodes.allSatisfy { $0.core.phase == .running }, "\(Seeds.replay(seed))")
         }
     }
 
     @Test("a node with another name at a remembered member's address is not joined")
-    func strangers() {
+    func outsiders() {
         let simulation = Simulation(seed: 1)
-        simulation.settledRing(2)
-        let departed = Acquaintance(name: "gone", address: Simulation.address(1))
-        let node = simulation.add("n9", at: 9, acquaintances: [departed])
+        simulation.settledCluster(2)
+        let departed = RememberedMember(name: "gone", address: Simulation.address(1))
+        let node = simulation.add("n9", at: 9, rememberedMembers: [departed])
         simulation.run(atMost: .seconds(10))
         #expect(node.alive == ["n9"])
         #expect(simulation.nodes[0].alive == ["n1", "n2"])
@@ -139,7 +144,7 @@ struct ReturnTests {
     @Test("a Serf agent that has left gets no rejoin probes")
     func agents() throws {
         let simulation = Simulation(seed: 1)
-        simulation.settledRing(2)
+        simulation.settledCluster(2)
         let node = simulation.nodes[0]
         let agent = Alive(
             incarnation: 5,
@@ -149,32 +154,33 @@ struct ReturnTests {
             meta: SerfTags.encode(["role": "x"]),
             versions: VersionVector.own.bytes
         )
-        let packet = { (message: Message) in PacketCodec.encode([message.encoded()], withCRC: false, compresses: false)
+        let packet = { (message: GossipMessage) in
+            PacketCodec.encode([message.encoded()], withCRC: false, compresses: false)
         }
         simulation.drive(node) { $0.onPacket(packet(.alive(agent)), from: Simulation.address(2), now: $1) }
         #expect(node.alive == ["agent", "n1", "n2"])
-        #expect(node.instance.acquaintances.map(\.name) == ["n2"])
-        let leave = Message.dead(Accusation(incarnation: 5, node: "agent", from: "agent"))
+        #expect(node.core.rememberedMembers.map(\.name) == ["n2"])
+        let leave = GossipMessage.dead(Accusation(incarnation: 5, node: "agent", from: "agent"))
         simulation.drive(node) { $0.onPacket(packet(leave), from: Simulation.address(2), now: $1) }
         #expect(node.alive == ["n1", "n2"])
-        #expect(node.instance.absentees.all.isEmpty)
+        #expect(node.core.departedMembers.all.isEmpty)
     }
 
     @Test("a member that never comes back is forgotten: after an hour if it has left, else after a week")
     func forgotten() {
-        for (going, hours) in [(Going.leaves, 1), (.isKilled, 7 * 24)] as [(Going, Int64)] {
+        for (going, hours) in [(Exit.leaves, 1), (.isKilled, 7 * 24)] as [(Exit, Int64)] {
             let simulation = Simulation(seed: 1)
-            simulation.settledRing(2)
+            simulation.settledCluster(2)
             let departed = simulation.nodes[1]
             Self.end(departed, going, in: simulation)
-            var instance = simulation.nodes[0].instance
-            _ = instance.onTimer(now: simulation.now + .hours(hours) - .minutes(1))
-            #expect(instance.peers.count == 1, "\(going)")
+            var core = simulation.nodes[0].core
+            _ = core.onTimer(now: simulation.now + .hours(hours) - .minutes(1))
+            #expect(core.peers.count == 1, "\(going)")
             for minute in 1...3 as ClosedRange<Int64> {
-                _ = instance.onTimer(now: simulation.now + .hours(hours) + .minutes(minute))
+                _ = core.onTimer(now: simulation.now + .hours(hours) + .minutes(minute))
             }
-            #expect(instance.peers.isEmpty && instance.absentees.all.isEmpty, "\(going)")
-            let later = instance.onTimer(now: simulation.now + .hours(hours + 1))
+            #expect(core.peers.isEmpty && core.departedMembers.all.isEmpty, "\(going)")
+            let later = core.onTimer(now: simulation.now + .hours(hours + 1))
             let isTalking = later.contains { directive in
                 switch directive {
                 case .send, .open: true

@@ -7,13 +7,13 @@ extension Simulation {
     /// The number of datagrams that a socket buffers while its process is not reading.
     private static let socketDatagramsMax = 256
 
-    func carryOut(_ directive: Directive, _ node: Node) {
+    func execute(_ directive: Directive, _ node: Node) {
         switch directive {
         case .send(let bytes, let target):
             self.packets += 1
             self.packetBytes += bytes.count
-            for _ in 0..<self.weather.deliveries(using: &self.generator) {
-                let arrival = self.now + self.weather.delay(using: &self.generator)
+            for _ in 0..<self.faultProfile.deliveries(using: &self.generator) {
+                let arrival = self.now + self.faultProfile.delay(using: &self.generator)
                 self.agenda.add(arrival, .packet(bytes, from: node.address, to: target))
             }
         case .open(let id, let target, let bytes, let timeout): self.open(id, node, target, bytes, timeout)
@@ -22,15 +22,15 @@ extension Simulation {
             let found = self.nodes.last { $0.name == node.seeds[index] }
             let outcome = found.map { Result<[NodeAddress], StreamFailure>.success([$0.address]) }
             self.agenda.add(
-                self.now + self.weather.delay(using: &self.generator),
+                self.now + self.faultProfile.delay(using: &self.generator),
                 .resolved(node, seed: index, outcome ?? .failure(.unreachable("no such name")))
             )
         case .event(let event):
             if self.keepsEvents { node.events.append((self.now, event)) }
             self.onEvent?(node, event)
-            self.tell(node, event.line)
+            self.addTrace(node, event.line)
         case .notice(.selfAccused(let accuser, let incarnation)):
-            self.tell(node, "refutes \(accuser), who spoke of \(incarnation)")
+            self.addTrace(node, "refutes \(accuser), who spoke of \(incarnation)")
         case .serf(let directive): node.serf.append(directive)
         case .notice: break
         case .leaveFinished: node.hasFinishedLeave = true
@@ -60,7 +60,7 @@ extension Simulation {
 
     private func receive(_ bytes: [UInt8], _ source: NodeAddress, _ target: NodeAddress, _ input: Agenda.Input) {
         guard let node = self.hosts[target], node.isUp else { return }
-        guard !self.cut(source, target), !self.datagramCut(source, target) else { return }
+        guard !self.blocksTraffic(source, target), !self.blocksDatagrams(source, target) else { return }
         if node.isPaused {
             guard node.backlogDatagrams < Self.socketDatagramsMax else { return }
             node.backlogDatagrams += 1
@@ -86,12 +86,12 @@ extension Simulation {
     ) {
         node.openStreams.insert(id)
         let end = self.now + timeout
-        let silence = Result<Message, StreamFailure>.failure(.unreachable("no answer in time"))
-        self.agenda.add(end, .outcome(node, id, silence))
+        let timedOut = Result<GossipMessage, StreamFailure>.failure(.unreachable("no answer in time"))
+        self.agenda.add(end, .outcome(node, id, timedOut))
         var decoder = StreamDecoder()
         // The core writes only well-formed messages. A malformed one would appear as a stream without a response.
         guard let message = try? decoder.receive(bytes) else { return }
-        let stream = SimulatedStream(id: id, opener: node, target: target, message: message, end: end)
+        let stream = SimulatedStream(id: id, initiator: node, target: target, message: message, end: end)
         self.carry(from: node, to: target, again: Self.openingWait, until: end) { self.knocked(stream) }
     }
 
@@ -99,9 +99,9 @@ extension Simulation {
     private func knocked(_ stream: SimulatedStream) {
         guard let node = self.hosts[stream.target] else { return }
         let isTaken = node.isUp
-        self.carry(from: node, to: stream.opener.address, again: Self.openingWait, until: stream.end) {
-            let refusal = Result<Message, StreamFailure>.failure(.refused("closed"))
-            self.handle(isTaken ? .connected(stream, node) : .outcome(stream.opener, stream.id, refusal))
+        self.carry(from: node, to: stream.initiator.address, again: Self.openingWait, until: stream.end) {
+            let refusal = Result<GossipMessage, StreamFailure>.failure(.refused("closed"))
+            self.handle(isTaken ? .connected(stream, node) : .outcome(stream.initiator, stream.id, refusal))
         }
     }
 
@@ -110,15 +110,15 @@ extension Simulation {
     /// From here on, the message cannot be withdrawn. The initiator's kernel keeps sending it, and the acceptor handles
     /// it if it arrives within the acceptor's timeout, which starts with the handshake's last packet.
     private func connected(_ stream: SimulatedStream, _ acceptor: Node, _ input: Agenda.Input) {
-        let opener = stream.opener
-        guard opener.isUp, opener.openStreams.contains(stream.id) else { return }
-        if opener.isPaused { return opener.backlog.append(input) }
-        let accepted = self.now + self.weather.delay(using: &self.generator)
+        let initiator = stream.initiator
+        guard initiator.isUp, initiator.openStreams.contains(stream.id) else { return }
+        if initiator.isPaused { return initiator.backlog.append(input) }
+        let accepted = self.now + self.faultProfile.delay(using: &self.generator)
         self.carry(
-            from: opener,
+            from: initiator,
             to: stream.target,
             again: Self.segmentWait,
-            until: accepted + acceptor.instance.profile.streamTimeout,
+            until: accepted + acceptor.core.profile.streamTimeout,
             orElse: { self.respond(stream, from: acceptor, .failure(.refused("closed"))) },
             then: { self.handle(.stream(stream, acceptor)) }
         )
@@ -133,20 +133,20 @@ extension Simulation {
         if acceptor.isPaused { return acceptor.backlog.append(input) }
         self.note(stream.id.number)
         var response: [UInt8]?
-        self.drive(acceptor) { instance, now in
-            let result = instance.onStreamMessage(stream.message, from: stream.opener.address, now: now)
+        self.drive(acceptor) { core, now in
+            let result = core.onStreamMessage(stream.message, from: stream.initiator.address, now: now)
             response = result.response
             return result.directives
         }
         var decoder = StreamDecoder(isResponse: true)
         let reply = response.flatMap { try? decoder.receive($0) }
-        let outcome = reply.map { Result<Message, StreamFailure>.success($0) } ?? .failure(.refused("closed"))
+        let outcome = reply.map { Result<GossipMessage, StreamFailure>.success($0) } ?? .failure(.refused("closed"))
         self.respond(stream, from: acceptor, outcome)
     }
 
-    private func respond(_ stream: SimulatedStream, from node: Node, _ outcome: Result<Message, StreamFailure>) {
-        self.carry(from: node, to: stream.opener.address, again: Self.segmentWait, until: stream.end) {
-            self.handle(.outcome(stream.opener, stream.id, outcome))
+    private func respond(_ stream: SimulatedStream, from node: Node, _ outcome: Result<GossipMessage, StreamFailure>) {
+        self.carry(from: node, to: stream.initiator.address, again: Self.segmentWait, until: stream.end) {
+            self.handle(.outcome(stream.initiator, stream.id, outcome))
         }
     }
 
@@ -166,8 +166,9 @@ extension Simulation {
     ) {
         guard source.isHostUp else { return }
         let isHost = self.hosts[target]?.isHostUp == true
-        let arrives = isHost && !self.cut(source.address, target) && !self.weather.isLost(using: &self.generator)
-        let next = self.now + (arrives ? self.weather.delay(using: &self.generator) : wait)
+        let arrives =
+            isHost && !self.blocksTraffic(source.address, target) && !self.faultProfile.isLost(using: &self.generator)
+        let next = self.now + (arrives ? self.faultProfile.delay(using: &self.generator) : wait)
         guard next < end else {
             if let giveUp { self.agenda.add(end, .action(giveUp)) }
             return

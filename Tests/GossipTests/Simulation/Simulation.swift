@@ -7,7 +7,7 @@ import NIOCore
 /// This file has the nodes and the clock, and `Simulation+network` has the network.
 final class Simulation {
     final class Node {
-        var instance: Instance
+        var core: GossipCore
         /// The names of this node's seeds, which are resolved again for each attempt.
         let seeds: [String]
         /// Whether the process runs.
@@ -26,15 +26,15 @@ final class Simulation {
         var serf: [SerfDirective] = []
         var hasFinishedLeave = false
 
-        init(_ instance: Instance, seeds: [String]) {
-            self.instance = instance
+        init(_ core: GossipCore, seeds: [String]) {
+            self.core = core
             self.seeds = seeds
         }
 
-        var name: String { self.instance.name }
-        var address: NodeAddress { self.instance.settings.address }
+        var name: String { self.core.name }
+        var address: NodeAddress { self.core.settings.address }
         var isPaused: Bool { self.pausedUntil != nil }
-        var alive: [String] { self.instance.members.filter { $0.state == .alive }.map(\.name).sorted() }
+        var alive: [String] { self.core.members.filter { $0.state == .alive }.map(\.name).sorted() }
 
         func time(of isWanted: (MembershipEvent) -> Bool, after start: NIODeadline) -> TimeAmount? {
             self.events.first { $0.time >= start && isWanted($0.event) }.map { $0.time - start }
@@ -45,11 +45,11 @@ final class Simulation {
 
     let seed: UInt64
     var now = NIODeadline.uptimeNanoseconds(1_000_000_000)
-    var weather = Weather()
+    var faultProfile = FaultProfile()
     /// Whether all traffic from the first address to the second is blocked.
-    var cut: (NodeAddress, NodeAddress) -> Bool = { _, _ in false }
-    /// Like `cut`, but only for datagrams.
-    var datagramCut: (NodeAddress, NodeAddress) -> Bool = { _, _ in false }
+    var blocksTraffic: (NodeAddress, NodeAddress) -> Bool = { _, _ in false }
+    /// Like `blocksTraffic`, but only for datagrams.
+    var blocksDatagrams: (NodeAddress, NodeAddress) -> Bool = { _, _ in false }
     private(set) var nodes: [Node] = []
     /// The node that last had each address.
     var hosts: [NodeAddress: Node] = [:]
@@ -60,13 +60,13 @@ final class Simulation {
     /// Whether nodes use Lifeguard. It is turned off for the comparison with plain SWIM.
     var usesLifeguard = true
     /// Whether departed members get rejoin probes.
-    var callsAbsentees = true
+    var sendsRejoinProbes = true
     /// Called for every event, whether or not `keepsEvents` is set.
     var onEvent: ((Node, MembershipEvent) -> Void)?
     var keepsEvents = true
-    /// Whether to record a trace in `story`, one line per event.
-    var isTelling = false
-    private(set) var story: [String] = []
+    /// Whether to record a trace in `trace`, one line per event.
+    var isTracing = false
+    private(set) var trace: [String] = []
     /// A hash of the times and sizes of all inputs to the nodes. Runs with the same digest are identical.
     private(set) var digest: UInt64 = 0xcbf2_9ce4_8422_2325
 
@@ -85,7 +85,7 @@ final class Simulation {
     ///
     /// - Parameters:
     ///   - clockOffset: The error of its clock, in seconds.
-    ///   - acquaintances: The members that it remembers from its previous run.
+    ///   - rememberedMembers: The members that it remembers from its previous run.
     @discardableResult
     func add(
         _ name: String,
@@ -94,21 +94,21 @@ final class Simulation {
         profile: GossipProfile = .lan,
         epoch: UInt64 = 1,
         clockOffset: Int64 = 0,
-        acquaintances: [Acquaintance] = []
+        rememberedMembers: [RememberedMember] = []
     ) -> Node {
-        var settings = Instance.Settings(
+        var settings = GossipCore.Settings(
             name: name,
             address: Self.address(index),
             bootEpoch: epoch,
             incarnation: UInt32(1_700_000_000 + Int64(self.now.uptimeNanoseconds / 1_000_000_000) + clockOffset),
             profile: profile,
             seedCount: seeds.count,
-            acquaintances: acquaintances,
+            rememberedMembers: rememberedMembers,
             randomSeed: self.generator.next()
         )
         settings.usesLifeguard = self.usesLifeguard
-        settings.callsAbsentees = self.callsAbsentees
-        let node = Node(Instance(settings, now: self.now), seeds: seeds)
+        settings.sendsRejoinProbes = self.sendsRejoinProbes
+        let node = Node(GossipCore(settings, now: self.now), seeds: seeds)
         self.nodes.append(node)
         self.hosts[node.address] = node
         self.drive(node) { $0.start(now: $1) }
@@ -116,7 +116,7 @@ final class Simulation {
     }
 
     /// Starts the nodes n1, n2 and so on, with n1 as their seed, and runs until they converge.
-    func ring(_ count: Int, profile: GossipProfile = .lan) -> Bool {
+    func startCluster(_ count: Int, profile: GossipProfile = .lan) -> Bool {
         for index in 1...count {
             self.add("n\(index)", at: index, seeds: index == 1 ? [] : ["n1"], profile: profile)
         }
@@ -125,18 +125,18 @@ final class Simulation {
 
     /// Creates a cluster that has already converged and has nothing to broadcast. Joining costs the square of the size,
     /// which is too slow for large clusters in tests that are not about joining.
-    func settledRing(_ count: Int, profile: GossipProfile = .lan) {
+    func settledCluster(_ count: Int, profile: GossipProfile = .lan) {
         for index in 1...count { self.add("n\(index)", at: index, profile: profile) }
         let peers = self.nodes.compactMap { node in
             VersionVector(validating: VersionVector.own.bytes).map {
-                Peer(node.instance.ownAlive, node.address, $0, now: self.now)
+                Peer(node.core.ownAlive, node.address, $0, now: self.now)
             }
         }
         for node in self.nodes {
-            node.instance.hasMetOthers = true
+            node.core.hasMergedPeerState = true
             for peer in peers where peer.name != node.name {
-                node.instance.store(peer)
-                node.instance.probeList.insert(peer.name, using: &self.generator)
+                node.core.store(peer)
+                node.core.probeList.insert(peer.name, using: &self.generator)
             }
             self.plan(node)
         }
@@ -147,11 +147,11 @@ final class Simulation {
         node.isUp = false
         node.isHostUp = hostStays
         node.backlog = []
-        self.tell(node, hostStays ? "killed" : "vanished")
+        self.addTrace(node, hostStays ? "killed" : "vanished")
     }
 
     func leave(_ node: Node) {
-        self.tell(node, "leaves")
+        self.addTrace(node, "leaves")
         self.drive(node) { $0.leave(now: $1) }
     }
 
@@ -159,7 +159,7 @@ final class Simulation {
     func pause(_ node: Node, for amount: TimeAmount) {
         let end = max(self.now + amount, node.pausedUntil ?? self.now)
         node.pausedUntil = end
-        self.tell(node, "is held up for \(amount.nanoseconds / 1_000_000) ms")
+        self.addTrace(node, "is held up for \(amount.nanoseconds / 1_000_000) ms")
         self.agenda.add(end, .resume(node))
     }
 
@@ -183,12 +183,12 @@ final class Simulation {
         let up = self.nodes.filter(\.isUp)
         let starts = Dictionary(up.map { ($0.name, $0) }, uniquingKeysWith: { $1 })
         return up.allSatisfy { node in
-            let (alive, active) = (node.instance.aliveCount, node.instance.activeCount)
+            let (alive, active) = (node.core.aliveCount, node.core.activeCount)
             guard alive == starts.count - 1, active == alive else { return false }
-            return node.instance.peers.values.allSatisfy { peer in
+            return node.core.peers.values.allSatisfy { peer in
                 guard peer.state == .alive else { return true }
                 guard let other = starts[peer.name] else { return false }
-                return peer.address == other.address && peer.bootEpoch == other.instance.bootEpoch
+                return peer.address == other.address && peer.bootEpoch == other.core.bootEpoch
             }
         }
     }
@@ -201,12 +201,12 @@ final class Simulation {
 
     /// Runs until a condition holds.
     ///
-    /// - Parameter distance: The interval between checks. With zero, the condition is checked after each input.
+    /// - Parameter interval: The interval between checks. With zero, the condition is checked after each input.
     /// - Returns: Whether the condition held within the time.
     @discardableResult
     func run(
         until isDone: () -> Bool = { false },
-        every distance: TimeAmount = .zero,
+        every interval: TimeAmount = .zero,
         atMost amount: TimeAmount
     ) -> Bool {
         let end = self.now + amount
@@ -214,7 +214,7 @@ final class Simulation {
         while true {
             if self.now >= nextLook {
                 if isDone() { return true }
-                nextLook = self.now + distance
+                nextLook = self.now + interval
             }
             guard let time = self.agenda.nextTime, time <= end, let input = self.agenda.removeFirst() else {
                 self.now = end
@@ -226,14 +226,14 @@ final class Simulation {
     }
 
     /// Calls an entry point of a node's core and carries out what it asks for.
-    func drive(_ node: Node, _ body: (inout Instance, NIODeadline) -> [Directive]) {
-        for directive in body(&node.instance, self.now) { self.carryOut(directive, node) }
+    func drive(_ node: Node, _ body: (inout GossipCore, NIODeadline) -> [Directive]) {
+        for directive in body(&node.core, self.now) { self.execute(directive, node) }
         self.plan(node)
     }
 
     /// Schedules a timer if the node's deadline is before its next wake-up. A timer that fires early schedules another.
     private func plan(_ node: Node) {
-        node.deadline = node.instance.nextDeadline
+        node.deadline = node.core.nextDeadline
         guard node.deadline < node.wakesAt else { return }
         node.wakesAt = max(node.deadline, self.now)
         self.agenda.add(node.wakesAt, .timer(node))
@@ -267,15 +267,15 @@ final class Simulation {
 
     // MARK: Tracing
 
-    func tell(_ node: Node, _ what: @autoclosure () -> String) {
-        guard self.isTelling else { return }
-        self.tell("\(node.name) \(what())")
+    func addTrace(_ node: Node, _ what: @autoclosure () -> String) {
+        guard self.isTracing else { return }
+        self.addTrace("\(node.name) \(what())")
     }
 
-    func tell(_ what: String) {
-        guard self.isTelling else { return }
+    func addTrace(_ what: String) {
+        guard self.isTracing else { return }
         let milliseconds = self.now.uptimeNanoseconds / 1_000_000 - 1_000
-        self.story.append("\(milliseconds) ms: \(what)")
+        self.trace.append("\(milliseconds) ms: \(what)")
     }
 
     func note(_ value: UInt64) {

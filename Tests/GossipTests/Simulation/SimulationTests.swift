@@ -14,9 +14,9 @@ struct SimulationTests {
     func join(size: Int, loss: Double) {
         for seed in Self.seeds.prefix(3) {
             let simulation = Simulation(seed: seed)
-            simulation.weather.loss = loss
-            simulation.weather.duplicates = loss / 2
-            #expect(simulation.ring(size), "\(Seeds.replay(seed))")
+            simulation.faultProfile.loss = loss
+            simulation.faultProfile.duplicates = loss / 2
+            #expect(simulation.startCluster(size), "\(Seeds.replay(seed))")
         }
     }
 
@@ -25,7 +25,7 @@ struct SimulationTests {
         var times: [Int64] = []
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(size), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(size), "\(Seeds.replay(seed))")
             simulation.run(atMost: .milliseconds(3_000 + Int64(seed) * 137))
             let victim = simulation.nodes[Int(seed) % size]
             let start = simulation.now
@@ -45,7 +45,7 @@ struct SimulationTests {
     func twoCrashes() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(3), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(3), "\(Seeds.replay(seed))")
             let start = simulation.now
             simulation.crash(simulation.nodes[1])
             simulation.crash(simulation.nodes[2])
@@ -64,13 +64,13 @@ struct SimulationTests {
     func falsePositives(loss: Double) {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(5), "\(Seeds.replay(seed))")
-            simulation.weather.loss = loss
+            #expect(simulation.startCluster(5), "\(Seeds.replay(seed))")
+            simulation.faultProfile.loss = loss
             simulation.run(atMost: .minutes(5))
             let failures = simulation.nodes.reduce(0) { $0 + $1.count { $0.isAnyFailure } }
             #expect(failures == 0, "\(Seeds.replay(seed))")
             // No node has stalled, so none may mistake an early timer for a late one.
-            #expect(simulation.nodes.allSatisfy { $0.instance.statistics.starvations == 0 }, "\(Seeds.replay(seed))")
+            #expect(simulation.nodes.allSatisfy { $0.core.statistics.starvations == 0 }, "\(Seeds.replay(seed))")
         }
     }
 
@@ -78,7 +78,7 @@ struct SimulationTests {
     func restart(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(size), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(size), "\(Seeds.replay(seed))")
             simulation.run(atMost: .seconds(2))
             simulation.crash(simulation.nodes[size - 1])
             let start = simulation.now
@@ -96,13 +96,13 @@ struct SimulationTests {
         for seed in Self.seeds {
             let epoch = seed % 2 * 2
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(3), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(3), "\(Seeds.replay(seed))")
             simulation.crash(simulation.nodes[2])
             simulation.add("n3", at: 3, seeds: ["n1"], epoch: epoch)
             let isKnown = {
                 simulation.nodes[0...1].allSatisfy { node in
                     // The previous run had boot epoch 1.
-                    node.instance.members.contains { $0.name == "n3" && $0.bootEpoch == 2 && $0.state == .alive }
+                    node.core.members.contains { $0.name == "n3" && $0.bootEpoch == 2 && $0.state == .alive }
                 }
             }
             #expect(simulation.run(until: isKnown, atMost: .seconds(2)), "\(Seeds.replay(seed))")
@@ -117,13 +117,13 @@ struct SimulationTests {
     func partition(size: Int, seconds: Int64) {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(size), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(size), "\(Seeds.replay(seed))")
             let half = UInt8(size / 2)
-            simulation.cut = { ($0.bytes[3] <= half) != ($1.bytes[3] <= half) }
+            simulation.blocksTraffic = { ($0.bytes[3] <= half) != ($1.bytes[3] <= half) }
             simulation.run(atMost: .seconds(seconds))
             let left = (1...Int(half)).map { "n\($0)" }.sorted()
             #expect(simulation.nodes[0].alive == left, "\(Seeds.replay(seed))")
-            simulation.cut = { _, _ in false }
+            simulation.blocksTraffic = { _, _ in false }
             let start = simulation.now
             #expect(simulation.run(until: { simulation.isConverged }, atMost: .seconds(10)), "\(Seeds.replay(seed))")
             #expect(simulation.now - start <= .seconds(10))
@@ -134,9 +134,9 @@ struct SimulationTests {
     func partialPartition() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(4), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(4), "\(Seeds.replay(seed))")
             let pair: Set<UInt8> = [1, 2]
-            simulation.cut = { $0 != $1 && pair == Set([$0.bytes[3], $1.bytes[3]]) }
+            simulation.blocksTraffic = { $0 != $1 && pair == Set([$0.bytes[3], $1.bytes[3]]) }
             simulation.run(atMost: .minutes(2))
             #expect(simulation.isConverged, "\(Seeds.replay(seed))")
             for node in simulation.nodes {
@@ -149,7 +149,7 @@ struct SimulationTests {
     func pause() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(4), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(4), "\(Seeds.replay(seed))")
             let paused = simulation.nodes[1]
             simulation.pause(paused, for: .seconds(8))
             simulation.run(atMost: .seconds(8))
@@ -162,7 +162,7 @@ struct SimulationTests {
     func starved(milliseconds: Int64) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(4), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(4), "\(Seeds.replay(seed))")
             for _ in 0..<10 {
                 simulation.pause(simulation.nodes[1], for: .milliseconds(milliseconds))
                 simulation.run(atMost: .seconds(3))
@@ -177,11 +177,11 @@ struct SimulationTests {
     func leave() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(5), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(5), "\(Seeds.replay(seed))")
             let leaver = simulation.nodes[2]
             simulation.drive(leaver) { $0.leave(now: $1) }
             simulation.run(atMost: .milliseconds(500))
-            #expect(leaver.instance.phase == .left, "\(Seeds.replay(seed))")
+            #expect(leaver.core.phase == .left, "\(Seeds.replay(seed))")
             for node in simulation.nodes where node !== leaver {
                 #expect(node.count { $0.isLeft("n3") } == 1, "\(Seeds.replay(seed))")
             }
@@ -192,10 +192,10 @@ struct SimulationTests {
     func conflict() {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
-            #expect(simulation.ring(3), "\(Seeds.replay(seed))")
+            #expect(simulation.startCluster(3), "\(Seeds.replay(seed))")
             let second = simulation.add("n2", at: 99, seeds: ["n1"], epoch: 2)
             simulation.run(atMost: .seconds(5))
-            #expect(second.instance.phase == .refused, "\(Seeds.replay(seed))")
+            #expect(second.core.phase == .refused, "\(Seeds.replay(seed))")
             for node in simulation.nodes where node !== second {
                 #expect(node.alive == ["n1", "n2", "n3"], "\(Seeds.replay(seed))")
                 #expect(node.count { if case .replaced = $0 { true } else { false } } == 0, "\(Seeds.replay(seed))")
@@ -206,7 +206,7 @@ struct SimulationTests {
     @Test("a cluster of fifty, gossiping to a few nodes at a time, converges and detects a death")
     func large() {
         let simulation = Simulation(seed: 7)
-        #expect(simulation.ring(50))
+        #expect(simulation.startCluster(50))
         let start = simulation.now
         simulation.crash(simulation.nodes[9])
         let isKnown = {
@@ -219,26 +219,26 @@ struct SimulationTests {
     @Test("the same seed gives the same run, event by event, in another process too")
     func replay() async throws {
         let here = Self.log(seed: 42)
-        #expect(here.story.count > 30)
+        #expect(here.trace.count > 30)
         #expect(Self.log(seed: 42) == here)
         #expect(Self.log(seed: 43).digest != here.digest)
         // Dictionaries have another order in each process; nothing may depend on it.
         let child = await #expect(processExitsWith: .success, observing: [\.standardErrorContent]) {
             let there = SimulationTests.log(seed: 42)
-            TestEnvironment.say(there.story.joined(separator: "\n") + "\n\(there.digest)")
+            TestEnvironment.say(there.trace.joined(separator: "\n") + "\n\(there.digest)")
         }
         let text = String(decoding: child?.standardErrorContent ?? [], as: UTF8.self)
-        #expect(text.contains(here.story.joined(separator: "\n") + "\n\(here.digest)"))
+        #expect(text.contains(here.trace.joined(separator: "\n") + "\n\(here.digest)"))
     }
 
     private struct Log: Equatable {
-        let story: [String]
+        let trace: [String]
         let digest: UInt64
     }
 
     private static func log(seed: UInt64) -> Log {
-        let chaos = Chaos(seed: seed, isTelling: true)
+        let chaos = Chaos(seed: seed, isTracing: true)
         _ = chaos.run()
-        return Log(story: chaos.simulation.story, digest: chaos.simulation.digest)
+        return Log(trace: chaos.simulation.trace, digest: chaos.simulation.digest)
     }
 }

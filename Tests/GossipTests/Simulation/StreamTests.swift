@@ -9,21 +9,21 @@ import Testing
 struct StreamTests {
     private let simulation = Simulation(seed: 1)
     private let acceptor: Simulation.Node
-    private let opener: Simulation.Node
+    private let initiator: Simulation.Node
 
     init() {
         self.init(acceptorProfile: .lan)
     }
 
     private init(acceptorProfile: GossipProfile) {
-        self.simulation.weather.delayMilliseconds = 10...10
+        self.simulation.faultProfile.delayMilliseconds = 10...10
         self.acceptor = self.simulation.add("n1", at: 1, profile: acceptorProfile)
-        self.opener = self.simulation.add("n2", at: 2)
-        self.simulation.drive(self.opener) { [acceptor] instance, now in
-            instance.now = now
-            let request = Message.pushPull(PushPull(isJoin: false)).encoded()
-            instance.open(.antiEntropy, to: acceptor.address, request)
-            return instance.finish()
+        self.initiator = self.simulation.add("n2", at: 2)
+        self.simulation.drive(self.initiator) { [acceptor] core, now in
+            core.now = now
+            let request = GossipMessage.pushPull(PushPull(isJoin: false)).encoded()
+            core.open(.antiEntropy, to: acceptor.address, request)
+            return core.finish()
         }
     }
 
@@ -33,13 +33,13 @@ struct StreamTests {
         self.simulation.run(atMost: end - self.simulation.now)
     }
 
-    private func cut(_ isCut: Bool = true) {
-        self.simulation.cut = { one, other in isCut && one != other }
+    private func partition(_ isBlocked: Bool = true) {
+        self.simulation.blocksTraffic = { one, other in isBlocked && one != other }
     }
 
-    private var taken: Int { self.acceptor.instance.statistics.exchanges }
-    private var responded: Int { self.opener.instance.statistics.exchanges }
-    private var failed: Int { self.opener.instance.statistics.exchangesFailed }
+    private var taken: Int { self.acceptor.core.statistics.exchanges }
+    private var responded: Int { self.initiator.core.statistics.exchanges }
+    private var failed: Int { self.initiator.core.statistics.exchangesFailed }
 
     @Test("a stream takes two packets to open, one for the request and one for the response")
     func undisturbed() {
@@ -56,9 +56,9 @@ struct StreamTests {
         arguments: [2_000, 4_000]
     )
     func lostOpening(healed: Int64) {
-        self.cut()
+        self.partition()
         self.run(to: healed)
-        self.cut(false)
+        self.partition(false)
         self.run(to: 4_999)
         let isInTime = healed < 3_000
         #expect(self.responded == (isInTime ? 1 : 0) && self.failed == 0)
@@ -71,9 +71,9 @@ struct StreamTests {
     @Test("a lost request is retransmitted until the acceptor gives up", arguments: [2_000, 4_000])
     func lostMessage(healed: Int64) {
         self.run(to: 15)
-        self.cut()
+        self.partition()
         self.run(to: healed)
-        self.cut(false)
+        self.partition(false)
         self.run(to: 4_999)
         let isInTime = healed < 3_020
         #expect(self.responded == (isInTime ? 1 : 0) && self.failed == 0)
@@ -89,10 +89,10 @@ struct StreamTests {
     )
     func lostResponse(healed: Int64) {
         self.run(to: 25)
-        self.cut()
+        self.partition()
         self.run(to: healed)
         #expect(self.taken == 1)
-        self.cut(false)
+        self.partition(false)
         self.run(to: 7_000)
         #expect(self.responded == (healed < 3_030 ? 1 : 0) && self.failed == 1 - self.responded)
     }
@@ -101,13 +101,13 @@ struct StreamTests {
     func impatient() {
         let test = StreamTests(acceptorProfile: .local)
         test.run(to: 15)
-        let address = test.opener.address
-        test.simulation.cut = { one, _ in one == address }
+        let address = test.initiator.address
+        test.simulation.blocksTraffic = { one, _ in one == address }
         test.run(to: 1_039)
         #expect(test.failed == 0)
         test.run(to: 1_040)
         #expect(test.failed == 1)
-        test.cut(false)
+        test.partition(false)
         test.run(to: 4_000)
         #expect(test.taken == 0)
     }
@@ -115,24 +115,24 @@ struct StreamTests {
     @Test("a restarted process resets the connections of its predecessor")
     func reborn() {
         self.run(to: 15)
-        self.cut()
+        self.partition()
         self.simulation.crash(self.acceptor, hostStays: true)
         let second = self.simulation.add("n1", at: 1, epoch: 2)
         self.run(to: 100)
-        self.cut(false)
+        self.partition(false)
         self.run(to: 239)
         #expect(self.failed == 0)
         self.run(to: 240)
-        #expect(self.failed == 1 && self.taken == 0 && second.instance.statistics.exchanges == 0)
+        #expect(self.failed == 1 && self.taken == 0 && second.core.statistics.exchanges == 0)
     }
 
     @Test("a host that has vanished retransmits nothing")
     func vanished() {
         self.run(to: 15)
-        self.cut()
+        self.partition()
         self.run(to: 100)
-        self.simulation.crash(self.opener)
-        self.cut(false)
+        self.simulation.crash(self.initiator)
+        self.partition(false)
         self.run(to: 6_000)
         #expect(self.taken == 0)
     }
@@ -140,7 +140,7 @@ struct StreamTests {
     @Test("a stalled node sends its request when it resumes")
     func heldUp() {
         self.run(to: 5)
-        self.simulation.pause(self.opener, for: .milliseconds(1_000))
+        self.simulation.pause(self.initiator, for: .milliseconds(1_000))
         self.run(to: 1_014)
         #expect(self.taken == 0)
         self.run(to: 1_015)

@@ -24,7 +24,7 @@ struct Theory {
         return min((self.others + probes - 1) / probes, 3)
     }
 
-    var suspicionLeast: TimeAmount {
+    var suspicionMin: TimeAmount {
         self.profile.probeInterval.scaled(Double(self.profile.suspicionMultiplier) * max(1, log10(Double(self.size))))
     }
 
@@ -32,15 +32,15 @@ struct Theory {
     /// it spreads like an epidemic, in log(n) / log(k + 1) + ln(n) / k rounds, plus a few for the last nodes.
     var dissemination: TimeAmount {
         guard self.size > GossipProfile.allPeersMax else { return self.profile.gossipInterval }
-        let (count, told) = (Double(self.size), Double(self.profile.gossipNodes))
-        return self.profile.gossipInterval.scaled(log(count) / log(told + 1) + log(count) / told + 4)
+        let (count, notified) = (Double(self.size), Double(self.profile.gossipNodes))
+        return self.profile.gossipInterval.scaled(log(count) / log(notified + 1) + log(count) / notified + 4)
     }
 
     /// The time from a host's failure until the last member declares it dead. It covers the wait for a probe, the
     /// probe, the minimum suspicion timeout (which a second accuser brings about), and the dissemination of both the
     /// suspicion and the death.
     var detection: TimeAmount {
-        self.profile.probeInterval.scaled(Double(self.roundsToFirstProbe + 1)) + self.suspicionLeast
+        self.profile.probeInterval.scaled(Double(self.roundsToFirstProbe + 1)) + self.suspicionMin
             + self.dissemination + self.dissemination
     }
 }

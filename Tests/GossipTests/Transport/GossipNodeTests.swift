@@ -9,7 +9,7 @@ import Testing
 
 @Suite("Nodes on real sockets")
 struct GossipNodeTests {
-    private func ring(_ count: Int, profile: GossipProfile = .local) async throws -> [TestNode] {
+    private func startCluster(_ count: Int, profile: GossipProfile = .local) async throws -> [TestNode] {
         var nodes: [TestNode] = []
         for index in 1...count {
             nodes.append(
@@ -29,7 +29,7 @@ struct GossipNodeTests {
 
     @Test("three nodes join and see each other's tags")
     func join() async throws {
-        let nodes = try await self.ring(3)
+        let nodes = try await self.startCluster(3)
         let member = try #require(await nodes[1].member("n3"))
         #expect(member.tags == ["role": "broker", "n": "3", "epoch": "1"])
         #expect(member.bootEpoch == 1)
@@ -38,8 +38,8 @@ struct GossipNodeTests {
     }
 
     @Test("a node that stops responding is declared dead by the others")
-    func silence() async throws {
-        let nodes = try await self.ring(3, profile: .lan)
+    func unresponsiveMember() async throws {
+        let nodes = try await self.startCluster(3, profile: .lan)
         await nodes[2].node.shutdown()
         for node in nodes[0...1] {
             try await eventually("failed") { node.log.all.contains { $0.isFailed("n3") } }
@@ -49,7 +49,7 @@ struct GossipNodeTests {
 
     @Test("a node that leaves is seen as left, not as failed")
     func leave() async throws {
-        let nodes = try await self.ring(3)
+        let nodes = try await self.startCluster(3)
         await nodes[2].node.leave()
         await nodes[2].node.shutdown()
         for node in nodes[0...1] {
@@ -63,7 +63,7 @@ struct GossipNodeTests {
     func confirmDead() async throws {
         var profile = GossipProfile.lan
         profile.probeInterval = .hours(1)
-        let nodes = try await self.ring(3, profile: profile)
+        let nodes = try await self.startCluster(3, profile: profile)
         await nodes[2].node.shutdown()
         nodes[0].node.confirmDead(name: "n3", bootEpoch: 1)
         for node in nodes[0...1] {
@@ -74,7 +74,7 @@ struct GossipNodeTests {
 
     @Test("a false proof of death is refuted")
     func refute() async throws {
-        let nodes = try await self.ring(3)
+        let nodes = try await self.startCluster(3)
         nodes[0].node.confirmDead(name: "n3", bootEpoch: nil)
         try await eventually("dead") { nodes[0].log.all.contains { $0.isFailed("n3") } }
         for node in nodes { try await eventually("back") { await node.alive() == ["n1", "n2", "n3"] } }
@@ -83,7 +83,7 @@ struct GossipNodeTests {
 
     @Test("a restart at another address replaces the old entry before it could be declared dead")
     func restart() async throws {
-        let nodes = try await self.ring(3, profile: .wan)
+        let nodes = try await self.startCluster(3, profile: .wan)
         await nodes[2].node.shutdown()
         let reborn = try await TestNode.start(
             "n3",
@@ -105,7 +105,7 @@ struct GossipNodeTests {
 
     @Test("a second live node with the same name is refused, and the cluster keeps the first")
     func conflict() async throws {
-        let nodes = try await self.ring(2)
+        let nodes = try await self.startCluster(2)
         let second = try await TestNode.start("n2", bind: "127.0.0.22", seeds: [nodes[0].seed], bootEpoch: 2)
         try await eventually("refused") {
             second.log.all.contains {
@@ -122,9 +122,9 @@ struct GossipNodeTests {
     }
 
     @Test("a node that restarts at another address finds the cluster through its remembered members")
-    func acquaintances() async throws {
-        let nodes = try await self.ring(2)
-        let kept = Mutex<[GossipConfiguration.Acquaintance]>([])
+    func rememberedMembers() async throws {
+        let nodes = try await self.startCluster(2)
+        let stored = Mutex<[GossipConfiguration.RememberedMember]>([])
         var configuration = GossipConfiguration(
             name: "n3",
             bindAddress: "127.0.0.3",
@@ -134,12 +134,12 @@ struct GossipNodeTests {
             bootEpoch: 1,
             logger: Logger(label: "n3") { _ in SwiftLogNoOpLogHandler() }
         )
-        configuration.keepAcquaintances = { all in kept.withLock { $0 = all } }
+        configuration.storeRememberedMembers = { all in stored.withLock { $0 = all } }
         let first = try await GossipNode.start(configuration) { _ in }
-        try await eventually("both are kept") { kept.withLock { $0.map(\.name) } == ["n1", "n2"] }
+        try await eventually("both are kept") { stored.withLock { $0.map(\.name) } == ["n1", "n2"] }
         await first.leave()
         await first.shutdown()
-        configuration.acquaintances = kept.withLock { $0 } + [.init(name: "n4", host: "no address", port: 1)]
+        configuration.rememberedMembers = stored.withLock { $0 } + [.init(name: "n4", host: "no address", port: 1)]
         configuration.seeds = []
         configuration.bindAddress = "127.0.0.33"
         configuration.bootEpoch = 2
@@ -200,7 +200,7 @@ struct GossipNodeTests {
 
     @Test("new tags reach the other nodes, and oversized tags are refused")
     func tags() async throws {
-        let nodes = try await self.ring(2)
+        let nodes = try await self.startCluster(2)
         try await nodes[0].node.setTags(["draining": "yes"])
         try await eventually("seen") { await nodes[1].member("n1")?.tags["draining"] == "yes" }
         await #expect(throws: GossipError.tagsTooLarge(bytes: 615)) {
@@ -221,7 +221,7 @@ struct GossipNodeTests {
 
     @Test("a UDP socket that was closed by an error is opened again")
     func reopen() async throws {
-        let nodes = try await self.ring(2, profile: .lan)
+        let nodes = try await self.startCluster(2, profile: .lan)
         await nodes[1].node.breakDatagrams()
         let before = await nodes[1].node.statistics().packetsReceived
         try await eventually("packets again") { await nodes[1].node.statistics().packetsReceived > before + 2 }

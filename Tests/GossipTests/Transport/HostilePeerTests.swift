@@ -12,7 +12,7 @@ struct HostilePeerTests {
     private static let ring = KeyRing(KeyRing.Key(bytes: [UInt8](repeating: 7, count: 32))!)
 
     private static func ping(_ target: String, sequence: UInt32) -> [UInt8] {
-        Message.ping(Ping(sequence: sequence, target: target)).encoded()
+        GossipMessage.ping(Ping(sequence: sequence, target: target)).encoded()
     }
 
     @Test(
@@ -54,39 +54,39 @@ struct HostilePeerTests {
     @Test("a replayed packet is dropped and counted, and gets no response")
     func replay() async throws {
         let node = try await TestNode.start("in", bind: "127.0.5.31", keyRing: Self.ring)
-        let stranger = try await Stranger.bind("127.0.5.32")
+        let outsider = try await Outsider.bind("127.0.5.32")
         var generator = SplitMix64(seed: 1)
         let packet = Sealing(ring: Self.ring).seal(packet: Self.ping("in", sequence: 1), using: &generator)
-        try await stranger.send(packet, to: node)
-        try await eventually("the original is answered") { stranger.received.count == 1 }
-        for _ in 0..<20 { try await stranger.send(packet, to: node) }
+        try await outsider.send(packet, to: node)
+        try await eventually("the original is answered") { outsider.received.count == 1 }
+        for _ in 0..<20 { try await outsider.send(packet, to: node) }
         try await eventually("the copies are counted") { await node.node.statistics().replayed == 20 }
         let fresh = Sealing(ring: Self.ring).seal(packet: Self.ping("in", sequence: 2), using: &generator)
-        try await stranger.send(fresh, to: node)
-        try await eventually("a new one is answered") { stranger.received.count == 2 }
-        try await stranger.close()
+        try await outsider.send(fresh, to: node)
+        try await eventually("a new one is answered") { outsider.received.count == 2 }
+        try await outsider.close()
         await node.node.shutdown()
     }
 
     @Test("a non-member never gets a response larger than its packet")
     func amplification() async throws {
         let node = try await TestNode.start("in", bind: "127.0.5.41")
-        let stranger = try await Stranger.bind("127.0.5.42")
+        let outsider = try await Outsider.bind("127.0.5.42")
         let many = [[UInt8]](repeating: Self.ping("in", sequence: 3), count: 100)
         let packets: [[UInt8]] = [
             [], [0x00, 0x80], [0x07, 0x02, 0x00, 0x02, 0x00, 0x02, 0x00, 0x80, 0x00, 0x80], [0x06], [0x0a, 0xff],
             PacketCodec.encode(many, withCRC: false), PacketCodec.encode(many, withCRC: true, compresses: true),
-            Message.error("x").encoded(), Message.pushPull(PushPull(isJoin: true)).encoded(),
+            GossipMessage.error("x").encoded(), GossipMessage.pushPull(PushPull(isJoin: true)).encoded(),
         ]
-        for packet in packets { try await stranger.send(packet, to: node) }
+        for packet in packets { try await outsider.send(packet, to: node) }
         let last = Self.ping("in", sequence: 9)
-        try await stranger.send(last, to: node)
+        try await outsider.send(last, to: node)
         try await eventually("the ping after all that is answered") {
-            stranger.received.contains(Message.shortAck(9))
+            outsider.received.contains(GossipMessage.shortAck(9))
         }
         // A packet with several pings gets only one acknowledgement, which is no larger than the packet.
-        #expect(stranger.received == [0, 3, 3, 9].map { Message.shortAck($0) })
-        try await stranger.close()
+        #expect(outsider.received == [0, 3, 3, 9].map { GossipMessage.shortAck($0) })
+        try await outsider.close()
         await node.node.shutdown()
     }
 
@@ -99,15 +99,15 @@ struct HostilePeerTests {
         }
         let names = ["n1", "n2", "n3"]
         for node in nodes { try await eventually("all join") { await node.alive() == names } }
-        let stranger = try await Stranger.bind("127.0.5.59")
+        let outsider = try await Outsider.bind("127.0.5.59")
         for round in 0..<200 {
             for victim in names {
                 let known = try #require(await nodes[round % 3].member(victim)).incarnation
                 // Use the victim's incarnation, a slightly higher one, and the highest possible ones.
-                let incarnation = [known, known + 3, Instance.incarnationMax - 1, .max][round % 4]
-                let word = Accusation(incarnation: incarnation, node: victim, from: "n\(round % 3 + 1)")
-                let message = round.isMultiple(of: 2) ? Message.dead(word) : .suspect(word)
-                for node in nodes { try await stranger.send(message.encoded(), to: node) }
+                let incarnation = [known, known + 3, GossipCore.incarnationMax - 1, .max][round % 4]
+                let claim = Accusation(incarnation: incarnation, node: victim, from: "n\(round % 3 + 1)")
+                let message = round.isMultiple(of: 2) ? GossipMessage.dead(claim) : .suspect(claim)
+                for node in nodes { try await outsider.send(message.encoded(), to: node) }
             }
         }
         for node in nodes { try await eventually("all are back") { await node.alive() == names } }
@@ -116,12 +116,12 @@ struct HostilePeerTests {
             #expect(statistics.refutations > 0)
             await node.node.shutdown()
         }
-        try await stranger.close()
+        try await outsider.close()
     }
 }
 
 /// A UDP socket of a non-member.
-private final class Stranger: Sendable {
+private final class Outsider: Sendable {
     private let channel: any Channel
     private let inbox: Inbox
 
@@ -140,12 +140,12 @@ private final class Stranger: Sendable {
         self.inbox = inbox
     }
 
-    static func bind(_ host: String) async throws -> Stranger {
+    static func bind(_ host: String) async throws -> Outsider {
         let inbox = Inbox()
         let channel = try await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { $0.pipeline.addHandler(inbox) }
             .bind(host: host, port: 0).get()
-        return Stranger(channel, inbox)
+        return Outsider(channel, inbox)
     }
 
     var received: [[UInt8]] { self.inbox.packets.withLock { $0 } }

@@ -12,7 +12,7 @@ struct OwnAddressTests {
         let interfaces: [String]
         let isEncrypted: Bool
         let chosen: String
-        let doubt: OwnAddress.Doubt?
+        let warning: OwnAddress.Warning?
 
         init(
             _ what: String,
@@ -21,7 +21,7 @@ struct OwnAddressTests {
             interfaces: [String] = [],
             isEncrypted: Bool = false,
             _ chosen: String,
-            _ doubt: OwnAddress.Doubt? = nil
+            _ warning: OwnAddress.Warning? = nil
         ) {
             self.testDescription = what
             self.bind = bind
@@ -29,7 +29,7 @@ struct OwnAddressTests {
             self.interfaces = interfaces
             self.isEncrypted = isEncrypted
             self.chosen = chosen
-            self.doubt = doubt
+            self.warning = warning
         }
     }
 
@@ -88,19 +88,19 @@ struct OwnAddressTests {
             isEncrypted: row.isEncrypted
         )
         #expect(own.address.host == row.chosen)
-        #expect(own.doubt == row.doubt)
+        #expect(own.warning == row.warning)
     }
 
     @Test("a configured address is flagged if it has the wrong family, or is public without a key")
     func evaluate() {
-        func doubt(_ address: String, bind: String) -> OwnAddress.Doubt? {
-            OwnAddress.evaluate(Self.address(address), bind: Self.address(bind), isEncrypted: false).doubt
+        func warning(_ address: String, bind: String) -> OwnAddress.Warning? {
+            OwnAddress.evaluate(Self.address(address), bind: Self.address(bind), isEncrypted: false).warning
         }
-        #expect(doubt("10.1.1.1", bind: "0.0.0.0") == nil)
-        #expect(doubt("fd00::1", bind: "0.0.0.0") == .family)
-        #expect(doubt("10.1.1.1", bind: "::") == nil)
-        #expect(doubt("10.1.1.1", bind: "fd00::1") == .family)
-        #expect(doubt("203.0.113.5", bind: "10.0.0.1") == .publicWithoutKey)
+        #expect(warning("10.1.1.1", bind: "0.0.0.0") == nil)
+        #expect(warning("fd00::1", bind: "0.0.0.0") == .family)
+        #expect(warning("10.1.1.1", bind: "::") == nil)
+        #expect(warning("10.1.1.1", bind: "fd00::1") == .family)
+        #expect(warning("203.0.113.5", bind: "10.0.0.1") == .publicWithoutKey)
     }
 
     @Test("only a seed's addresses that the socket can reach are used, and having none is an error")

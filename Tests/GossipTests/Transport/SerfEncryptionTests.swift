@@ -108,12 +108,12 @@ struct SerfEncryptionTests {
         try await eventually("who has only the new key joins through the agent") {
             await late.alive() == ["d1", "d2", "d3", "s1"]
         }
-        let stranger = try await TestNode.start("d4", bind: "127.0.3.54", seeds: [seed], keyRing: KeyRing(old))
+        let outsider = try await TestNode.start("d4", bind: "127.0.3.54", seeds: [seed], keyRing: KeyRing(old))
         try await eventually("who has only the old one does not") {
-            await stranger.node.statistics().undecryptable > 0
+            await outsider.node.statistics().undecryptable > 0
         }
-        #expect(await stranger.alive() == ["d4"])
-        await stranger.node.shutdown()
+        #expect(await outsider.alive() == ["d4"])
+        await outsider.node.shutdown()
         for node in nodes {
             #expect(!node.log.all.contains { if case .failed = $0 { true } else { false } })
             #expect(await self.quiet(node))

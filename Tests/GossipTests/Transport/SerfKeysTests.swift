@@ -15,7 +15,7 @@ struct SerfKeysTests {
     private static func perform(_ operation: KeyOperation, at node: TestNode, names: [String]) async throws -> KeyReport
     {
         let report = try await node.node.performOnKeys(operation)
-        #expect(report.silent == [])
+        #expect(report.unresponsive == [])
         #expect(report.responses.keys.sorted() == names)
         #expect(report.responses.values.allSatisfy { $0.refusal == nil }, "\(report)")
         return report

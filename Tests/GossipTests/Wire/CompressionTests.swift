@@ -40,7 +40,7 @@ struct CompressionTests {
 
     @Test("a packet is compressed only where that makes it smaller, and read with and without a CRC")
     func packets() throws {
-        let long = Message.alive(
+        let long = GossipMessage.alive(
             Alive(
                 incarnation: 1,
                 node: "n1",
@@ -50,7 +50,7 @@ struct CompressionTests {
                 versions: [1, 5, 2, 2, 5, 5]
             )
         )
-        let short = Message.nack(sequence: 5)
+        let short = GossipMessage.nack(sequence: 5)
         for withCRC in [true, false] {
             let plain = PacketCodec.encode([long.encoded(), short.encoded()], withCRC: withCRC)
             let packed = PacketCodec.encode([long.encoded(), short.encoded()], withCRC: withCRC, compresses: true)
@@ -62,7 +62,7 @@ struct CompressionTests {
     }
 
     @Test("nodes with and without compression form one cluster")
-    func ring() async throws {
+    func cluster() async throws {
         let first = try await TestNode.start("c1", bind: "127.0.4.1", tags: ["note": "x"], compresses: true)
         let second = try await TestNode.start("c2", bind: "127.0.4.2", seeds: [first.seed])
         let third = try await TestNode.start("c3", bind: "127.0.4.3", seeds: [first.seed], compresses: true)

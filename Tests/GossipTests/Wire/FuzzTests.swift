@@ -10,7 +10,7 @@ struct FuzzTests {
     /// The number of inputs for each random test. `DUNLIN_FUZZ_INPUTS` overrides it.
     static let inputs = Int(TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(5_000, full: 20_000))
 
-    private static func decodeStream(_ bytes: [UInt8]) -> Message? {
+    private static func decodeStream(_ bytes: [UInt8]) -> GossipMessage? {
         var decoder = StreamDecoder()
         // Anything but a crash is right here.
         return try? decoder.receive(bytes)
@@ -53,7 +53,7 @@ struct FuzzTests {
     @Test("random mutations of captures crash neither the decoders nor the core")
     func random() {
         var generator = SeededGenerator(seed: 20_261_123)
-        var instance = Instance(
+        var core = GossipCore(
             .init(
                 name: "p4",
                 address: NodeAddress(bytes: [10, 77, 0, 9], port: 7_946)!,
@@ -80,14 +80,14 @@ struct FuzzTests {
             let now = NIODeadline.uptimeNanoseconds(UInt64(round + 1) * 1_000_000)
             if capture.isStream {
                 if let message = Self.decodeStream(bytes) {
-                    _ = instance.onStreamMessage(message, from: source, now: now)
+                    _ = core.onStreamMessage(message, from: source, now: now)
                 }
             } else {
-                _ = instance.onPacket(bytes, from: source, now: now)
+                _ = core.onPacket(bytes, from: source, now: now)
             }
-            if instance.nextDeadline <= now { _ = instance.onTimer(now: now) }
+            if core.nextDeadline <= now { _ = core.onTimer(now: now) }
         }
-        #expect(instance.members.count <= instance.settings.membersMax + 1)
+        #expect(core.members.count <= core.settings.membersMax + 1)
     }
 
     @Test("excessive decompressed size and excessive nesting are both refused")
@@ -135,7 +135,7 @@ struct FuzzTests {
         arguments: [1, 2, 126, 127]
     )
     func parts(count: Int) throws {
-        let ping = Message.ping(Ping(sequence: 1, target: "x")).encoded()
+        let ping = GossipMessage.ping(Ping(sequence: 1, target: "x")).encoded()
         let packet = PacketCodec.encode([[UInt8]](repeating: ping, count: count), withCRC: true)
         #expect(try PacketCodec.decode(packet).messages.count == count)
     }

@@ -115,7 +115,7 @@ struct GoldenPacket: Sendable, CustomTestStringConvertible {
     }
 }
 
-extension Message {
+extension GossipMessage {
     /// The same form as `GoldenPacket.expected`.
     var canonical: String {
         switch self {

@@ -23,7 +23,7 @@ struct GoldenTests {
         #expect(try whole.receive(packet.bytes).map { [$0.canonical] } == packet.expected)
 
         var split = StreamDecoder()
-        var messages: [Message] = []
+        var messages: [GossipMessage] = []
         for byte in packet.bytes {
             if let message = try split.receive([byte]) { messages.append(message) }
         }
@@ -72,7 +72,7 @@ struct GoldenTests {
         #expect(try whole.receive(packet.bytes).map { [$0.canonical] } == packet.expected)
 
         var split = StreamDecoder(sealing: packet.sealing, isResponse: packet.isResponse)
-        var messages: [Message] = []
+        var messages: [GossipMessage] = []
         for byte in packet.bytes {
             if let message = try split.receive([byte]) { messages.append(message) }
         }

@@ -65,7 +65,7 @@ struct GossipFuzzTarget: FuzzTarget {
                 "a round trip changes \(message)"
             )
         }
-        Self.withInstance { instance, now in _ = instance.onPacket(bytes, from: Self.source, now: now) }
+        Self.withCore { core, now in _ = core.onPacket(bytes, from: Self.source, now: now) }
         return true
     }
 
@@ -74,11 +74,11 @@ struct GossipFuzzTarget: FuzzTarget {
         let split = try? Self.decode([stream[..<(stream.count / 2)], stream[(stream.count / 2)...]], sealing)
         try Self.require(split == message, "splitting the stream changes the message")
         guard let message else { return false }
-        Self.withInstance { instance, now in _ = instance.onStreamMessage(message, from: Self.source, now: now) }
+        Self.withCore { core, now in _ = core.onStreamMessage(message, from: Self.source, now: now) }
         return true
     }
 
-    private static func decode(_ pieces: [ArraySlice<UInt8>], _ sealing: Sealing) throws -> Message? {
+    private static func decode(_ pieces: [ArraySlice<UInt8>], _ sealing: Sealing) throws -> GossipMessage? {
         var decoder = StreamDecoder(limits: Self.reduced(.stream), sealing: sealing)
         for piece in pieces {
             if let message = try decoder.receive(piece) { return message }
@@ -94,14 +94,14 @@ struct GossipFuzzTarget: FuzzTarget {
     }
 
     /// Each input gets a new instance, so that a failure can be replayed from that input alone.
-    private static func withInstance(_ body: (inout Instance, NIODeadline) -> Void) {
+    private static func withCore(_ body: (inout GossipCore, NIODeadline) -> Void) {
         let address = NodeAddress(bytes: [10, 77, 0, 9], port: 7_946)!
         let now = NIODeadline.uptimeNanoseconds(1)
-        var instance = Instance(
+        var core = GossipCore(
             .init(name: "p4", address: address, bootEpoch: 1, incarnation: 9, randomSeed: 1),
             now: now
         )
-        body(&instance, now)
-        _ = instance.onTimer(now: now + .seconds(1))
+        body(&core, now)
+        _ = core.onTimer(now: now + .seconds(1))
     }
 }

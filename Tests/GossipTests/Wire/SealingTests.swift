@@ -16,7 +16,7 @@ struct SealingTests {
         Sealing(label: Self.label, ring: Self.otherRing), Sealing(label: Array("ring".utf8), ring: Self.ring),
     ]
 
-    private static func pings(_ count: Int, _ generator: inout SeededGenerator) -> [Message] {
+    private static func pings(_ count: Int, _ generator: inout SeededGenerator) -> [GossipMessage] {
         (0..<count).map { _ in
             .ping(Ping(sequence: .random(in: .min ... .max, using: &generator), target: "peer"))
         }
@@ -129,9 +129,9 @@ struct SealingTests {
     func packetSize(kind: Sealing) throws {
         var generator = SeededGenerator(seed: 3)
         let source = try #require(NodeAddress(bytes: [10, 0, 0, 2], port: 7_946))
-        var settings = Instance.Settings(name: "me", address: source, bootEpoch: 1, incarnation: 1, randomSeed: 1)
+        var settings = GossipCore.Settings(name: "me", address: source, bootEpoch: 1, incarnation: 1, randomSeed: 1)
         settings.packetBytesMax = 1_400 - kind.packetOverhead
-        var instance = Instance(settings, now: .uptimeNanoseconds(1))
+        var core = GossipCore(settings, now: .uptimeNanoseconds(1))
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
         var directives: [Directive] = []
         for index in 0..<40 {
@@ -143,9 +143,9 @@ struct SealingTests {
                 meta: SerfTags.encode(["filler": String(repeating: "x", count: 3 * index)], bootEpoch: 1),
                 versions: [1, 5, 2, 2, 5, 5]
             )
-            directives += instance.onPacket(Message.alive(alive).encoded(), from: source, now: now)
+            directives += core.onPacket(GossipMessage.alive(alive).encoded(), from: source, now: now)
         }
-        for _ in 0..<20 { directives += instance.onTimer(now: instance.nextDeadline) }
+        for _ in 0..<20 { directives += core.onTimer(now: core.nextDeadline) }
         var sizes: [Int] = []
         for case .send(let bytes, _) in directives { sizes.append(kind.seal(packet: bytes, using: &generator).count) }
         #expect(try #require(sizes.max()) <= 1_400)

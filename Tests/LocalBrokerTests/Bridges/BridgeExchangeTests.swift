@@ -9,9 +9,9 @@ import Testing
 struct BridgeExchangeTests {
     private func append(_ count: Int, qos: QoS = .exactlyOnce, expiry: UInt64 = 0, to state: inout SessionState) {
         for _ in 0..<count {
-            let number = state.log.lastMessage + 1
+            let number = state.queue.lastMessage + 1
             withMessage(qos: qos, expiry: expiry) {
-                state.log.append($0, qos: qos, retain: false, subscriptionIdentifier: 0, storedAs: number)
+                state.queue.append($0, qos: qos, retain: false, subscriptionIdentifier: 0, storedAs: number)
             }
         }
     }
@@ -27,8 +27,8 @@ struct BridgeExchangeTests {
         self.append(1, qos: .atLeastOnce, to: &state)
         self.append(1, expiry: 1, to: &state)
         self.append(3, to: &state)
-        state.log.sendNext { _, _ in true }
-        _ = state.log.onReceived(1, isError: false)
+        state.queue.sendNext { _, _ in true }
+        _ = state.queue.onReceived(1, isError: false)
         #expect(!self.exchanges(state, window: 1).hasDropped)
         #expect(self.exchanges(state, window: 2).packetIDs == [1, 2, 5])
         #expect(self.exchanges(state, window: 2).hasDropped)
@@ -38,7 +38,7 @@ struct BridgeExchangeTests {
     func failover() {
         var state = SessionState()
         self.append(2, to: &state)
-        state.ledger = SessionLedger(restoring: state.log)
+        state.ledger = SessionLedger(restoring: state.queue)
         self.append(2, to: &state)
         #expect(self.exchanges(state, window: 20).packetIDs == [1, 2])
     }
@@ -46,10 +46,10 @@ struct BridgeExchangeTests {
     @Test("identifiers in storage are found across the wraparound and a gap")
     func tail() {
         var state = SessionState()
-        state.log.lastPacketID = 65_533
+        state.queue.lastPacketID = 65_533
         self.append(1, to: &state)
-        state.log.tail.count = 4
-        state.log.lastPacketID = 20_001
+        state.queue.tail.count = 4
+        state.queue.lastPacketID = 20_001
         #expect(Set(self.exchanges(state, window: 20).packetIDs).isSuperset(of: [65_534, 65_535, 1, 20_000, 20_001]))
     }
 
@@ -58,17 +58,17 @@ struct BridgeExchangeTests {
         var state = SessionState()
         self.append(3, to: &state)
         if isPaged {
-            let entries = state.log.entries
+            let entries = state.queue.entries
             state = SessionState()
             for var entry in entries {
                 let number = entry.message
-                state.log.appendToTail(&entry, storedAs: number, expiry: 0)
+                state.queue.appendToTail(&entry, storedAs: number, expiry: 0)
             }
         } else {
-            state.log.moveToTail(memory: 0)
+            state.queue.moveToTail(memory: 0)
         }
-        state.log.lastPacketID = 3 + 16_384
-        #expect(state.log.entries.isEmpty)
+        state.queue.lastPacketID = 3 + 16_384
+        #expect(state.queue.entries.isEmpty)
         #expect(self.exchanges(state, window: 20).packetIDs.starts(with: [1, 2, 3]))
     }
 
@@ -76,12 +76,12 @@ struct BridgeExchangeTests {
     func reusedIdentifier() {
         var state = SessionState()
         self.append(2, qos: .atLeastOnce, to: &state)
-        state.log.lastPacketID = 1
+        state.queue.lastPacketID = 1
         self.append(1, qos: .atLeastOnce, to: &state)
-        state.log.sendNext { _, _ in true }
+        state.queue.sendNext { _, _ in true }
         for _ in 0..<2 {
-            state.log.sendNext { _, _ in true }
-            let isAccepted = state.log.onAck(2)
+            state.queue.sendNext { _, _ in true }
+            let isAccepted = state.queue.onAck(2)
             #expect(isAccepted)
         }
     }

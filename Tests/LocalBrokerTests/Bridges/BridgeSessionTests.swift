@@ -330,9 +330,9 @@ struct BridgeSessionTests {
 
     @Test("a restored message waits while its identifier is in flight")
     func identifierCollision() {
-        var log = OutboundLog()
+        var log = SessionQueue()
         for (index, packetID) in [UInt16(7), 8, 7].enumerated() {
-            let entry = OutboundLog.Entry(
+            let entry = SessionQueue.Entry(
                 offset: 0,
                 length: 0,
                 packetID: packetID,

@@ -8,12 +8,12 @@ import Testing
 /// The bridge's end of a link to the session `$bridge/hq`.
 struct TestBridgeLink: Sendable {
     let client: TestClient
-    let link: NIOLoopBound<BridgeLink>
+    let link: NIOLoopBound<BridgeSessionConnection>
 
     static func open(_ broker: Broker, window: Int = 0) async throws -> TestBridgeLink {
         let loop = broker.bridgeEventLoop(for: "hq")
         let bridge = try await loop.submit { () -> TestBridgeLink in
-            var opened: BridgeLink?
+            var opened: BridgeSessionConnection?
             let client = try TestClient(open: { handler in
                 let link = try broker.connectBridge(name: "hq", window: window, handler: handler)
                 opened = link
@@ -22,13 +22,13 @@ struct TestBridgeLink: Sendable {
             guard let opened else { throw TestClient.Failure.closed }
             return TestBridgeLink(client: client, link: NIOLoopBound(opened, eventLoop: loop))
         }.get()
-        try await bridge.client.send(.connect(.test("$bridge/hq", keeps: true)))
+        try await bridge.client.send(.connect(.test("$bridge/hq", isPersistent: true)))
         guard case .connAck(let response) = try await bridge.client.next() else { throw TestClient.Failure.closed }
         #expect(response.reason == .success)
         return bridge
     }
 
-    func with<Value: Sendable>(_ body: @escaping @Sendable (BridgeLink) -> Value) async throws -> Value {
+    func with<Value: Sendable>(_ body: @escaping @Sendable (BridgeSessionConnection) -> Value) async throws -> Value {
         try await self.link.eventLoop.submit { body(self.link.value) }.get()
     }
 

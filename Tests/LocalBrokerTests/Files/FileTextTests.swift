@@ -17,18 +17,18 @@ struct FileTextTests {
         }
         while read.last == "" { read.removeLast() }
         #expect(read == lines)
-        #expect(!FileText.isDamaged(text))
+        #expect(!FileText.isCorrupt(text))
     }
 
     /// "# Grüße" in Latin-1, and other byte sequences that are not valid text.
-    static let damaged: [[UInt8]] = [
+    static let corrupt: [[UInt8]] = [
         [0x23, 0x20, 0x47, 0x72, 0xFC, 0xDF, 0x65], [0xFF], [0xC3], [0xE2, 0x82], [0xED, 0xA0, 0x80], [0x41, 0x42, 0],
     ]
 
-    @Test("invalid text is detected, and is written back unchanged", arguments: damaged)
-    func damage(bytes: [UInt8]) {
+    @Test("invalid text is detected, and is written back unchanged", arguments: corrupt)
+    func corruption(bytes: [UInt8]) {
         let text = FileText.decode(Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
-        #expect(FileText.isDamaged(text))
+        #expect(FileText.isCorrupt(text))
         #expect(FileText.encode(text) == Array("a\n".utf8) + bytes + Array("\nb ä\n".utf8))
     }
 
@@ -53,7 +53,7 @@ struct FileTextTests {
             ($0 as? AccessFileError)?.line == 3
         }
         for bytes in [[0xFF, 0xFE, 0x41], [0xFE, 0xFF, 0xD8, 0, 0, 0x41], [0xFF, 0xFE, 0, 0]] as [[UInt8]] {
-            #expect(FileText.isDamaged(FileText.decode(bytes)))
+            #expect(FileText.isCorrupt(FileText.decode(bytes)))
         }
     }
 

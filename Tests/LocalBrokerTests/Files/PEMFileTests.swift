@@ -42,7 +42,7 @@ struct PEMFileTests {
             "-----BEGIN A-----\n-----END A-----\n", "-----BEGIN A----\nAAEC\n-----END A-----\n", "-----BEGIN A\n",
         ]
     )
-    func damaged(text: String) throws {
+    func corrupt(text: String) throws {
         let file = PEMFile("x\n\(Self.block)\(text)\(Self.block)")
         #expect(file.blocks.map(\.label) == ["A B", "A", "A B"])
         #expect { try file.blocks[1].text() } throws: { ($0 as? AccessFileError)?.line == 5 }
@@ -81,14 +81,14 @@ struct PEMFileTests {
     func chain() async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
-            let (own, other) = (try certificates.sign("own"), try TestCertificates.makeAuthority("other"))
+            let (own, other) = (try certificates.sign("own"), try TestCertificates.makeCA("other"))
             let (ownPEM, otherPEM) = (try own.certificatePEM + "\n", try other.certificatePEM + "\n")
-            let authority = try certificates.authority.certificatePEM + "\n"
-            for order in [ownPEM + authority, authority + ownPEM, ownPEM + ownPEM + authority] {
+            let ca = try certificates.ca.certificatePEM + "\n"
+            for order in [ownPEM + ca, ca + ownPEM, ownPEM + ownPEM + ca] {
                 #expect(try Self.identity(files, order, own.keyPEM) == ["own", "authority"])
             }
             #expect(
-                try Self.identity(files, otherPEM + authority + ownPEM, own.keyPEM) == ["own", "authority", "other"]
+                try Self.identity(files, otherPEM + ca + ownPEM, own.keyPEM) == ["own", "authority", "other"]
             )
         }
     }
@@ -99,7 +99,7 @@ struct PEMFileTests {
             let files = TestFiles(directory: certificates.directory + "/")
             let own = try certificates.sign("own")
             let certificate = try own.certificatePEM + "\n"
-            let others = certificates.authority.keyPEM + "\n" + own.keyPEM + "\n"
+            let others = certificates.ca.keyPEM + "\n" + own.keyPEM + "\n"
             let both = Self.openSSLForm(own) + certificate
             #expect(try Self.identity(files, certificate, others) == ["own"])
             #expect(try Self.identity(files, certificate, Self.openSSLForm(own)) == ["own"])

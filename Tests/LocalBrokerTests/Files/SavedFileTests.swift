@@ -71,11 +71,11 @@ struct SavedFileTests {
     func certificates(form: FileForm) async throws {
         try await TestCertificates.run { certificates in
             let files = TestFiles(directory: certificates.directory + "/")
-            let (own, other) = (try certificates.sign("own"), try TestCertificates.makeAuthority("other"))
-            let authority = try certificates.authority.certificatePEM
-            let authorities = "# first\n\(authority)\n# second\n\(try other.certificatePEM)\n"
+            let (own, other) = (try certificates.sign("own"), try TestCertificates.makeCA("other"))
+            let ca = try certificates.ca.certificatePEM
+            let authorities = "# first\n\(ca)\n# second\n\(try other.certificatePEM)\n"
             let read = try TLSFiles.certificates(files.write("ca", form.bytes(authorities)), what: "authority file")
-            let expected = try [certificates.authority, other].map { try Self.certificate($0) }
+            let expected = try [certificates.ca, other].map { try Self.certificate($0) }
             #expect(read == expected)
             let identity = try TLSFiles.identity(
                 certificateFile: files.write("cert", form.bytes(own.certificatePEM + "\n")),

@@ -61,7 +61,7 @@ struct BrokerStorageTests {
         configuration.showsStorage = false
         try await TestBroker.run(configuration) { broker async throws in
             #expect(broker.broker.storageStatus == nil)
-            let subscriber = try await broker.connect("s", keeps: true)
+            let subscriber = try await broker.connect("s", isPersistent: true)
             try await subscriber.subscribe("t", .atLeastOnce)
             try await broker.connect("p").publish("t", "x", retain: true)
             #expect(self.retained("t", broker) == "x")
@@ -173,12 +173,12 @@ struct BrokerStorageTests {
             KnownMember(name: "with spaces", host: "fd00::1", port: 7_950),
         ]
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            #expect(broker.broker.keptMembers.isEmpty)
+            #expect(broker.broker.storedMembers.isEmpty)
             broker.broker.keep(members: members + [KnownMember(name: "two\nlines", host: "10.0.0.3", port: 1)])
         }
         for _ in 1...2 {
             try await TestBroker.run(self.configuration(storage)) { broker async throws in
-                #expect(broker.broker.keptMembers == members)
+                #expect(broker.broker.storedMembers == members)
                 #expect(broker.broker.peerPositions.isEmpty)
             }
         }
@@ -186,7 +186,7 @@ struct BrokerStorageTests {
         let broken = Stored.Setting(name: "members", value: "10.0.0.2\n10.0.0.2 x n2\n\n10.0.0.4 7946 n4")
         try await storage.write([.put(.setting(broken))], isDurable: true)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            #expect(broker.broker.keptMembers == [KnownMember(name: "n4", host: "10.0.0.4", port: 7_946)])
+            #expect(broker.broker.storedMembers == [KnownMember(name: "n4", host: "10.0.0.4", port: 7_946)])
         }
     }
 
@@ -242,7 +242,7 @@ struct BrokerStorageTests {
             try await client.send(.message("t", "x", qos, retain: true, id: 1))
             #expect(try await eventually { storage.heldCount == 1 })
             try await client.expectNothing()
-            storage.letGo()
+            storage.release()
             try await client.expect(.ack(Ack(qos == .atLeastOnce ? .pubAck : .pubRec, packetID: 1)))
             #expect(try await storage.inner.all(.retained).count == 1)
         }
@@ -259,7 +259,7 @@ struct BrokerStorageTests {
             #expect(try await eventually { storage.heldCount == 1 })
             try await client.publish("t", "y")
             try await client.publish("t", "z", .exactlyOnce)
-            storage.letGo()
+            storage.release()
             try await waiting.expect(.ack(Ack(.pubAck, packetID: 1)))
         }
     }
@@ -278,7 +278,7 @@ struct BrokerStorageTests {
             #expect(try await eventually { storage.heldCount == 1 })
             try await client.send(.message("t", "z", .atLeastOnce, retain: true, id: 4))
             try await client.expectNothing()
-            storage.letGo()
+            storage.release()
             try await client.expect(.ack(Ack(.pubAck, packetID: 1)))
             try await client.expect(.ack(Ack(.pubAck, packetID: 2)))
             guard case .ack(let refused)? = try await client.next() else { throw TestClient.Failure.closed }
@@ -314,7 +314,7 @@ struct BrokerStorageTests {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let kind: AckKind = qos == .atLeastOnce ? .pubAck : .pubRec
-            let client = try await broker.connect("p", .v311, keeps: true)
+            let client = try await broker.connect("p", .v311, isPersistent: true)
             storage.error = .failed(reason: "test")
             try await client.send(.message("t", "x", qos, retain: true, id: 1))
             #expect(try await eventually { storage.attempts > 1 })

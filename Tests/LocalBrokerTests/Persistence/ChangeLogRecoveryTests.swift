@@ -273,8 +273,8 @@ struct ChangeLogRecoveryTests {
             try file.write(contentsOf: Data(repeating: 0xa5, count: 4096))
             try file.close()
             let storage = try await SQLiteStorage.open(directory: copy, checkTime: .seconds(3600))
-            let damage = try #require(storage.damage)
-            #expect(FileManager.default.fileExists(atPath: damage.path + "-changes"))
+            let corruption = try #require(storage.damage)
+            #expect(FileManager.default.fileExists(atPath: corruption.path + "-changes"))
             #expect(try await self.topics(storage) == ["a"])
             try await storage.close()
         }

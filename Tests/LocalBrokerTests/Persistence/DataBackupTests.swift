@@ -179,7 +179,7 @@ struct DataBackupTests {
     }
 
     @Test("a backup of a corrupt database fails at once, rather than at the restore")
-    func damaged() async throws {
+    func corrupt() async throws {
         try await TemporaryDirectory.with { directory in
             let data = "\(directory)/data"
             let record = String(repeating: "x", count: 200)

@@ -43,7 +43,7 @@ struct DeepQueueStorageTests {
         try await storage.inner.write(changes, isDurable: false)
         let configuration = BrokerConfiguration.test { $0.storage = .custom(storage) }
         try await TestBroker.run(configuration) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("t", .atLeastOnce)
             #expect(try await eventually { try await storage.inner.all(.messages).isEmpty })
             #expect(try await storage.inner.all(.deliveries).isEmpty)

@@ -12,7 +12,7 @@ struct DeferralPolicyTests {
     func waitingPublisher() {
         var policy = DeferralPolicy()
         policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
-        #expect(policy.limit == DeferralPolicy.roundTripNearby)
+        #expect(policy.limit == DeferralPolicy.nearbyRoundTrip)
         policy.update(hasWaitingPublisher: false, count: 0, now: self.start)
         #expect(policy.limit == DeferralPolicy.roundTripMax)
     }
@@ -25,7 +25,7 @@ struct DeferralPolicyTests {
         #expect(policy.limit == DeferralPolicy.roundTripMax)
         #expect(policy.hasWaitingPublisher)
         policy.update(hasWaitingPublisher: true, count: 5100, now: self.start + .milliseconds(200))
-        #expect(policy.limit == DeferralPolicy.roundTripNearby)
+        #expect(policy.limit == DeferralPolicy.nearbyRoundTrip)
     }
 
     @Test("the allowance follows the deferred subscribers only")

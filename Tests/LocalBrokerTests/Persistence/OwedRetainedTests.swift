@@ -52,7 +52,7 @@ struct OwedRetainedTests {
         var received: [String] = []
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.retain(broker, qos)
-            let client = try await broker.connect("c", keeps: true) { $0.receiveMaximum = 1 }
+            let client = try await broker.connect("c", isPersistent: true) { $0.receiveMaximum = 1 }
             try await client.subscribe("t/#", qos)
             received += try await self.take(100, from: client)
             // The next message shows that the broker has read the last acknowledgement.
@@ -74,7 +74,7 @@ struct OwedRetainedTests {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.retain(broker, .atLeastOnce)
-            let client = try await broker.connect("c", keeps: true) { $0.receiveMaximum = 1 }
+            let client = try await broker.connect("c", isPersistent: true) { $0.receiveMaximum = 1 }
             try await client.subscribe("t/#")
             guard case .publish(let first)? = try await client.next() else { throw TestClient.Failure.closed }
             try await client.subscribe("t/#")
@@ -90,7 +90,7 @@ struct OwedRetainedTests {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.retain(broker, .atMostOnce)
-            let client = try await broker.connect("c", keeps: true) { $0.receiveMaximum = 1 }
+            let client = try await broker.connect("c", isPersistent: true) { $0.receiveMaximum = 1 }
             try await client.subscribe("t/#")
             try await client.send(.unsubscribe(Unsubscribe(packetID: 9, filters: ["t/#"])))
             #expect(try await eventually { try await self.owed(storage).isEmpty })

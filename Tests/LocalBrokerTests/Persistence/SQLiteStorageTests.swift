@@ -174,17 +174,17 @@ struct SQLiteStorageTests {
             try await self.fill(directory, 3)
             try self.overwrite(self.path(directory), at: 0, count: 4096)
             let storage = try await SQLiteStorage.open(directory: directory)
-            let damage = try #require(storage.damage)
-            #expect(damage.kept == 0)
-            #expect(damage.path.hasPrefix(self.path(directory) + ".damaged-"))
-            #expect(FileManager.default.fileExists(atPath: damage.path))
+            let corruption = try #require(storage.damage)
+            #expect(corruption.kept == 0)
+            #expect(corruption.path.hasPrefix(self.path(directory) + ".damaged-"))
+            #expect(FileManager.default.fileExists(atPath: corruption.path))
             try await storage.write([.put(.retained("t", "x", stamp: 1))], isDurable: true)
             try await storage.close()
         }
     }
 
     @Test("the readable rows of a corrupt database are salvaged")
-    func damaged() async throws {
+    func corrupt() async throws {
         try await TemporaryDirectory.with { directory in
             let count = 2000
             try await self.fill(directory, count)
@@ -193,9 +193,9 @@ struct SQLiteStorageTests {
             )
             try self.overwrite(self.path(directory), at: UInt64(size / 2 / 4096 * 4096), count: 4096)
             let storage = try await SQLiteStorage.open(directory: directory)
-            let damage = try #require(storage.damage)
+            let corruption = try #require(storage.damage)
             let kept = try await storage.all(.retained)
-            #expect(damage.kept == kept.count)
+            #expect(corruption.kept == kept.count)
             #expect(kept.count > count * 9 / 10)
             #expect(kept.count < count)
             try await storage.close()
@@ -207,7 +207,7 @@ struct SQLiteStorageTests {
     }
 
     @Test("corruption that the startup check misses is repaired at the first start after it is detected")
-    func damagedUnnoticed() async throws {
+    func corruptUnnoticed() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 2000)
             let size = FileCopy.size(of: self.path(directory))
@@ -224,7 +224,7 @@ struct SQLiteStorageTests {
     }
 
     @Test("an interrupted replacement of a corrupt database is completed")
-    func cutShort() async throws {
+    func truncated() async throws {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 3)
             // The new database was complete, and only some of the old files had been renamed.

@@ -38,8 +38,8 @@ struct ShardJournalTests {
 
         func acknowledge(by name: String) throws {
             let session = try self.session(name)
-            let packetID = session.state.log.entry(0).packetID
-            let message = session.state.log.finishFirst(packetID)
+            let packetID = session.state.queue.entry(0).packetID
+            let message = session.state.queue.finishFirst(packetID)
             self.shard.storeFinished(try #require(message), of: session)
             self.shard.acknowledgeDelivered()
             self.shard.submitJournal()
@@ -72,7 +72,7 @@ struct ShardJournalTests {
             let peer = try await broker.attachPeer("b")
             var clients: [TestClient] = []
             for name in ["fast", "slow"] {
-                let client = try await broker.connect(name, keeps: true)
+                let client = try await broker.connect(name, isPersistent: true)
                 try await client.subscribe(name)
                 clients.append(client)
             }
@@ -189,7 +189,7 @@ struct ShardJournalTests {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: 3)) { broker async throws in
             for index in 0..<3 {
-                let subscriber = try await broker.connect("s\(index)", keeps: true)
+                let subscriber = try await broker.connect("s\(index)", isPersistent: true)
                 try await subscriber.subscribe("w")
                 try await subscriber.disconnect()
             }

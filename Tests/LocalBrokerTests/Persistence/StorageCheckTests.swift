@@ -73,7 +73,7 @@ struct StorageCheckTests {
     }
 
     @Test("a corrupt database does not fail the check")
-    func damaged() async throws {
+    func corrupt() async throws {
         try await TemporaryDirectory.with { directory in
             for content in ["", "no database", String(repeating: "x", count: 5_000)] {
                 let path = directory + "/" + SQLiteStorage.fileName

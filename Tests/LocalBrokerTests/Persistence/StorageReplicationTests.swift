@@ -20,7 +20,7 @@ struct StorageReplicationTests {
     private func run(_ replication: TestReplication, _ body: (WriterBench) async throws -> Void) async throws {
         try await WriterBench.run { bench async throws in
             // The writer does not finish while the replicas are held.
-            defer { replication.letGo() }
+            defer { replication.release() }
             bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
             try await body(bench)
         }
@@ -39,9 +39,9 @@ struct StorageReplicationTests {
     func acknowledged(qos: QoS) async throws {
         let replication = TestReplication()
         try await TestBroker.run(self.configuration(MemoryStorage())) { broker async throws in
-            defer { replication.letGo() }
+            defer { replication.release() }
             broker.broker.setStorageReplication(replication, epoch: 1)
-            let subscriber = try await broker.connect("s", keeps: true)
+            let subscriber = try await broker.connect("s", isPersistent: true)
             try await subscriber.subscribe("t", qos)
             try await subscriber.disconnect()
             let publisher = try await broker.connect("p")
@@ -54,7 +54,7 @@ struct StorageReplicationTests {
             }
             #expect(hasMessage)
             try await publisher.expectNothing()
-            replication.letGo()
+            replication.release()
             try await publisher.expect(.ack(Ack(qos == .atLeastOnce ? .pubAck : .pubRec, packetID: 1)))
         }
     }
@@ -74,8 +74,12 @@ struct StorageReplicationTests {
             #expect(try await eventually { found.withLock { $0 } == [[7]] })
             #expect(bench.acknowledgements(to: 1).isEmpty)
             #expect(bench.acknowledgements(to: 2).isEmpty)
-            replication.letGo()
-            #expect(try await eventually { bench.acknowledgements(to: 1) == [true] && bench.acknowledgements(to: 2) == [true] })
+            replication.release()
+            #expect(
+                try await eventually {
+                    bench.acknowledgements(to: 1) == [true] && bench.acknowledgements(to: 2) == [true]
+                }
+            )
             #expect(replication.batches.count == 1)
         }
     }
@@ -87,16 +91,20 @@ struct StorageReplicationTests {
             replication.hold()
             bench.submit(1)
             #expect(try await eventually { replication.batches.count == 1 })
-            replication.letGo(isReplicated: false)
+            replication.release(isReplicated: false)
             #expect(try await eventually { bench.acknowledgements(to: 1) == [false] })
             replication.hold()
             bench.submit(2, [.put(.retained("t", "x", stamp: 5))])
             #expect(try await eventually { replication.batches.last == StoredBatch(number: 2, changes: []) })
-            replication.letGo(isReplicated: false)
+            replication.release(isReplicated: false)
             #expect(try await eventually { bench.acknowledgements(to: 2) == [false] })
             bench.submit(3, [.put(.retained("t", "y", stamp: 6))])
             bench.submit(4, [.put(.retained("t", "z", stamp: 7))])
-            #expect(try await eventually { bench.acknowledgements(to: 3) == [true] && bench.acknowledgements(to: 4) == [true] })
+            #expect(
+                try await eventually {
+                    bench.acknowledgements(to: 3) == [true] && bench.acknowledgements(to: 4) == [true]
+                }
+            )
             #expect(replication.batches.count <= 4)
         }
     }
@@ -119,7 +127,9 @@ struct StorageReplicationTests {
                 #expect(try await eventually { bench.acknowledgements(to: UInt64(number)) == [true] })
             }
             let changes = [self.receipt(1), .put(.setting(position)), .deleteSession(1)]
-            #expect(replication.batches == changes.enumerated().map { StoredBatch(number: UInt64($0 + 1), changes: [$1]) })
+            #expect(
+                replication.batches == changes.enumerated().map { StoredBatch(number: UInt64($0 + 1), changes: [$1]) }
+            )
             let stored = BatchPosition(bootEpoch: 1, number: 3, acknowledged: 2).setting
             #expect(try await bench.storage.all(.settings).contains(.setting(stored)))
         }
@@ -134,7 +144,9 @@ struct StorageReplicationTests {
             #expect(try await eventually { bench.acknowledgements(to: 1) == [false] && bench.storage.attempts > 2 })
             #expect(replication.batches.isEmpty)
             bench.storage.error = nil
-            #expect(try await eventually { replication.batches == [StoredBatch(number: 1, changes: [self.receipt(1)])] })
+            #expect(
+                try await eventually { replication.batches == [StoredBatch(number: 1, changes: [self.receipt(1)])] }
+            )
         }
     }
 
@@ -154,7 +166,7 @@ struct StorageReplicationTests {
         #expect(try await eventually { replication.batches.count == 1 })
         #expect(!isOver.isSet)
         #expect(bench.acknowledgements(to: 1).isEmpty)
-        replication.letGo()
+        replication.release()
         await task.value
         #expect(bench.acknowledgements(to: 1) == [true])
     }
@@ -166,10 +178,10 @@ struct StorageReplicationTests {
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(broker.broker.lastStoredBatch == 0)
             broker.broker.setStorageReplication(replication, epoch: 1)
-            let subscriber = try await broker.connect("s", keeps: true)
+            let subscriber = try await broker.connect("s", isPersistent: true)
             try await subscriber.subscribe("#", .exactlyOnce)
             try await subscriber.disconnect()
-            let publisher = try await broker.connect("p", keeps: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             for number in 0..<20 {
                 try await publisher.publish("t", "x", number % 2 == 0 ? .atLeastOnce : .exactlyOnce, retain: number > 9)
             }
@@ -188,7 +200,7 @@ struct StorageReplicationTests {
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(broker.broker.lastStoredBatch == last + 1)
             broker.broker.setStorageReplication(later, epoch: 2)
-            try await broker.connect("q", keeps: true).subscribe("t")
+            try await broker.connect("q", isPersistent: true).subscribe("t")
         }
         #expect(try #require(later.batches.first?.number) > last + 1)
     }
@@ -207,7 +219,7 @@ struct StorageReplicationTests {
         for count in 1...5 {
             #expect(try await eventually { replication.pageCount == count })
             #expect(replication.isFilled == (count == 5))
-            replication.goOn()
+            replication.resume()
             bench.writer.wake()
         }
         #expect(try await replication.isReplica(of: bench.storage))
@@ -222,7 +234,7 @@ struct StorageReplicationTests {
             bench.writer.setReplication(replication, after: 0, bootEpoch: 1)
             #expect(try await eventually { replication.pageCount == 1 })
             let attempts = bench.storage.attempts
-            replication.goOn()
+            replication.resume()
             bench.writer.wake()
             #expect(try await eventually { replication.isFilled })
             #expect(bench.storage.attempts == attempts)
@@ -240,7 +252,7 @@ struct StorageReplicationTests {
             #expect(try await eventually { replication.pageCount == count })
             #expect(replication.isFilled == (count == 3))
             try await bench.storage.write([self.receipt(UInt16(1 + count))], isDurable: true)
-            replication.goOn()
+            replication.resume()
             bench.writer.wake()
         }
         bench.writer.finish()
@@ -260,7 +272,7 @@ struct StorageReplicationTests {
                 let pageCount = replication.pageCount
                 number += 1
                 bench.submit(number, journal.next(6))
-                replication.goOn()
+                replication.resume()
                 bench.writer.wake()
                 try #require(try await eventually { replication.isFilled || replication.pageCount > pageCount })
             }

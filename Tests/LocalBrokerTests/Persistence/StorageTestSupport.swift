@@ -39,12 +39,12 @@ final class FaultyStorage: Storage {
     /// The number of blocked writes.
     var heldCount: Int { self.state.withLock { $0.held.count } }
 
-    /// Blocks writes until `letGo` is called.
+    /// Blocks writes until `release` is called.
     func hold() {
         self.state.withLock { $0.isHeld = true }
     }
 
-    func letGo() {
+    func release() {
         let held = self.state.withLock { state in
             state.isHeld = false
             defer { state.held = [] }
@@ -56,11 +56,11 @@ final class FaultyStorage: Storage {
     func write(_ changes: [StorageChange], isDurable: Bool) async throws {
         self.state.withLock { $0.attempts += 1 }
         await withCheckedContinuation { continuation in
-            let goesOn = self.state.withLock { state in
+            let proceeds = self.state.withLock { state in
                 if state.isHeld { state.held.append(continuation) }
                 return !state.isHeld
             }
-            if goesOn { continuation.resume() }
+            if proceeds { continuation.resume() }
         }
         if let error = self.error { throw error }
         try await self.inner.write(changes, isDurable: isDurable)

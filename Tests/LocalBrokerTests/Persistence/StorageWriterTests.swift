@@ -25,7 +25,7 @@ struct StorageWriterTests {
             #expect(try await eventually { bench.storage.heldCount == 1 })
             for number in 2...100 { bench.submit(UInt64(number)) }
             #expect(bench.acknowledgements(to: 2).isEmpty)
-            bench.storage.letGo()
+            bench.storage.release()
             #expect(try await eventually { bench.acknowledgements(to: 100) == [true] })
             #expect(bench.storage.writes.map(\.count) == [1, 99])
         }
@@ -55,9 +55,9 @@ struct StorageWriterTests {
         let bench = WriterBench(.os)
         bench.submit(1)
         bench.writer.finish()
-        let told = Mutex(false)
-        await bench.writer.run { _, isStored in told.withLock { $0 = isStored } }
-        #expect(told.withLock { $0 })
+        let reported = Mutex(false)
+        await bench.writer.run { _, isStored in reported.withLock { $0 = isStored } }
+        #expect(reported.withLock { $0 })
         #expect(bench.storage.durableWrites == 0)
     }
 

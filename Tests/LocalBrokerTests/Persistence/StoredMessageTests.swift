@@ -19,7 +19,7 @@ struct StoredMessageTests {
     }
 
     private func subscribe(_ broker: TestBroker, _ id: String, _ qos: QoS = .exactlyOnce) async throws {
-        let client = try await broker.connect(id, keeps: true)
+        let client = try await broker.connect(id, isPersistent: true)
         try await client.subscribe("t", qos)
         try await client.disconnect()
     }
@@ -118,7 +118,7 @@ struct StoredMessageTests {
         let storage = MemoryStorage()
         var identifier: UInt16 = 0
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("t", .exactlyOnce)
             try await broker.connect("p").publish("t", "x", .exactlyOnce)
             identifier = try await client.nextMessage().packetID
@@ -136,7 +136,7 @@ struct StoredMessageTests {
         let storage = MemoryStorage()
         var identifier: UInt16 = 0
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("t", .exactlyOnce)
             let publisher = try await broker.connect("p")
             try await publisher.publish("t", "first", .atLeastOnce)
@@ -161,7 +161,7 @@ struct StoredMessageTests {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.subscribe(broker, "c")
-            let publisher = try await broker.connect("p", keeps: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             try await publisher.send(.message("t", "x", .exactlyOnce, id: 9))
             try await publisher.expect(.ack(Ack(.pubRec, packetID: 9)))
         }
@@ -182,7 +182,7 @@ struct StoredMessageTests {
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("a", keeps: true)
+            let client = try await broker.connect("a", isPersistent: true)
             try await client.subscribe("$share/g/t")
             try await client.disconnect()
             try await broker.connect("p").publish("t", "x")
@@ -232,13 +232,13 @@ struct StoredMessageTests {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: shards)) { broker async throws in
             for id in 0..<6 { try await self.subscribe(broker, "c\(id)") }
-            let publisher = try await broker.connect("p", keeps: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             #expect(try await eventually { try await storage.inner.all(.sessions).count == 7 })
             storage.hold()
             try await publisher.send(.message("t", "x", qos, id: 1))
             #expect(try await eventually { storage.heldCount == 1 })
             try await publisher.expectNothing()
-            storage.letGo()
+            storage.release()
             try await publisher.expect(.ack(Ack(qos == .atLeastOnce ? .pubAck : .pubRec, packetID: 1)))
             #expect(try await storage.inner.all(.deliveries).count == 6)
             #expect(try await storage.inner.all(.receipts).count == (qos == .atLeastOnce ? 0 : 1))
@@ -285,7 +285,7 @@ struct StoredMessageTests {
     func sending() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("t", .exactlyOnce)
             let publisher = try await broker.connect("p")
             storage.hold()
@@ -294,7 +294,7 @@ struct StoredMessageTests {
             try await publisher.send(.message("t", "2", .exactlyOnce, id: 2))
             #expect(try await eventually { storage.heldCount == 1 })
             try await client.expectNothing()
-            storage.letGo()
+            storage.release()
             try await client.expectMessage("t", "2", .exactlyOnce)
         }
     }
@@ -303,7 +303,7 @@ struct StoredMessageTests {
     func delivered() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: 1)) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("t")
             let publisher = try await broker.connect("p")
             // Block the writer with an unrelated write.
@@ -314,7 +314,7 @@ struct StoredMessageTests {
             try await publisher.send(.message("t", "x", .atLeastOnce, id: 2))
             try await client.expectMessage("t", "x")
             try await client.expectNothing()
-            storage.letGo()
+            storage.release()
             try await publisher.expect(.ack(Ack(.pubAck, packetID: 1)))
             try await publisher.expect(.ack(Ack(.pubAck, packetID: 2)))
             #expect(storage.writes.count == before + 1)
@@ -325,14 +325,14 @@ struct StoredMessageTests {
     func pubComp() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let publisher = try await broker.connect("p", keeps: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             try await publisher.send(.message("t", "x", .exactlyOnce, id: 1))
             try await publisher.expect(.ack(Ack(.pubRec, packetID: 1)))
             storage.hold()
             try await publisher.send(.ack(Ack(.pubRel, packetID: 1)))
             #expect(try await eventually { storage.heldCount == 1 })
             try await publisher.expectNothing()
-            storage.letGo()
+            storage.release()
             try await publisher.expect(.ack(Ack(.pubComp, packetID: 1)))
             #expect(try await storage.inner.all(.receipts).isEmpty)
         }
@@ -343,7 +343,7 @@ struct StoredMessageTests {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: shards)) { broker async throws in
             for id in 0..<4 { try await self.subscribe(broker, "c\(id)") }
-            let publisher = try await broker.connect("p", keeps: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             #expect(try await eventually { try await storage.inner.all(.sessions).count == 5 })
             storage.error = .full(reason: "test")
             for (id, kind) in [(UInt16(1), AckKind.pubAck), (2, .pubRec)] {

@@ -40,11 +40,11 @@ struct StoredReceiptTests {
         var left = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("t", isKept: true)
-            let subscriber = try await broker.connect("s", keeps: true)
+            try await peer.subscribe("t", isPersistent: true)
+            let subscriber = try await broker.connect("s", isPersistent: true)
             try await subscriber.subscribe("t", .exactlyOnce)
             try await subscriber.disconnect()
-            let publisher = try await broker.connect("p", keeps: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             for id in 1...3 as ClosedRange<UInt16> {
                 try await publisher.send(.message("t", "\(id)", .exactlyOnce, id: id))
             }
@@ -54,7 +54,7 @@ struct StoredReceiptTests {
         }
         try await TestBroker.run(self.configuration(left)) { broker async throws in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("t", isKept: true)
+            try await peer.subscribe("t", isPersistent: true)
             let publisher = try await broker.reconnect("p")
             for id in 1...3 as ClosedRange<UInt16> {
                 try await publisher.send(.message("t", "\(id)", .exactlyOnce, dup: true, id: id))
@@ -77,13 +77,13 @@ struct StoredReceiptTests {
         "a resent message is not forwarded again if peers confirmed it while its client was offline",
         arguments: [false, true]
     )
-    func clientAway(isLate: Bool) async throws {
+    func clientOffline(isLate: Bool) async throws {
         let storage = MemoryStorage()
         var left = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let peer = try await broker.attachPeer("b", confirms: !isLate)
-            try await peer.subscribe("t", isKept: true)
-            let publisher = try await broker.connect("p", keeps: true)
+            try await peer.subscribe("t", isPersistent: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             try await publisher.send(.message("t", "x", .exactlyOnce, id: 7))
             if isLate {
                 #expect(try await eventually { try await self.receipts(storage) == [7] })
@@ -99,7 +99,7 @@ struct StoredReceiptTests {
         }
         try await TestBroker.run(self.configuration(left)) { broker async throws in
             let peer = try await broker.attachPeer("b")
-            try await peer.subscribe("t", isKept: true)
+            try await peer.subscribe("t", isPersistent: true)
             let publisher = try await broker.reconnect("p")
             try await publisher.send(.message("t", "x", .exactlyOnce, dup: true, id: 7))
             try await publisher.expect(self.acknowledgement(7))
@@ -122,10 +122,12 @@ struct StoredReceiptTests {
         var left = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let peer = try await broker.attachPeer("b", confirms: false)
-            for group in ["$share/here/t", "$share/there/t"] { try await peer.join(group, online: 1, isKept: true) }
-            let member = try await broker.connect("m", keeps: true)
+            for group in ["$share/here/t", "$share/there/t"] {
+                try await peer.join(group, online: 1, isPersistent: true)
+            }
+            let member = try await broker.connect("m", isPersistent: true)
             try await member.subscribe("$share/here/t", .exactlyOnce)
-            let publisher = try await broker.connect("p", keeps: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             for (index, topic) in ["t", "r", "old"].enumerated() {
                 let id = UInt16(index + 1)
                 try await publisher.send(.message(topic, "x", .exactlyOnce, retain: topic != "t", id: id))
@@ -136,8 +138,10 @@ struct StoredReceiptTests {
         try await TestBroker.run(self.configuration(left)) { broker async throws in
             try await broker.connect("o").publish("old", "new", retain: true)
             let peer = try await broker.attachPeer("b")
-            for group in ["$share/here/t", "$share/there/t"] { try await peer.join(group, online: 1, isKept: true) }
-            try await peer.subscribe("old", isKept: true)
+            for group in ["$share/here/t", "$share/there/t"] {
+                try await peer.join(group, online: 1, isPersistent: true)
+            }
+            try await peer.subscribe("old", isPersistent: true)
             let publisher = try await broker.reconnect("p")
             for (index, topic) in ["t", "r", "old"].enumerated() {
                 let id = UInt16(index + 1)
@@ -157,8 +161,8 @@ struct StoredReceiptTests {
     func migratedSession() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("t", isKept: true)
-            let publisher = try await broker.connect("p", keeps: true)
+            try await peer.subscribe("t", isPersistent: true)
+            let publisher = try await broker.connect("p", isPersistent: true)
             try await publisher.send(.message("t", "x", .exactlyOnce, id: 1))
             #expect(try await eventually { try await peer.records().count == 1 })
             let cutover = CutoverTests()

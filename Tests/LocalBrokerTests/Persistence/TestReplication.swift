@@ -11,7 +11,7 @@ final class TestReplication: StorageReplication {
         var held: [@Sendable (Bool) -> Void] = []
         var batches: [StoredBatch] = []
         var wanted: StorageRead?
-        /// The page to request after `goOn`.
+        /// The page to request after `resume`.
         var next: StorageRead?
         var pageCount = 0
     }
@@ -30,13 +30,13 @@ final class TestReplication: StorageReplication {
     /// Whether the last page has arrived.
     var isFilled: Bool { self.state.withLock { $0.wanted == nil && $0.next == nil } }
 
-    /// Withholds confirmations until `letGo` is called.
+    /// Withholds confirmations until `release` is called.
     func hold() {
         self.state.withLock { $0.isHeld = true }
     }
 
     /// - Parameter isReplicated: false to report that the held batches were not replicated.
-    func letGo(isReplicated: Bool = true) {
+    func release(isReplicated: Bool = true) {
         let held = self.state.withLock { state in
             state.isHeld = false
             defer { state.held = [] }
@@ -46,7 +46,7 @@ final class TestReplication: StorageReplication {
     }
 
     /// Requests the next page the next time that the writer asks.
-    func goOn() {
+    func resume() {
         self.state.withLock { state in
             guard let next = state.next.take() else { return }
             state.wanted = next

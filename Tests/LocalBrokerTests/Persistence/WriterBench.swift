@@ -8,7 +8,7 @@ import Synchronization
 final class WriterBench: Sendable {
     let storage = FaultyStorage()
     let writer: StorageWriter
-    private let told = Mutex<[(number: UInt64, isStored: Bool)]>([])
+    private let reported = Mutex<[(number: UInt64, isStored: Bool)]>([])
 
     init(_ sync: StorageSync) {
         var logger = Logger(label: "test")
@@ -26,14 +26,14 @@ final class WriterBench: Sendable {
         let bench = WriterBench(sync)
         let task = Task { await bench.work() }
         try await body(bench)
-        bench.storage.letGo()
+        bench.storage.release()
         bench.writer.finish()
         await task.value
     }
 
     func work() async {
         await self.writer.run { tickets, isStored in
-            self.told.withLock { told in told += tickets.map { ($0.number, isStored) } }
+            self.reported.withLock { reported in reported += tickets.map { ($0.number, isStored) } }
         }
     }
 
@@ -48,7 +48,7 @@ final class WriterBench: Sendable {
     }
 
     func acknowledgements(to number: UInt64) -> [Bool] {
-        self.told.withLock { told in told.filter { $0.number == number }.map(\.isStored) }
+        self.reported.withLock { reported in reported.filter { $0.number == number }.map(\.isStored) }
     }
 
     func isStored(_ number: UInt64) async throws -> Bool {

@@ -8,11 +8,11 @@ struct CheckerTests {
     /// A cluster that is never started. Client 0 subscribes at node 0, and client 1 has published two messages at node 1.
     private func simulation(hasReplicas: Bool = true, qos: QoS = .exactlyOnce) throws -> ClusterSimulation {
         let script: ClusterSimulation.Script = hasReplicas ? .lostBatch : .willsAfterUnreplicatedRestart
-        let simulation = try ClusterSimulation(seed: 2, weather: .all, script: script, shards: 1)
+        let simulation = try ClusterSimulation(seed: 2, profile: .all, script: script, shards: 1)
         let now = simulation.time.now
         simulation.ledger.isScripted = false
         for index in 0..<2 {
-            _ = simulation.addClient(isKept: true)
+            _ = simulation.addClient(isPersistent: true)
             simulation.ledger.clients[index].visits = [.init(node: index, epoch: UInt64(index), time: now - 1)]
             simulation.ledger.messages.append(
                 .init(
@@ -78,7 +78,9 @@ struct CheckerTests {
     func retransmission(hasMigrated: Bool) throws {
         let simulation = try self.simulation()
         let now = simulation.time.now
-        simulation.ledger.clients[1].visits.append(.init(node: hasMigrated ? 2 : 1, epoch: hasMigrated ? 2 : 1, time: now))
+        simulation.ledger.clients[1].visits.append(
+            .init(node: hasMigrated ? 2 : 1, epoch: hasMigrated ? 2 : 1, time: now)
+        )
         simulation.ledger.onResent(1, at: now)
         self.receive(1, in: simulation)
         simulation.checkOrder(self.receive(0, in: simulation), of: 0)
@@ -104,7 +106,7 @@ struct CheckerTests {
         let death = first.time + Self.second
         first.releasedAt = isUnfinished ? death : first.time
         second.visit = 1
-        simulation.ledger.areNodesSound = false
+        simulation.ledger.areAllNodesAlive = false
         simulation.ledger.opened.insert(0)
         simulation.ledger.clients[0].visits.append(.init(node: 0, epoch: 2, time: death + 1))
         simulation.faults.exits = [
@@ -218,10 +220,10 @@ struct CheckerTests {
         arguments: ["unknown", "reachable", "known", "not resumed", "not ended"]
     )
     func olderSession(variant: String) throws {
-        let simulation = try ClusterSimulation(seed: 1, weather: .all, script: .rollbackWithoutStorage, shards: 1)
+        let simulation = try ClusterSimulation(seed: 1, profile: .all, script: .rollbackWithoutStorage, shards: 1)
         let now = simulation.time.now
         simulation.ledger = try self.simulation().ledger
-        _ = simulation.addClient(isKept: true)
+        _ = simulation.addClient(isPersistent: true)
         let (old, lost) = (now - 20 * Self.second, now - 2 * Self.second)
         simulation.ledger.subscriptions[0].requestedAt = lost
         simulation.ledger.clients[0].visits = [(2, old), (0, lost), (variant == "not resumed" ? 1 : 2, now + 1)].map {

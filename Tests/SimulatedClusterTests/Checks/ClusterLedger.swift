@@ -160,7 +160,7 @@ struct ClusterLedger {
     /// The faults are those of a script, after which no message may be missing.
     var isScripted = false
     /// No node is declared dead in this run.
-    var areNodesSound = true
+    var areAllNodesAlive = true
     /// No fault excuses reordering. In a script, no cause excuses any other finding either.
     var reportsAllAnomalies = false
     /// Exempts the order of messages from `reportsAllAnomalies`.
@@ -185,7 +185,9 @@ struct ClusterLedger {
         guard self.subscriptions.contains(where: { $0.client == client && $0.matches(publish.topic) }) else {
             return "is given \(publish.topic) and has not subscribed to it"
         }
-        if publish.retain, !self.messages[number].isRetained { return "is given \(self.words(number)) as retained" }
+        if publish.retain, !self.messages[number].isRetained {
+            return "is given \(self.description(number)) as retained"
+        }
         let receipt = Receipt(
             isRetained: publish.retain,
             message: number,
@@ -250,7 +252,7 @@ struct ClusterLedger {
         self.clients[client].visits.count == 1 && self.clients[client].disconnectTimes.isEmpty
     }
 
-    func words(_ number: Int) -> String {
+    func description(_ number: Int) -> String {
         let message = self.messages[number]
         let kind: String = message.isWill ? "will" : message.isResent ? "resent message" : "message"
         return "\(kind) \(number) (\(message.topic) by c\(message.publisher) at n\(message.node), "
@@ -268,7 +270,7 @@ struct ClusterLedger {
     }
 
     /// The node has heard a client's goodbye.
-    mutating func onGoodbyeHeard(_ client: Int, at time: UInt64) {
+    mutating func onDisconnectReceived(_ client: Int, at time: UInt64) {
         guard let last = self.wills.lastIndex(where: { $0.client == client }) else { return }
         guard self.wills[last].end == .leaving else { return }
         self.wills[last].end = .left
@@ -305,23 +307,23 @@ struct ClusterLedger {
 
     /// Whether the client's session may have been lost with a node since then. A stored session is not lost if its
     /// client waits for the node to come back.
-    func mayHaveEnded(_ client: Int, isKept: Bool, since: UInt64) -> Bool {
-        if isKept, self.isReplicated(since: since) { return false }
+    func mayHaveEnded(_ client: Int, isPersistent: Bool, since: UInt64) -> Bool {
+        if isPersistent, self.isReplicated(since: since) { return false }
         return self.ends(of: client, since: since).contains {
-            !isKept || !self.isStored(client, $0) || self.isLeft(client, $0)
+            !isPersistent || !self.isStored(client, $0) || self.wasLeft(client, $0)
         }
     }
 
     /// Whether a dead node still has the client's session in storage while the client has gone elsewhere.
     func hasLeftSession(_ client: Int) -> Bool {
-        self.ends(of: client, since: 0).contains { self.isStored(client, $0) && self.isLeft(client, $0) }
+        self.ends(of: client, since: 0).contains { self.isStored(client, $0) && self.wasLeft(client, $0) }
     }
 
     private func isStored(_ client: Int, _ visit: Int) -> Bool {
         self.storing.contains(self.clients[client].visits[visit].epoch)
     }
 
-    private func isLeft(_ client: Int, _ visit: Int) -> Bool {
+    private func wasLeft(_ client: Int, _ visit: Int) -> Bool {
         let visits = self.clients[client].visits
         let home = visits[visit]
         return visits[visit...].prefix { !$0.isConnected || $0.epoch == home.epoch || $0.node != home.node }
@@ -344,7 +346,7 @@ struct ClusterLedger {
     /// Whether the client must find its session: it is back at the node of its last connection, has been nowhere else
     /// since, and that node has stored the session. Sessions are stored for certain once something in them was
     /// acknowledged, unless they have just come from another node.
-    func isBack(_ client: Int) -> Bool {
+    func hasResumed(_ client: Int) -> Bool {
         guard self.isStored(client) else { return false }
         let visits = self.clients[client].visits
         guard let now = visits.last, let last = visits.dropLast().lastIndex(where: \.isConnected) else { return false }
@@ -357,13 +359,13 @@ struct ClusterLedger {
 
     /// The nodes that have had the client's session since then, or may have had it: a session may just have been moving
     /// away.
-    func homes(of client: Int, since: UInt64) -> Set<Int> {
+    func holders(of client: Int, since: UInt64) -> Set<Int> {
         let visits = self.clients[client].visits
-        let kept = visits.indices.filter { index in
+        let persistent = visits.indices.filter { index in
             let next = visits[index...].first { $0.isConnected && $0.epoch != visits[index].epoch }
             return next.map { since < $0.time + 3_000_000_000 } ?? true
         }
-        return Set(kept.map { visits[$0].node })
+        return Set(persistent.map { visits[$0].node })
     }
 
     /// Whether a subscriber must get a message: the subscription was acknowledged before it was sent, and the
@@ -379,7 +381,8 @@ struct ClusterLedger {
             return true
         }
         // A link that has not delivered the subscription by then has timed out.
-        let knownAt = since + (subscription.mayBeUnconfirmed ? ClusterSimulation.acquaintance + FaultHistory.second : 0)
+        let knownAt =
+            since + (subscription.mayBeUnconfirmed ? ClusterSimulation.discoveryTime + FaultHistory.second : 0)
         return subscription.linked.contains(message.epoch) || message.fullyLinkedAt > knownAt
     }
 

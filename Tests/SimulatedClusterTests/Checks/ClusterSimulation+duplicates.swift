@@ -22,7 +22,7 @@ extension ClusterSimulation {
             cause: self.isRetransmission(receipts) ? .retransmitted : self.causeOfDuplicate(client, first, receipt),
             scope: self.scopeOfDuplicate(receipts),
             since: first.time,
-            "\(self.ledger.words(receipt.message)); first \(self.describe(first, of: client)); "
+            "\(self.ledger.description(receipt.message)); first \(self.describe(first, of: client)); "
                 + "again \(self.describe(receipt, of: client)); \(self.describeFaults(since: first.time))"
         )
         return first.generation == receipt.generation
@@ -52,15 +52,15 @@ extension ClusterSimulation {
         if self.ledger.mayBePublishedTwice(first.message, for: client) { return .resent }
         if self.isUnsettled(first, of: client) { return .unsettled }
         if self.isWinningValue(first, second, of: client) { return .winningValue }
-        guard self.weather != .links else { return nil }
+        guard self.profile != .links else { return nil }
         let isSplit = self.ledger.isSplit(client, since: message.sentAt)
         guard self.hasFault(since: message.sentAt) else {
             // Until two sessions are merged, both queue new messages. Without replicas these have no identities.
-            let mayBeMerging: Bool = self.faults.hasFault(since: message.sentAt - Self.acquaintance)
+            let mayBeMerging: Bool = self.faults.hasFault(since: message.sentAt - Self.discoveryTime)
             return !self.hasReplicas && isSplit && mayBeMerging ? .historyLost : nil
         }
         if first.qos == .atMostOnce, message.qos != .atMostOnce { return .downgraded }
-        if message.isWill, !self.hasReplicas || !self.clients[client].isKept { return .willUnrecorded }
+        if message.isWill, !self.hasReplicas || !self.clients[client].isPersistent { return .willUnrecorded }
         if self.mayBePresumed(message) { return .acceptedLate }
         // These scripts fail a node whose replica is in sync.
         if self.ledger.isScripted, self.ledger.areDeathsCertain, !self.ledger.isUnsure(since: message.sentAt) {
@@ -119,7 +119,7 @@ extension ClusterSimulation {
         var settledAt: UInt64 = receipt.time + FaultHistory.second
         if let death = self.ledger.deaths[epoch], death > receipt.time,
             death <= record.visits[receipt.visit + 1].time,
-            !self.faults.wasDisturbed(during: (receipt.time - Self.acquaintance)..<death)
+            !self.faults.wasDisturbed(during: (receipt.time - Self.discoveryTime)..<death)
         {
             settledAt = min(settledAt, receipt.time + self.settlingTime(of: client))
         }
@@ -155,7 +155,7 @@ extension ClusterSimulation {
                 ? nil : self.causeOfGroupDuplicate(number, members, receipts),
             scope: self.scopeOfDuplicate(receipts.sorted { $0.receipt.time < $1.receipt.time }),
             since: self.ledger.messages[number].sentAt,
-            "shared \(self.ledger.words(number)); \(details); \(faults)"
+            "shared \(self.ledger.description(number)); \(details); \(faults)"
         )
     }
 
@@ -174,12 +174,12 @@ extension ClusterSimulation {
         let earlier = receipts.sorted { $0.receipt.time < $1.receipt.time }.dropLast()
         if earlier.allSatisfy({ $0.receipt.qos != .exactlyOnce }) {
             let hasLeft = earlier.contains { self.isUnsettled($0.receipt, of: $0.client) }
-            return hasLeft || self.weather != .links && self.hasFault(since: message.sentAt) ? .reassigned : nil
+            return hasLeft || self.profile != .links && self.hasFault(since: message.sentAt) ? .reassigned : nil
         }
         if self.ledger.hasSecondDeath { return .historyLost }
         if members.contains(where: { self.ledger.isSplit($0.client, since: message.sentAt) }) { return .otherSide }
         // Nothing records what a member without a persistent session had received when its node failed.
-        for member in members where !self.clients[member.client].isKept {
+        for member in members where !self.clients[member.client].isPersistent {
             let record = self.ledger.clients[member.client]
             guard let receipt = record.received.first(where: { $0.message == number }) else { continue }
             if self.ledger.deaths[record.visits[receipt.visit].epoch] != nil { return .reassigned }
@@ -207,12 +207,12 @@ extension ClusterLedger {
     /// Whether a message was resent because its node failed, and the other nodes need not recognize it.
     func isLostWithNode(_ number: Int, for client: Int) -> Bool {
         let message = self.messages[number]
-        return message.isResent && self.deaths[message.epoch] != nil && !self.isKnownAgain(number, by: client)
+        return message.isResent && self.deaths[message.epoch] != nil && !self.isRecognizedAsResent(number, by: client)
     }
 
     /// Whether the nodes notice that a message was sent again, as its publisher's node has died and there is a copy of what that
     /// had stored. A share group's message may go to another member each time.
-    private func isKnownAgain(_ number: Int, by client: Int) -> Bool {
+    private func isRecognizedAsResent(_ number: Int, by client: Int) -> Bool {
         let message = self.messages[number]
         return message.qos == .exactlyOnce && self.areDeathsCertain && self.isReplicated(since: message.sentAt)
             && !self.isShared(message.topic, by: client)

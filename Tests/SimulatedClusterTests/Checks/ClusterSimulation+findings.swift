@@ -18,13 +18,13 @@ extension ClusterSimulation {
             && self.ledger.windows.onlyCountsAnomalies(from: since, to: self.time.now)
         let finding = Finding(kind: kind, cause: isStrict ? nil : cause, text: text, isCounted: isCounted, scope: scope)
         self.findings.append(finding)
-        self.tell(finding.line)
-        if finding.isViolation, !self.isSurvey { self.breaks(finding.line) }
+        self.log(finding.line)
+        if finding.isViolation, !self.isSurvey { self.reportViolation(finding.line) }
     }
 
     func describe(_ receipt: ClusterLedger.Receipt, of client: Int) -> String {
         let visit = self.ledger.clients[client].visits[receipt.visit]
-        let session: String = self.clients[client].isKept ? "persistent" : "clean"
+        let session: String = self.clients[client].isPersistent ? "persistent" : "clean"
         let release: String = receipt.releasedAt.map { ", PUBREL at \($0 / 1_000_000)" } ?? ""
         return "to c\(client) at \(receipt.time / 1_000_000) from n\(visit.node) (process \(visit.epoch), "
             + "connection \(receipt.visit) since \(visit.time / 1_000_000), \(session) session \(receipt.generation), "

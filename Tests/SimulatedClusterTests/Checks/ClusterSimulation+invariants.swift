@@ -22,7 +22,7 @@ extension ClusterSimulation {
             events += 1
             guard events.isMultiple(of: interval) else { return }
             guard let links, let violation = checker.violation(in: links) else { return }
-            self.breaks("\(links.hub.configuration.name) violates an invariant: \(violation)")
+            self.reportViolation("\(links.hub.configuration.name) violates an invariant: \(violation)")
         }
     }
 }

@@ -29,7 +29,7 @@ extension ClusterSimulation {
     private func hasWorkingLink(_ node: VirtualNode, _ other: VirtualNode) -> Bool {
         guard let process = node.process, let peer = process.hub.peers[other.name] else { return false }
         guard process.loop.pausedUntil <= self.time.now, peer.epoch == other.epoch else { return false }
-        return peer.outgoing.phase == .up && peer.incoming != nil && !self.network.isCut(node.site, other.site)
+        return peer.outgoing.phase == .up && peer.incoming != nil && !self.network.isPartitioned(node.site, other.site)
     }
 
     /// The boot epochs of a node and of the nodes that it can hear from now.
@@ -41,7 +41,7 @@ extension ClusterSimulation {
     var mayLackReplica: Bool {
         let since: UInt64 = max(self.startedAt, self.time.now - Self.failoverTime)
         let isExplained: Bool =
-            !self.network.silent.isEmpty || self.faults.wasDisturbed(during: since..<self.time.now + 1)
+            !self.network.unresponsive.isEmpty || self.faults.wasDisturbed(during: since..<self.time.now + 1)
         let isDegraded = self.living.count == 1 || !self.ledger.windows.overlapping(from: self.time.now).isEmpty
         // A node with a disk replicates only to another one.
         let hasOneDisk = self.living.count(where: { $0.disk != nil }) == 1
@@ -61,7 +61,7 @@ extension ClusterSimulation {
             epoch: process.epoch,
             wasReplicated: wasReplicated
         )
-        for client in self.clients where client.isKept {
+        for client in self.clients where client.isPersistent {
             if let session = process.session(of: client.clientID), session.state.provisional == nil {
                 exit.clients.insert(client.index)
             }
@@ -83,7 +83,7 @@ extension ClusterSimulation {
     /// A session's history follows its client from node to node, and passes to the replicas of a node that fails.
     /// Faults of nodes outside that path explain nothing.
     func historyGap(of client: Int, _ first: ClusterLedger.Receipt, _ second: ClusterLedger.Receipt) -> Finding.Cause? {
-        guard first.visit != second.visit, !self.ledger.areNodesSound else { return nil }
+        guard first.visit != second.visit, !self.ledger.areAllNodesAlive else { return nil }
         let visits = self.ledger.clients[client].visits
         let path = Array(visits[first.visit...second.visit])
         var holders = Set(path.map(\.node))
@@ -116,7 +116,10 @@ extension ClusterSimulation {
             for heir in heirs { inheritedAt[heir] = exit.time }
         }
         for visit in path.dropFirst() {
-            let gaps = self.faults.separated(from: visit.time - Self.acquaintance, to: visit.connectedAt ?? second.time)
+            let gaps = self.faults.separated(
+                from: visit.time - Self.discoveryTime,
+                to: visit.connectedAt ?? second.time
+            )
             if gaps.contains(where: { $0.observer == visit.node && holders.contains($0.target) }) { return .otherSide }
         }
         return nil

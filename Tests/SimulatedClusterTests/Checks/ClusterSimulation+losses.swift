@@ -23,8 +23,8 @@ extension ClusterSimulation {
                 }
                 guard !received.contains(number) else { continue }
                 guard self.isExcused(number, subscription) else {
-                    return self.breaks(
-                        "\(self.clients[subscription.client].name) never gets \(self.ledger.words(number)), "
+                    return self.reportViolation(
+                        "\(self.clients[subscription.client].name) never gets \(self.ledger.description(number)), "
                             + "subscribed to \(subscription.filter) since \((subscription.acknowledgedAt ?? 0) / 1_000_000)"
                     )
                 }
@@ -40,22 +40,28 @@ extension ClusterSimulation {
         let (inQueues, onLinks) = (counts.reduce(0) { $0 + $1.inQueues }, counts.reduce(0) { $0 + $1.onLinks })
         // During a fault, each of a session's two copies can drop a message, which the other may still deliver.
         guard (self.ledger.dropped.count...2 * self.ledger.droppable.count).contains(inQueues) else {
-            return self.breaks("full queues dropped \(self.ledger.dropped.count) messages, but \(inQueues) are counted")
+            return self.reportViolation(
+                "full queues dropped \(self.ledger.dropped.count) messages, but \(inQueues) are counted"
+            )
         }
         // A node without a disk cannot know which messages a dead peer had delivered.
         let missing = [\Tally.deliveries, \.deletions, \.jobs, \.wills].reduce(0) {
             $0 + self.tally[keyPath: $1].excused
         }
         guard self.isDurable, onLinks > missing - self.ledger.dropped.count else { return }
-        self.breaks("\(onLinks) messages are counted as lost on links, but only \(missing) deliveries are missing")
+        self.reportViolation(
+            "\(onLinks) messages are counted as lost on links, but only \(missing) deliveries are missing"
+        )
     }
 
     /// Whether a message may be lost, as `docs/guides/delivery-guarantees.md` says.
     func isExcused(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
-        guard self.weather != .links else { return false }
+        guard self.profile != .links else { return false }
         if self.ledger.droppable.contains(number) { return true }
         let message = self.ledger.messages[number]
-        guard self.clients[subscription.client].isKept else { return self.mayMissCleanSession(message, subscription) }
+        guard self.clients[subscription.client].isPersistent else {
+            return self.mayMissCleanSession(message, subscription)
+        }
         guard !self.ledger.isScripted, !self.ledger.hasSecondDeath else { return false }
         return self.mayBeLostWithSession(number, subscription) || self.mayBeLostWithBacklog(message, subscription)
     }
@@ -94,7 +100,7 @@ extension ClusterSimulation {
             else { return false }
             return self.faults.separated(from: message.sentAt, to: message.sentAt).contains {
                 $0.observer == message.node && $0.target == older.node
-                    && $0.start <= max(startedAt + Self.acquaintance, older.time)
+                    && $0.start <= max(startedAt + Self.discoveryTime, older.time)
             }
         }
     }
@@ -111,7 +117,7 @@ extension ClusterSimulation {
         let client = self.ledger.clients[subscription.client]
         guard client.visits.contains(where: { $0.epoch == exit.epoch }) else { return false }
         // A session that could not migrate stays behind.
-        return self.ledger.homes(of: subscription.client, since: exit.time).contains(exit.node)
+        return self.ledger.holders(of: subscription.client, since: exit.time).contains(exit.node)
             || self.faults.separated(from: 0, to: exit.time).contains { $0.target == exit.node }
     }
 
@@ -123,11 +129,11 @@ extension ClusterSimulation {
     ) -> Bool {
         let acknowledgedAt = message.acknowledgedAt ?? 0
         let visits = self.ledger.clients[subscription.client].visits
-        let homes = Set(visits.map(\.node))
+        let holders = Set(visits.map(\.node))
         return self.sources(of: message).contains { source in
             guard self.nodes[source.node].disk == nil, self.ledger.deaths[source.epoch] != nil else { return false }
             return acknowledgedAt >= message.sentAt + 4_500_000_000
-                || self.membership.farewells.contains { $0.observer == source.node && homes.contains($0.target) }
+                || self.membership.farewells.contains { $0.observer == source.node && holders.contains($0.target) }
                 || visits.contains { self.ledger.deaths[$0.epoch, default: .max] < acknowledgedAt }
         }
     }
@@ -141,17 +147,17 @@ extension ClusterSimulation {
         _ subscription: ClusterLedger.Subscription
     ) -> Bool {
         let end = (message.acknowledgedAt ?? message.sentAt) + Self.exposureTime
-        guard self.hasFault(since: message.sentAt - Self.acquaintance),
+        guard self.hasFault(since: message.sentAt - Self.discoveryTime),
             !self.ledger.windows.overlapping(from: message.sentAt, to: end).isEmpty
         else { return false }
         let since = subscription.acknowledgedAt ?? 0
         if self.ledger.deaths[message.epoch] != nil { return true }
-        if self.ledger.mayHaveEnded(subscription.client, isKept: false, since: since) { return true }
-        let homes = Set(self.ledger.clients[subscription.client].visits.map(\.node))
+        if self.ledger.mayHaveEnded(subscription.client, isPersistent: false, since: since) { return true }
+        let holders = Set(self.ledger.clients[subscription.client].visits.map(\.node))
         let sources = Set(self.sources(of: message).map(\.node))
         return self.membership.farewells.contains {
-            (sources.contains($0.observer) && homes.contains($0.target))
-                || (sources.contains($0.target) && homes.contains($0.observer))
+            (sources.contains($0.observer) && holders.contains($0.target))
+                || (sources.contains($0.target) && holders.contains($0.observer))
         }
     }
 

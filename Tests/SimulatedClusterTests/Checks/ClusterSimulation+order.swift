@@ -9,7 +9,7 @@ extension ClusterSimulation {
         guard !self.ledger.allowsReordering else { return }
         guard let later = self.ledger.overtaker(client, receipt.message) else { return }
         let since = self.ledger.messages[receipt.message].sentAt
-        let mayExplain = self.hasFault(since: since - Self.acquaintance) && !self.ledger.reportsAllAnomalies
+        let mayExplain = self.hasFault(since: since - Self.discoveryTime) && !self.ledger.reportsAllAnomalies
         let cause =
             self.ledger.causeOfReordering(receipt.message, for: client)
             ?? (self.wasForwarded(receipt, to: client) ? .forwarded : nil)
@@ -84,8 +84,8 @@ extension ClusterSimulation {
         of client: Int
     ) -> String {
         let faults: String = self.describeFaults(since: self.ledger.messages[receipt.message].sentAt)
-        return "\(self.ledger.words(receipt.message)) \(self.describe(receipt, of: client)); "
-            + "after \(self.ledger.words(other.message)) \(self.describe(other, of: client)); \(faults)"
+        return "\(self.ledger.description(receipt.message)) \(self.describe(receipt, of: client)); "
+            + "after \(self.ledger.description(other.message)) \(self.describe(other, of: client)); \(faults)"
     }
 }
 
@@ -104,22 +104,24 @@ extension ClusterLedger {
         let message = self.messages[number]
         let generation = self.clients[client].generation
         // A subscriber that came later may get only the repetition.
-        let wasThere = self.subscriptions.contains {
+        let existed = self.subscriptions.contains {
             $0.client == client && $0.generation == generation && $0.matches(message.topic)
                 && $0.acknowledgedAt.map { $0 < message.sentAt } == true
         }
         // At QoS 0 the first copy may have been lost. If nodes may be declared dead, it may have been lost at any QoS.
-        let isSure = self.areNodesSound && self.clients[client].received.last?.qos != .atMostOnce
+        let isSure = self.areAllNodesAlive && self.clients[client].received.last?.qos != .atMostOnce
         let isFirst = isSure || !message.isResent
         // A message that a member has not acknowledged goes to another member later.
         let members = self.subscriptions.filter { $0.group != nil && $0.matches(message.topic) }.map(\.client)
         let isShared = members.contains(client)
-        let hasLeft = members.contains { !self.clients[$0].disconnectTimes.isEmpty || self.clients[$0].visits.count > 1 }
-        guard wasThere, isFirst, !isShared || (!hasLeft && self.areNodesSound) else { return nil }
+        let hasLeft = members.contains {
+            !self.clients[$0].disconnectTimes.isEmpty || self.clients[$0].visits.count > 1
+        }
+        guard existed, isFirst, !isShared || (!hasLeft && self.areAllNodesAlive) else { return nil }
         return self.clients[client].received.first { receipt in
             let other = self.messages[receipt.message]
             // A retransmission belongs to the new connection, and bypasses a backlog at the old node.
-            if !self.areNodesSound, !self.isScripted, other.resentElsewhereAt ?? .max < receipt.time { return false }
+            if !self.areAllNodesAlive, !self.isScripted, other.resentElsewhereAt ?? .max < receipt.time { return false }
             return !receipt.isRetained && receipt.message > number && receipt.generation == generation
                 && other.topic == message.topic
                 && other.publisher == message.publisher && other.connection == message.connection

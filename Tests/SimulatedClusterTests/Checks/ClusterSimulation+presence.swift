@@ -41,7 +41,9 @@ extension ClusterSimulation {
                 guard let number = self.presence(of: client, at: node) else {
                     // A clock that jumps during a restart can expire a birth message.
                     guard self.hasAccurateClocks else { continue }
-                    return self.breaks("\(node.name) retains nothing instead of \(self.ledger.words(birth))")
+                    return self.reportViolation(
+                        "\(node.name) retains nothing instead of \(self.ledger.description(birth))"
+                    )
                 }
                 guard self.ledger.messages[number].isWill else { continue }
                 let faults: String = self.describeFaults(since: self.ledger.messages[number].sentAt)
@@ -49,7 +51,7 @@ extension ClusterSimulation {
                     .staleWill,
                     cause: self.causeOfRetainedWill(number, insteadOf: birth, client),
                     since: self.ledger.origin(of: birth).time,
-                    "\(node.name) retains \(self.ledger.words(number)) instead of \(self.ledger.words(birth)); \(faults)"
+                    "\(node.name) retains \(self.ledger.description(number)) instead of \(self.ledger.description(birth)); \(faults)"
                 )
                 break
             }
@@ -72,16 +74,16 @@ extension ClusterSimulation {
 
     /// Checks clients whose connections were dropped in a healthy cluster, and whose wills have no delay.
     func checkRetainedWills(of clients: [VirtualClient]) {
-        for client in clients where client.reportsPresence && (client.willDelaySeconds == 0 || !client.isKept) {
+        for client in clients where client.reportsPresence && (client.willDelaySeconds == 0 || !client.isPersistent) {
             guard let will = self.latestWill(of: client),
                 let node = self.living.first(where: { self.presence(of: client, at: $0) != will })
             else { continue }
-            let found: String = self.presence(of: client, at: node).map { self.ledger.words($0) } ?? "nothing"
+            let found: String = self.presence(of: client, at: node).map { self.ledger.description($0) } ?? "nothing"
             self.report(
                 .missingWill,
                 cause: self.causeOfMissingWill(will, client),
                 since: self.ledger.messages[will].sentAt,
-                "\(node.name) retains \(found) instead of \(self.ledger.words(will)); \(self.describeFaults(since: 0))"
+                "\(node.name) retains \(found) instead of \(self.ledger.description(will)); \(self.describeFaults(since: 0))"
             )
         }
     }

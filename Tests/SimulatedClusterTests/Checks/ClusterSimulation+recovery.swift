@@ -42,15 +42,19 @@ extension ClusterSimulation {
     /// A healthy pair frees everything that it kept because of earlier faults.
     func checkBaseline() {
         let deadline = self.time.now + 600 * FaultHistory.second
-        while self.broken == nil, self.time.now < deadline, !self.unreleasedState.isEmpty { self.run(milliseconds: 5_000) }
-        if !self.unreleasedState.isEmpty { self.breaks("after a quiet period, \(self.unreleasedState.joined(separator: "; "))") }
+        while self.broken == nil, self.time.now < deadline, !self.unreleasedState.isEmpty {
+            self.run(milliseconds: 5_000)
+        }
+        if !self.unreleasedState.isEmpty {
+            self.reportViolation("after a quiet period, \(self.unreleasedState.joined(separator: "; "))")
+        }
     }
 
     private var unreleasedState: [String] {
         self.nodes.flatMap { node -> [String] in
             guard let process = node.process else { return ["\(node.name) is down"] }
             let sessions = process.sessions.filter { $0.state.history != nil || $0.state.ledger != nil }
-            let kept: [String: [String]] = [
+            let held: [String: [String]] = [
                 "histories": sessions.map(\.clientID.text),
                 "backlogs": process.hub.absentPeers.keys + process.failover.orphaned.keys.map(\.name),
                 "promoted replicas": process.failover.promotedReplicas.keys.map(\.name),
@@ -58,7 +62,7 @@ extension ClusterSimulation {
                     + (process.failover.outbox?.members.missing.map(\.name) ?? []),
                 "an outbox": process.failover.outbox?.queue.segments.map(\.progress.member.name) ?? [],
             ]
-            return kept.filter { !$1.isEmpty }.map { "\(node.name) has \($0) of \($1.sorted())" }.sorted()
+            return held.filter { !$1.isEmpty }.map { "\(node.name) has \($0) of \($1.sorted())" }.sorted()
         }
     }
 

@@ -29,7 +29,7 @@ extension ClusterSimulation {
             let connected = holders.filter { $0.process?.session(of: name)?.connection != nil }
             guard holders.count == 1, connected.count == 1, connected.first === client.node else {
                 let phases = holders.compactMap { $0.process?.session(of: name)?.phase }
-                return self.breaks(
+                return self.reportViolation(
                     "\(client.name) is at \(client.node?.name ?? "no node"), its sessions at \(holders.map(\.name)), "
                         + "\(phases), "
                         + "connections at \(connected.map(\.name))"
@@ -61,13 +61,16 @@ extension ClusterSimulation {
                     continue
                 }
                 let wasConnected = record.visits.last?.connectedAt ?? .max < self.ledger.messages[first].sentAt
-                let hasHadIt = self.ledger.received(by: client.index).contains(first) && subscription.qos != .atMostOnce
-                guard wasConnected || hasHadIt, writes.contains(where: self.ledger.unchecked.contains) else { continue }
+                let hasReceivedValue =
+                    self.ledger.received(by: client.index).contains(first) && subscription.qos != .atMostOnce
+                guard wasConnected || hasReceivedValue, writes.contains(where: self.ledger.unchecked.contains) else {
+                    continue
+                }
                 let since = self.ledger.messages[first].sentAt
                 self.report(
                     .staleValue,
                     since: since,
-                    "\(client.name) ends on '\(last)' instead of \(self.ledger.words(first))"
+                    "\(client.name) ends on '\(last)' instead of \(self.ledger.description(first))"
                 )
             }
         }
@@ -86,7 +89,7 @@ extension ClusterSimulation {
     private func checkIdentifiers() {
         for client in self.clients {
             for packetID in client.unreleased.keys.sorted() where client.hasOneSeries(for: packetID) {
-                return self.breaks("\(client.name) never gets PUBREL for identifier \(packetID)")
+                return self.reportViolation("\(client.name) never gets PUBREL for identifier \(packetID)")
             }
         }
     }
@@ -100,16 +103,18 @@ extension ClusterSimulation {
             else {
                 continue
             }
-            return self.breaks("\(node.name) retains something else than \(first.0.name)")
+            return self.reportViolation("\(node.name) retains something else than \(first.0.name)")
         }
         guard let store = stores.first?.1 else { return }
         for topic in Set(self.ledger.messages.map(\.topic)).sorted() {
             guard let number = Int(self.retained(topic, in: store)), !self.ledger.messages[number].isRetained else {
                 continue
             }
-            return self.breaks("\(self.ledger.words(number)) is retained, but was published without that flag")
+            return self.reportViolation(
+                "\(self.ledger.description(number)) is retained, but was published without that flag"
+            )
         }
-        guard self.weather == .links || self.isDurable && self.hasAccurateClocks else { return }
+        guard self.profile == .links || self.isDurable && self.hasAccurateClocks else { return }
         // Which of several writers was the last depends on their nodes' clocks.
         let writes = Dictionary(
             grouping: self.ledger.messages.indices.filter { self.ledger.messages[$0].topic.hasPrefix("r/") }
@@ -125,10 +130,12 @@ extension ClusterSimulation {
             let allowed = numbers[last...].map { self.ledger.messages[$0].payload }
             let payload = self.retained(topic, in: store)
             guard !allowed.contains(payload) else { continue }
-            let text = "\(topic) retains '\(payload)' instead of \(self.ledger.words(numbers[last]))"
+            let text = "\(topic) retains '\(payload)' instead of \(self.ledger.description(numbers[last]))"
             let older = numbers[..<last].map { self.ledger.messages[$0] }.filter { $0.payload == payload }
             let newest = self.ledger.messages[numbers[last]]
-            guard older.contains(where: { self.mayBeWrittenLate($0, after: newest) }) else { return self.breaks(text) }
+            guard older.contains(where: { self.mayBeWrittenLate($0, after: newest) }) else {
+                return self.reportViolation(text)
+            }
             self.tally.retained.excused += 1
         }
     }
@@ -154,22 +161,26 @@ extension ClusterSimulation {
         for node in self.nodes {
             guard let process = node.process else { continue }
             let left = process.hub.statistics.filter { $0.queuedMessages > 0 || !$0.isInSync }.map(\.peer)
-            if !left.isEmpty { self.breaks("\(node.name) still has something for \(left)") }
+            if !left.isEmpty { self.reportViolation("\(node.name) still has something for \(left)") }
             if process.hub.ownTable.count > 0 {
-                self.breaks("\(node.name) still has \(process.hub.ownTable.count) routes")
+                self.reportViolation("\(node.name) still has \(process.hub.ownTable.count) routes")
             }
             let sessions = process.shards.flatMap { $0.sessions.values.map(\.clientID.text) }
-            if !sessions.isEmpty { self.breaks("\(node.name) still has sessions of \(sessions)") }
+            if !sessions.isEmpty { self.reportViolation("\(node.name) still has sessions of \(sessions)") }
             for shard in process.shards where !shard.connections.isEmpty {
-                self.breaks("\(node.name) still has \(shard.connections.count) connections")
+                self.reportViolation("\(node.name) still has \(shard.connections.count) connections")
             }
             if process.shard.shared.directory.count > 0 {
-                self.breaks("\(node.name) still has clients in its directory")
+                self.reportViolation("\(node.name) still has clients in its directory")
             }
-            if process.links.migrations?.residualQueues.isEmpty == false { self.breaks("\(node.name) still has remnants") }
-            if !(process.links.migrations?.isIdle ?? false) { self.breaks("\(node.name) still moves sessions") }
+            if process.links.migrations?.residualQueues.isEmpty == false {
+                self.reportViolation("\(node.name) still has remnants")
+            }
+            if !(process.links.migrations?.isIdle ?? false) {
+                self.reportViolation("\(node.name) still moves sessions")
+            }
             if let outbox = process.failover.outbox, !outbox.queue.segments.isEmpty {
-                self.breaks(
+                self.reportViolation(
                     "\(node.name) still has \(outbox.queue.segments.map(\.progress)) in its outbox, with gaps \(outbox.members.gaps)"
                 )
             }
@@ -188,11 +199,11 @@ extension ClusterSimulation {
                 else {
                     continue
                 }
-                self.breaks("\(node.name) still has stored \(name)")
+                self.reportViolation("\(node.name) still has stored \(name)")
             }
             for table in StorageTable.allCases where ![.settings, .retained].contains(table) {
                 let values = try await disk.read(table, after: nil, limit: 10)
-                if !values.isEmpty { self.breaks("\(node.name) still has stored \(values)") }
+                if !values.isEmpty { self.reportViolation("\(node.name) still has stored \(values)") }
             }
         }
     }

@@ -11,7 +11,7 @@ extension ClusterSimulation {
     /// Without storage, a node's death takes the messages that it has confirmed and its members have not acknowledged.
     func noteLostShares(of process: VirtualNode.Process) {
         for session in process.sessions where session.state.storedNumber == 0 {
-            session.state.log.forEachUndelivered { _, record in
+            session.state.queue.forEachUndelivered { _, record in
                 let payload = MessageRecord.read(record).map { String(decoding: $0.payload, as: UTF8.self) }
                 if let number = payload.flatMap({ Int($0) }) { self.ledger.lostShares.insert(number) }
             }
@@ -27,20 +27,20 @@ extension ClusterSimulation {
         else { return }
         for process in self.living.compactMap(\.process) {
             for session in process.sessions where session.connection == nil && session.phase == .present {
-                guard let job = session.state.log.entries.first(where: \.isMovableJob),
+                guard let job = session.state.queue.entries.first(where: \.isMovableJob),
                     let filter = session.state.shares.filter(job.share), self.hasIdleMember(of: filter)
                 else { continue }
                 let key = "job \(job.key) of \(session.clientID.text) in process \(process.epoch)"
                 waiting[key] = self.waitingJobs[key] ?? self.time.now
                 guard self.time.now - waiting[key, default: 0] > 4 * FaultHistory.second else { continue }
-                return self.breaks("\(key) waits although a member is connected")
+                return self.reportViolation("\(key) waits although a member is connected")
             }
         }
     }
 
     private func hasIdleMember(of filter: [UInt8]) -> Bool {
         self.living.compactMap(\.process).flatMap(\.sessions).contains {
-            $0.connection != nil && $0.state.subscriptions[FilterKey(filter)] != nil && !$0.state.log.hasUnsent
+            $0.connection != nil && $0.state.subscriptions[FilterKey(filter)] != nil && !$0.state.queue.hasUnsent
         }
     }
 
@@ -55,7 +55,7 @@ extension ClusterSimulation {
                     self.ledger.clients[client].received.filter { $0.message == number }.map { (client, $0) }
                 }
                 if let wrong = self.check(number, of: members, receipts) {
-                    return self.breaks("group \(group): \(self.ledger.words(number)) \(wrong)")
+                    return self.reportViolation("group \(group): \(self.ledger.description(number)) \(wrong)")
                 }
             }
         }
@@ -67,7 +67,7 @@ extension ClusterSimulation {
         _ receipts: [GroupReceipt]
     ) -> String? {
         let isQuiet = self.isQuiet(number, members)
-        let isCalm = self.weather == .links
+        let isCalm = self.profile == .links
         self.checkGroupDuplicate(number, members, receipts, isUndisturbed: isQuiet && isCalm)
         guard members.allSatisfy({ $0.qos != .atMostOnce }),
             self.ledger.isScripted || members.contains(where: { self.ledger.isOwed(number, to: $0) })
@@ -85,7 +85,7 @@ extension ClusterSimulation {
         guard self.ledger.messages[number].qos == .exactlyOnce else { return false }
         return members.contains {
             $0.qos == .exactlyOnce && self.mayHaveEnded($0, since: number)
-                && (!self.clients[$0.client].isKept || self.isExcused(number, $0))
+                && (!self.clients[$0.client].isPersistent || self.isExcused(number, $0))
         }
     }
 
@@ -96,7 +96,7 @@ extension ClusterSimulation {
         let ended = members.filter { $0.generation != self.ledger.clients[$0.client].generation }.map {
             self.clients[$0.client]
         }
-        if ended.contains(where: { !$0.isKept && $0.writtenPayloads.contains("\(number)") }) { return true }
+        if ended.contains(where: { !$0.isPersistent && $0.writtenPayloads.contains("\(number)") }) { return true }
         guard members.contains(where: { self.isExcused(number, $0) }) else { return false }
         return self.ledger.lostShares.contains(number)
             || !members.contains {
@@ -123,8 +123,8 @@ extension ClusterSimulation {
     /// Whether this member can be chosen: its nodes are not taken for dead, and the publisher's node is still alive.
     private func isReached(_ number: Int, _ member: ClusterLedger.Subscription) -> Bool {
         let message = self.ledger.messages[number]
-        let homes = self.ledger.homes(of: member.client, since: message.sentAt)
+        let holders = self.ledger.holders(of: member.client, since: message.sentAt)
         return self.ledger.deaths[message.epoch] == nil
-            && !self.membership.farewells.contains { $0.time > message.sentAt && homes.contains($0.target) }
+            && !self.membership.farewells.contains { $0.time > message.sentAt && holders.contains($0.target) }
     }
 }

@@ -61,7 +61,7 @@ extension ClusterSimulation {
         let received = self.clients.indices.map { self.ledger.received(by: $0) }
         for will in self.ledger.wills {
             guard let onlineAt = will.onlineAt, let endedAt = will.endedAt else { continue }
-            let words =
+            let description =
                 "\(self.clients[will.client].name)'s will, \(will.message), of its connection since "
                 + "\(onlineAt / 1_000_000) that ended at \(endedAt / 1_000_000)"
             let receivers = self.clients.indices.filter { received[$0].contains(will.message) }
@@ -69,17 +69,19 @@ extension ClusterSimulation {
                 self.tally.disconnects.checked += 1
                 if !receivers.isEmpty {
                     guard self.mayMissDisconnect(of: will, from: endedAt, to: closedAt) else {
-                        return self.breaks("\(words) with DISCONNECT, reaches c\(receivers)")
+                        return self.reportViolation("\(description) with DISCONNECT, reaches c\(receivers)")
                     }
                     self.tally.disconnects.excused += 1
                 }
             }
             let hasDied = self.ledger.deaths[self.ledger.messages[will.message].epoch] != nil
-            guard self.weather == .links || self.migratesAtDeath && hasDied else { continue }
-            switch self.fate(of: will, endedAt) {
+            guard self.profile == .links || self.migratesAtDeath && hasDied else { continue }
+            switch self.outcome(of: will, endedAt) {
             case .either: break
             case .never:
-                if !receivers.isEmpty { return self.breaks("\(words), comes to c\(receivers), and it was back") }
+                if !receivers.isEmpty {
+                    return self.reportViolation("\(description), comes to c\(receivers), and it was back")
+                }
             case .published:
                 let missed = self.ledger.subscriptions.filter { subscription in
                     subscription.filter.hasPrefix(Self.willTopic) && subscription.qos != .atMostOnce
@@ -88,7 +90,7 @@ extension ClusterSimulation {
                         && !receivers.contains(subscription.client)
                 }
                 let owed = missed.first { !self.mayBeSuperseded(will, for: $0.client) }
-                if let owed { return self.breaks("\(words), never comes to c\(owed.client)") }
+                if let owed { return self.reportViolation("\(description), never comes to c\(owed.client)") }
             }
         }
     }
@@ -108,18 +110,18 @@ extension ClusterSimulation {
     /// Connects a device that has a will and never reconnects.
     @discardableResult
     func addDoomedDevice(at node: VirtualNode) -> VirtualClient {
-        let device = self.addClient(isKept: self.chance(50))
+        let device = self.addClient(isPersistent: self.chance(50))
         device.neverReturns = true
         device.willDelaySeconds = self.pick([0, 0, 2])
         if device.willDelaySeconds == 0, self.chance(50) { device.version = .v311 }
         self.connect(device, to: node, closingFirst: true)
-        if self.chance(25) { self.plan(in: 100...2_000) { device.sayGoodbye() } }
+        if self.chance(25) { self.plan(in: 100...2_000) { device.sendDisconnect() } }
         if self.chance(30) { self.plan(in: 1_000...10_000) { device.drop() } }
         return device
     }
 
     func addWillSubscriber() {
-        let client = self.addClient(isKept: true)
+        let client = self.addClient(isPersistent: true)
         self.wishes[client.index] = [("\(Self.willTopic)#", .exactlyOnce)]
         self.connect(client, to: self.pick(self.connectable), closingFirst: true)
     }
@@ -132,13 +134,13 @@ extension ClusterSimulation {
             let number = will.message
             self.ledger.messages[number].acknowledgedAt = self.time.now
             for subscription in self.ledger.subscriptions
-            where self.clients[subscription.client].isKept && self.ledger.isOwed(number, to: subscription) {
+            where self.clients[subscription.client].isPersistent && self.ledger.isOwed(number, to: subscription) {
                 let hasArrived = { self.ledger.clients[subscription.client].received.contains { $0.message == number } }
                 let isExcused = self.isExcused(number, subscription) || self.mayBeLost(will)
                 let limit = (will.endedAt ?? 0) + will.delay + 2 * FaultHistory.second
                 // A failover can postpone a will by ten minutes.
                 self.wait(
-                    "c\(subscription.client) receives \(self.ledger.words(number))",
+                    "c\(subscription.client) receives \(self.ledger.description(number))",
                     milliseconds: 700_000,
                     stepMilliseconds: 100
                 ) {
@@ -160,16 +162,16 @@ extension ClusterSimulation {
         }
     }
 
-    private enum Fate {
+    private enum WillOutcome {
         case never
         case published
         case either
     }
 
     /// Nobody dies, and nobody is out of reach.
-    private func fate(of will: ClusterLedger.Will, _ endedAt: UInt64) -> Fate {
+    private func outcome(of will: ClusterLedger.Will, _ endedAt: UInt64) -> WillOutcome {
         guard will.end == .dropped || will.end == .replaced else { return .either }
-        guard self.clients[will.client].isKept, will.delay > 0 else { return .published }
+        guard self.clients[will.client].isPersistent, will.delay > 0 else { return .published }
         // It may be published up to a second late, as delays are in seconds.
         if let next = will.nextAt, will.end == .dropped, next > endedAt + will.delay + 1_500_000_000 {
             return .published

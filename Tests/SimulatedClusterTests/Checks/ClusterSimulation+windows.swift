@@ -21,7 +21,7 @@ extension ClusterSimulation {
     }
 
     /// Paths that are cut at the same moment belong to one fault.
-    func noteCut(from: VirtualSite, to: VirtualSite) {
+    func notePartition(from: VirtualSite, to: VirtualSite) {
         let last = self.ledger.windows.all.last
         let fault = last?.kind == .unreachable && last?.start == self.time.now ? last?.fault : nil
         self.noteFault(.unreachable, of: self.nodes.filter { [from, to].contains($0.site) }, continuing: fault) {
@@ -35,7 +35,7 @@ extension ClusterSimulation {
             node.replicatedExit = node.drive.windows.last
             return
         }
-        let isProtected = self.weather == .outages || self.ledger.hasSecondDeath
+        let isProtected = self.profile == .outages || self.ledger.hasSecondDeath
         // With `--without-replica`, the survivor of a pair cannot finish the adoption.
         let canAdopt = self.pair?.withoutReplica ?? .degrade == .degrade
         if self.hasReplicas, canAdopt, isProtected || !self.mayLackReplica {
@@ -94,7 +94,7 @@ extension ClusterLedger {
     func mayHaveMigratedInPartition(_ client: Int, since: UInt64) -> Bool {
         guard self.hasReplicas, !self.areDeathsCertain else { return false }
         return self.windows.overlapping(from: since).contains {
-            $0.kind != .replicatedExit && self.homes(of: client, since: $0.start).count > 1
+            $0.kind != .replicatedExit && self.holders(of: client, since: $0.start).count > 1
         }
     }
 

@@ -8,7 +8,7 @@ import Testing
 struct InvariantTests {
     @Test("a violated invariant fails the run at the event that caused it")
     func violation() throws {
-        let simulation = try ClusterSimulation(seed: 2, weather: .links, script: .healthyPair, shards: 1)
+        let simulation = try ClusterSimulation(seed: 2, profile: .links, script: .healthyPair, shards: 1)
         var reported: String?
         simulation.time.plan(inMilliseconds: 2_500) { [unowned simulation] in
             guard let process = simulation.nodes[0].process, let shell = process.links.migrations else { return }

@@ -20,14 +20,14 @@ final class MessageTracker {
         let places = (shards.flatMap(self.places(in:)) + self.places(in: links)).sorted()
         guard places != self.places else { return }
         self.places = places
-        simulation.tell("\(links.hub.configuration.name) holds message \(self.number) in \(places)")
+        simulation.log("\(links.hub.configuration.name) holds message \(self.number) in \(places)")
     }
 
     private func places(in shard: Shard) -> [String] {
         var places: [String] = []
         for session in shard.sessions.values {
             let name = "\(session.clientID.text) (\(session.phase))"
-            if self.isIn(session.state.log) { places.append("the queue of \(name)") }
+            if self.isIn(session.state.queue) { places.append("the queue of \(name)") }
             if let cutover = session.cutover, self.isIn(cutover.copies) { places.append("the crossing of \(name)") }
             if session.delayedWill?.payload == Array(self.number.utf8) { places.append("the will of \(name)") }
         }
@@ -37,7 +37,9 @@ final class MessageTracker {
     private func places(in links: ClusterService.Links) -> [String] {
         var held: [(String, [ByteBuffer]?)] = []
         for (name, peer) in links.hub.peers { held.append(("the link to \(name)", peer.outgoing.sender.heldRecords)) }
-        for (name, absent) in links.hub.absentPeers { held.append(("the backlog of \(name)", absent.sender?.heldRecords)) }
+        for (name, absent) in links.hub.absentPeers {
+            held.append(("the backlog of \(name)", absent.sender?.heldRecords))
+        }
         for (node, absent) in links.failover.orphaned {
             held.append(("the backlog of \(node)", absent.sender?.heldRecords))
         }
@@ -55,7 +57,7 @@ final class MessageTracker {
         }
     }
 
-    private func isIn(_ log: OutboundLog) -> Bool {
+    private func isIn(_ log: SessionQueue) -> Bool {
         var isFound = false
         for entry in log.entries where entry.length > 0 {
             log.withBytes(of: entry) {

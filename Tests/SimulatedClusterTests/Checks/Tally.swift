@@ -55,40 +55,40 @@ struct Tally {
     }
 
     /// What is so frequent that it may hide a fault.
-    func excesses(for weather: ClusterSimulation.Weather) -> [String] {
-        (self.lossLimits(for: weather) + self.incidentLimits(for: weather))
+    func excesses(for profile: ClusterSimulation.FaultProfile) -> [String] {
+        (self.lossLimits(for: profile) + self.incidentLimits(for: profile))
             .filter { $0.count > $0.ceiling }.map { "\($0.name): \($0.count) > \($0.ceiling)" }
     }
 
     /// Each rate is about twice the highest usual one. The constants allow for one burst in a small sample.
-    private func lossLimits(for weather: ClusterSimulation.Weather) -> [Limit] {
-        let percent = weather == .links ? 0 : weather == .pair ? 4 : weather.isOperated ? 1 : 8
+    private func lossLimits(for profile: ClusterSimulation.FaultProfile) -> [Limit] {
+        let percent = profile == .links ? 0 : profile == .pair ? 4 : profile.isOperated ? 1 : 8
         return Self.columns.map { name, column in
             let count = self[keyPath: column]
             let withoutFaults = column == \.jobs ? min(self.endedJobs, 10) : 0
-            let burst = weather == .links ? withoutFaults : column == \.deliveries ? 200 : 10
+            let burst = profile == .links ? withoutFaults : column == \.deliveries ? 200 : 10
             return (name: "excused \(name)", count: count.excused, ceiling: burst + count.checked * percent / 100)
         }
     }
 
     /// The rates are 1.5 to 4 times the highest usual ones, and decide in a large sample. The constant decides in a small
     /// one, whose incidents cluster in a few runs.
-    private func incidentLimits(for weather: ClusterSimulation.Weather) -> [Limit] {
+    private func incidentLimits(for profile: ClusterSimulation.FaultProfile) -> [Limit] {
         func ceiling(perMille: Double) -> Int { 30 + Int(Double(self.deliveries.checked) * perMille / 1_000) }
         let causes = self.causes.sorted { $0.key.rawValue < $1.key.rawValue }.map { cause, count -> Limit in
-            let isFrequent = cause == .resent || (cause == .newSession && !weather.isOperated)
-            return (cause.rawValue, count, ceiling(perMille: isFrequent ? 12 : weather == .pair ? 3 : 7))
+            let isFrequent = cause == .resent || (cause == .newSession && !profile.isOperated)
+            return (cause.rawValue, count, ceiling(perMille: isFrequent ? 12 : profile == .pair ? 3 : 7))
         }
-        let counted = weather == .links ? 0 : ceiling(perMille: weather.isOperated ? 0.25 : 1)
+        let counted = profile == .links ? 0 : ceiling(perMille: profile.isOperated ? 0.25 : 1)
         return causes + [("counted", self.counted, counted), ("settled", self.settled, ceiling(perMille: 1))]
     }
 
-    func report(for weather: ClusterSimulation.Weather) -> String {
+    func report(for profile: ClusterSimulation.FaultProfile) -> String {
         let lines =
             Self.columns.map { "\($0) checked=\(self[keyPath: $1].checked) excused=\(self[keyPath: $1].excused)" }
             + self.findings.map { "\($0) count=\($1)" }.sorted()
-            + self.incidentLimits(for: weather).map { "\($0.name) incidents=\($0.count) ceiling=\($0.ceiling)" }
+            + self.incidentLimits(for: profile).map { "\($0.name) incidents=\($0.count) ceiling=\($0.ceiling)" }
             + ["runs=\(self.runs)"]
-        return lines.map { "TOTAL profile=\(weather.rawValue) \($0)" }.joined(separator: "\n")
+        return lines.map { "TOTAL profile=\(profile.rawValue) \($0)" }.joined(separator: "\n")
     }
 }

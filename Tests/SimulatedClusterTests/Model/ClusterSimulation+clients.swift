@@ -8,7 +8,7 @@ import Protocol
 /// Drives the clients, and records what happens to them.
 extension ClusterSimulation {
     func onConnecting(_ client: VirtualClient, to node: VirtualNode) {
-        self.tell("\(client.name) connects to \(node.name)")
+        self.log("\(client.name) connects to \(node.name)")
         let epoch = node.process?.epoch ?? 0
         self.sampleSeparations()
         self.ledger.onConnecting(client.index, at: self.time.now)
@@ -17,19 +17,19 @@ extension ClusterSimulation {
 
     /// Whether one of the client's nodes has declared another one dead, now or since then. The session at that one may
     /// be unreachable.
-    private func isOutOfReach(_ client: VirtualClient, since: UInt64) -> Bool {
+    private func isUnreachable(_ client: VirtualClient, since: UInt64) -> Bool {
         let nodes = Set(self.ledger.clients[client.index].visits.map(\.node)).sorted()
         return nodes.contains { one in
-            nodes.contains { two in one < two && self.membership.wereParted(one, two, since: since) }
+            nodes.contains { two in one < two && self.membership.wereSeparated(one, two, since: since) }
         }
     }
 
     /// The client's node and all others that live have known each other since then, and for some time before.
-    private func isAmongAll(_ client: VirtualClient, since: UInt64) -> Bool {
+    private func isKnownToAll(_ client: VirtualClient, since: UInt64) -> Bool {
         guard let node = client.node else { return false }
-        let begin = since - min(since, Self.acquaintance)
+        let begin = since - min(since, Self.discoveryTime)
         return self.living.allSatisfy {
-            $0 === node || !self.membership.wereParted($0.index, node.index, since: begin)
+            $0 === node || !self.membership.wereSeparated($0.index, node.index, since: begin)
         }
     }
 
@@ -42,7 +42,7 @@ extension ClusterSimulation {
     }
 
     /// How long nodes may take to learn of each other's sessions after they have found each other.
-    static let acquaintance: UInt64 = 2_500_000_000
+    static let discoveryTime: UInt64 = 2_500_000_000
     private static let responseTimeout = UInt64(MigrationCore.Settings().responseTimeout.nanoseconds)
 
     func onConnected(_ client: VirtualClient, isPresent: Bool, forgotten: [Int]) {
@@ -57,44 +57,48 @@ extension ClusterSimulation {
         if self.time.now - since >= Self.responseTimeout { self.ledger.clients[client.index].hasWaited = true }
         let ledgerClient = self.ledger.clients[client.index]
         let from = client.node?.name ?? "?"
-        self.tell("\(client.name) is connected to \(from), session present: \(isPresent)")
+        self.log("\(client.name) is connected to \(from), session present: \(isPresent)")
         if self.migratesAtDeath { self.plan(in: 0...0) { [unowned self] in self.revokeWill(of: client) } }
         if client.reportsPresence { self.planBirth(of: client) }
-        if isPresent, client.expectsNewSession { self.breaks("\(client.name) finds an ended session at \(from)") }
+        if isPresent, client.expectsNewSession {
+            self.reportViolation("\(client.name) finds an ended session at \(from)")
+        }
         if !isPresent {
             // A persistent session may be lost only with its node.
-            if client.isKept, ledgerClient.generation > 0, !client.expectsNewSession {
-                if self.ledger.isScripted || self.weather == .outages {
-                    self.breaks("\(client.name) does not find its session at \(from)")
+            if client.isPersistent, ledgerClient.generation > 0, !client.expectsNewSession {
+                if self.ledger.isScripted || self.profile == .outages {
+                    self.reportViolation("\(client.name) does not find its session at \(from)")
                 }
                 let leftAt = self.ledger.lastLeft(client.index)
                 let isSplit = self.ledger.isSplit(client.index, since: leftAt)
-                if !isSplit, !self.ledger.isUnsure(since: leftAt), self.ledger.isBack(client.index) {
-                    self.breaks("\(client.name) is back at \(from) and has lost its session")
+                if !isSplit, !self.ledger.isUnsure(since: leftAt), self.ledger.hasResumed(client.index) {
+                    self.reportViolation("\(client.name) is back at \(from) and has lost its session")
                 }
                 if self.ledger.isReplicated(client.index, since: leftAt),
-                    self.isAmongAll(client, since: since)
+                    self.isKnownToAll(client, since: since)
                 {
-                    self.breaks("\(client.name) does not find its session at \(from), though there was a copy")
+                    self.reportViolation("\(client.name) does not find its session at \(from), though there was a copy")
                 }
-                let mayHaveEnded = self.ledger.mayHaveEnded(client.index, isKept: true, since: 0)
+                let mayHaveEnded = self.ledger.mayHaveEnded(client.index, isPersistent: true, since: 0)
                 // What is lost with a node is judged above.
                 if !isSplit, !mayHaveEnded, !self.hasLostNode(client),
-                    !self.isOutOfReach(client, since: since - min(since, Self.acquaintance))
+                    !self.isUnreachable(client, since: since - min(since, Self.discoveryTime))
                 {
-                    self.breaks("\(client.name) is given a new session at \(from), and nobody is taken for dead")
+                    self.reportViolation(
+                        "\(client.name) is given a new session at \(from), and nobody is taken for dead"
+                    )
                 }
                 if !mayHaveEnded || self.ledger.hasLeftSession(client.index) { self.split(client) }
             }
             self.ledger.clients[client.index].generation += 1
             self.ledger.clients[client.index].generationAt = self.time.now
             self.subscribe(client)
-        } else if !client.isKept {
-            self.breaks("\(client.name) wanted no session and has one")
+        } else if !client.isPersistent {
+            self.reportViolation("\(client.name) wanted no session and has one")
         } else if self.ledger.mayHaveEnded(
             client.index,
-            isKept: true,
-            since: max(ledgerClient.generationAt, self.ledger.lastLeft(client.index) - Self.acquaintance)
+            isPersistent: true,
+            since: max(ledgerClient.generationAt, self.ledger.lastLeft(client.index) - Self.discoveryTime)
         ) {
             // The session may be a new one, begun by a connection whose acceptance the client never got.
             self.split(client)
@@ -107,14 +111,14 @@ extension ClusterSimulation {
         let isKnown = self.ledger.isSplit(client.index, since: self.time.now)
         self.ledger.clients[client.index].splitAt = self.time.now
         guard !isKnown else { return }
-        self.tell("\(client.name) has two sessions")
+        self.log("\(client.name) has two sessions")
         // Drains also move sessions to nodes that their clients never visited, which the check below does not expect.
-        guard !self.weather.isOperated else { return }
+        guard !self.profile.isOperated else { return }
         // A client without a persistent session is accepted even if a node that may have an earlier one is unresponsive.
-        let hasGivenUp = !client.isKept && self.ledger.clients[client.index].hasWaited
-        guard !hasGivenUp || self.weather == .links else { return }
-        if !self.hasLostNode(client), !self.isOutOfReach(client, since: self.startedAt) {
-            self.breaks("\(client.name) has two sessions, and nobody was taken for dead")
+        let hasGivenUp = !client.isPersistent && self.ledger.clients[client.index].hasWaited
+        guard !hasGivenUp || self.profile == .links else { return }
+        if !self.hasLostNode(client), !self.isUnreachable(client, since: self.startedAt) {
+            self.reportViolation("\(client.name) has two sessions, and nobody was taken for dead")
         }
     }
 
@@ -129,8 +133,8 @@ extension ClusterSimulation {
         guard !self.connectable.isEmpty else {
             return self.plan(in: 1...500) { [unowned self] in self.reconnect(client) }
         }
-        guard client.awayUntil <= self.time.now else {
-            self.time.plan(at: client.awayUntil) { [unowned self] in self.reconnect(client) }
+        guard client.offlineUntil <= self.time.now else {
+            self.time.plan(at: client.offlineUntil) { [unowned self] in self.reconnect(client) }
             return
         }
         guard let home = self.waitedFor(by: client) else {
@@ -142,7 +146,7 @@ extension ClusterSimulation {
 
     /// The dead node that has the client's session in storage, if the client waits for it to come back.
     func waitedFor(by client: VirtualClient) -> VirtualNode? {
-        guard !self.weather.isOperated, client.isPatient, client.isKept,
+        guard !self.profile.isOperated, client.waitsForItsNode, client.isPersistent,
             let last = self.ledger.clients[client.index].visits.last(where: \.isConnected),
             self.ledger.deaths[last.epoch] != nil, self.ledger.storing.contains(last.epoch)
         else { return nil }
@@ -153,7 +157,7 @@ extension ClusterSimulation {
         do {
             try client.connect(to: node, closingFirst: closingFirst)
         } catch {
-            self.breaks("\(client.name) has no address to go to: \(error)")
+            self.reportViolation("\(client.name) has no address to go to: \(error)")
         }
     }
 
@@ -185,22 +189,23 @@ extension ClusterSimulation {
     }
 
     func onSubscribed(_ client: VirtualClient, _ numbers: [Int]) {
-        self.tell("\(client.name) is subscribed")
+        self.log("\(client.name) is subscribed")
         guard let node = client.node, let process = node.process else { return }
         var linked: Set<UInt64> = [process.epoch]
         for link in process.hub.statistics where link.isUp { linked.insert(link.peerEpoch) }
         // A node that has been reachable for long counts even if the broker has no link to it.
-        let since = self.ledger.subscriptions[numbers[0]].requestedAt - Self.acquaintance
-        for other in self.living where other !== node && client.isKept && !self.hasSilentLinks {
-            if !self.membership.wereParted(node.index, other.index, since: since) { linked.insert(other.epoch) }
+        let since = self.ledger.subscriptions[numbers[0]].requestedAt - Self.discoveryTime
+        for other in self.living where other !== node && client.isPersistent && !self.hasUnresponsiveLinks {
+            if !self.membership.wereSeparated(node.index, other.index, since: since) { linked.insert(other.epoch) }
         }
         for number in numbers {
             self.ledger.subscriptions[number].acknowledgedAt = self.time.now
             let waited = self.time.now - self.ledger.subscriptions[number].requestedAt
             let mayBeUnconfirmed =
-                !client.isKept && !self.ledger.isScripted && waited >= SubscriptionBarrier.shortTimeout.nanoseconds
+                !client.isPersistent && !self.ledger.isScripted
+                && waited >= SubscriptionBarrier.shortTimeout.nanoseconds
             self.ledger.subscriptions[number].mayBeUnconfirmed = mayBeUnconfirmed
-            if client.isKept, self.isDurable, !self.ledger.isScripted {
+            if client.isPersistent, self.isDurable, !self.ledger.isScripted {
                 self.ledger.subscriptions[number].informedNodes = Set(linked.compactMap { self.epochNodes[$0] })
             }
             self.ledger.subscriptions[number].linked = mayBeUnconfirmed ? [process.epoch] : linked
@@ -233,14 +238,14 @@ extension ClusterSimulation {
                 isRetained: retain
             )
         )
-        self.tell("\(client.name) publishes \(number) on \(topic) at \(node.name), \(qos)\(isEmpty ? ", empty" : "")")
+        self.log("\(client.name) publishes \(number) on \(topic) at \(node.name), \(qos)\(isEmpty ? ", empty" : "")")
         client.publish(number, topic: topic, payload: payload, qos: qos, retain: retain)
     }
 
     func onRefused(_ number: Int, _ reason: ReasonCode) {
-        self.tell("\(number) is refused")
+        self.log("\(number) is refused")
         guard reason != .quotaExceeded || !self.mayBeRefused(self.ledger.messages[number]) else { return }
-        self.breaks("\(self.ledger.words(number)) is refused: \(reason)")
+        self.reportViolation("\(self.ledger.description(number)) is refused: \(reason)")
     }
 
     func onSurplusRelease(_ client: VirtualClient, _ text: String) {
@@ -248,7 +253,7 @@ extension ClusterSimulation {
     }
 
     func onAcknowledged(_ message: Int) {
-        self.tell("\(message) is acknowledged")
+        self.log("\(message) is acknowledged")
         self.ledger.messages[message].acknowledgedAt = self.time.now
         // An acknowledged message must be safe, so let a node die now.
         let node = self.nodes[self.ledger.messages[message].node]
@@ -256,7 +261,7 @@ extension ClusterSimulation {
     }
 
     func onReceived(_ client: VirtualClient, _ publish: Publish) {
-        self.tell("\(client.name) receives \(String(buffer: publish.payload)) on \(publish.topic), \(publish.qos)")
+        self.log("\(client.name) receives \(String(buffer: publish.payload)) on \(publish.topic), \(publish.qos)")
         self.checkExpiry(of: publish, for: client)
         // An empty payload deletes a retained message, and has no number to check.
         if publish.payload.readableBytes > 0 {
@@ -266,13 +271,13 @@ extension ClusterSimulation {
         }
         // The message is stored, and the sender may not know that yet. Let a node die now.
         guard let node = client.node else { return }
-        let mayBeDoubled = publish.qos == .exactlyOnce && client.isKept && node.disk != nil
-        self.crashSometimes(node, percent: mayBeDoubled ? 8 : 1)
+        let mayBeDuplicated = publish.qos == .exactlyOnce && client.isPersistent && node.disk != nil
+        self.crashSometimes(node, percent: mayBeDuplicated ? 8 : 1)
     }
 
     private func checkReceipt(of publish: Publish, by client: VirtualClient) {
         if let problem = self.ledger.onReceived(client.index, publish, at: self.time.now) {
-            return self.breaks("\(client.name) \(problem)")
+            return self.reportViolation("\(client.name) \(problem)")
         }
         // Retained messages are sent again for each subscription.
         guard !publish.retain, let receipt = self.ledger.clients[client.index].received.last else { return }
@@ -285,7 +290,7 @@ extension ClusterSimulation {
     }
 
     private func crashSometimes(_ node: VirtualNode, percent: Int) {
-        guard self.isBusy, self.weather == .crashes || self.weather == .all, self.living.count > 1,
+        guard self.isBusy, self.profile == .crashes || self.profile == .all, self.living.count > 1,
             self.secondDeathAfter == nil, !self.migratesAtDeath,
             self.chance(percent)
         else { return }

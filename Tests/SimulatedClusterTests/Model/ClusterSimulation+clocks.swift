@@ -14,7 +14,7 @@ extension ClusterSimulation {
             self.plan(in: 0...milliseconds) { [unowned self] in
                 let node = self.pick(self.nodes)
                 node.clock.set(using: &self.generator)
-                self.tell("the clock of \(node.name) is set to \(node.clock.milliseconds)")
+                self.log("the clock of \(node.name) is set to \(node.clock.milliseconds)")
             }
         }
     }
@@ -31,10 +31,10 @@ extension ClusterSimulation {
         guard let number = Int(payload), self.ledger.messages.indices.contains(number) else { return }
         guard let expiry = self.expiry(ofMessage: number) else { return }
         guard let left = publish.properties.messageExpiryInterval else {
-            return self.breaks("\(client.name) receives \(payload) as a message that does not expire")
+            return self.reportViolation("\(client.name) receives \(payload) as a message that does not expire")
         }
         let age = Int64((self.time.now - self.ledger.messages[number].sentAt) / 1_000_000_000)
         guard abs(Int64(expiry) - age - Int64(left)) > Self.toleranceSeconds else { return }
-        self.breaks("\(client.name) receives \(payload), \(age) s old, with \(left) s left of \(expiry)")
+        self.reportViolation("\(client.name) receives \(payload), \(age) s old, with \(left) s left of \(expiry)")
     }
 }

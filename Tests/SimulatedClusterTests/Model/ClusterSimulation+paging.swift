@@ -25,9 +25,9 @@ extension ClusterSimulation {
         for node in self.living {
             guard let core = node.process?.links.migrations?.core, !core.puller.isEmpty else { continue }
             let sources: [String] = core.claims.values.compactMap(\.paging.source).sorted()
-            if sources.isEmpty { self.breaks("\(node.name) pulls pages without a claim") }
+            if sources.isEmpty { self.reportViolation("\(node.name) pulls pages without a claim") }
             for source in sources where core.puller.outstandingPulls(from: source) > PagePuller.pullsPerSourceMax {
-                self.breaks("\(node.name) has requested too many pages from \(source)")
+                self.reportViolation("\(node.name) has requested too many pages from \(source)")
             }
         }
     }
@@ -40,6 +40,6 @@ extension ClusterSimulation {
             let idle = metadata["idle_ms"], let milliseconds = Int64("\(idle)"),
             TimeAmount.milliseconds(milliseconds) < MigrationCore.Settings().partTimeout
         else { return }
-        self.breaks("a paged transfer to \(node) timed out \(milliseconds) ms after its last page")
+        self.reportViolation("a paged transfer to \(node) timed out \(milliseconds) ms after its last page")
     }
 }

@@ -9,7 +9,7 @@ import TestSupport
 /// A whole cluster in one thread: real brokers, links, tables and takeovers, on a virtual clock and network, with
 /// clients that act as real ones do. The seed determines everything.
 final class ClusterSimulation: @unchecked Sendable {
-    enum Weather: String, CaseIterable {
+    enum FaultProfile: String, CaseIterable {
         /// Links are slow and break, but nobody is taken for dead.
         case links
         /// Nodes pause for a while, and some are declared dead though they are alive.
@@ -33,8 +33,8 @@ final class ClusterSimulation: @unchecked Sendable {
     }
 
     let seed: UInt64
-    let weather: Weather
-    var isTelling: Bool
+    let profile: FaultProfile
+    var recordsTrace: Bool
     let isCompressed: Bool
     /// At how many others each node has a copy of its sessions.
     let replicas: Int
@@ -62,7 +62,7 @@ final class ClusterSimulation: @unchecked Sendable {
     var faults = FaultHistory()
     var openFaults: [(window: Int, isOver: () -> Bool)] = []
     private(set) var broken: String?
-    private(set) var story: [String] = []
+    private(set) var trace: [String] = []
     /// Clients do new things, and nodes have faults.
     var isBusy = true
     /// Who is gone does not come back.
@@ -78,7 +78,7 @@ final class ClusterSimulation: @unchecked Sendable {
     var publishing: [[(topic: String, qos: QoS)]] = []
 
     /// Some link may look whole to one of its ends.
-    var hasSilentLinks = false
+    var hasUnresponsiveLinks = false
     /// The node that clients must not connect to, because their sessions may not exist on its side of the partition.
     var isolatedHost: VirtualNode?
     /// The index of the node that has used each boot epoch. The ledger identifies processes by their epoch alone.
@@ -102,14 +102,14 @@ final class ClusterSimulation: @unchecked Sendable {
 
     init(
         seed: UInt64,
-        weather: Weather,
+        profile: FaultProfile,
         secondDeathAfter: Int? = nil,
         migratesAtDeath: Bool = false,
         script: Script? = nil,
         shards: Int? = nil,
-        isTelling: Bool = false
+        recordsTrace: Bool = false
     ) throws {
-        self.pair = weather == .pair ? PairSettings(seed: seed) : nil
+        self.pair = profile == .pair ? PairSettings(seed: seed) : nil
         let preset: Int? = TestEnvironment.number("DUNLIN_SIMULATION_SHARDS").map { Int($0) }
         self.shardLayout = ShardLayout(
             seed: seed,
@@ -120,26 +120,26 @@ final class ClusterSimulation: @unchecked Sendable {
         self.migratesAtDeath = migratesAtDeath
         self.secondDeathAfter = secondDeathAfter
         self.seed = seed
-        self.weather = weather
-        self.isTelling = isTelling
+        self.profile = profile
+        self.recordsTrace = recordsTrace
         self.generator = SplitMix64(seed: seed)
         self.diskGenerator = SplitMix64(seed: seed.byteSwapped)
-        self.network = VirtualNetwork(time: self.time, seed: self.generator.next(), splitsReads: weather != .pair)
+        self.network = VirtualNetwork(time: self.time, seed: self.generator.next(), splitsReads: profile != .pair)
         // Stalling loops finish compression jobs out of order, so their runs compress more often.
         let compressedShare: Int = self.shardLayout.stallNanosecondsMax > 0 ? 3 : 1
         self.isCompressed = Int.random(in: 0..<8, using: &self.generator) < compressedShare
         guard script == nil else {
             self.replicas = script?.replicas ?? 1
             self.ledger.isScripted = true
-            self.ledger.areNodesSound = false
+            self.ledger.areAllNodesAlive = false
             let hasDisk = script?.needsDisks == true || seed % 2 == 0 && script != .rollbackWithoutStorage
             let count: Int = script == .healthyPair ? 2 : script == .reconnectStorm ? 6 : 3
             self.nodes = (0..<count).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
             return
         }
-        guard !weather.isOperated else {
+        guard !profile.isOperated else {
             let count =
-                weather == .pair ? 2 : Int.random(in: (weather == .machines ? 3 : 2)...5, using: &self.generator)
+                profile == .pair ? 2 : Int.random(in: (profile == .machines ? 3 : 2)...5, using: &self.generator)
             self.replicas = seed % 5 == 0 ? min(2, count - 1) : 1
             for _ in 0..<count { _ = self.addNode() }
             self.makeClients()
@@ -163,8 +163,8 @@ final class ClusterSimulation: @unchecked Sendable {
         let topics = ["t/0", "t/1", "w/a/x", "w/b/x", "w/a/y", "s/0", "s/1"]
         let isSharing = self.chance(40)
         for index in 0..<Int.random(in: 2...(self.pair == nil ? Self.subscriberMax : 2), using: &self.generator) {
-            let isKept = self.chance(60) || self.migratesAtDeath
-            self.clients.append(VirtualClient(index: index, isKept: isKept, simulation: self))
+            let isPersistent = self.chance(60) || self.migratesAtDeath
+            self.clients.append(VirtualClient(index: index, isPersistent: isPersistent, simulation: self))
             var filters = self.chance(50) ? ["t/0"] : ["t/0", "t/1"]
             if self.chance(50) { filters.append(self.pick(["w/+/x", "w/#", "w/a/+", "w/a/x"])) }
             if self.chance(60), !isSharing { filters.append(self.pick(["$share/g/s/#", "$share/h/s/0"])) }
@@ -181,7 +181,7 @@ final class ClusterSimulation: @unchecked Sendable {
         }
         for publisher in 0..<Int.random(in: 1...(self.pair == nil ? 3 : 1), using: &self.generator) {
             let index = self.clients.count
-            self.clients.append(VirtualClient(index: index, isKept: self.chance(70), simulation: self))
+            self.clients.append(VirtualClient(index: index, isPersistent: self.chance(70), simulation: self))
             self.wishes.append([])
             var plan: [(topic: String, qos: QoS)] = topics.map {
                 ($0, self.pick([.atMostOnce, .atLeastOnce, .exactlyOnce]))
@@ -198,7 +198,7 @@ final class ClusterSimulation: @unchecked Sendable {
         for client in self.clients { client.pubAckDelayMilliseconds = self.pick([0, 0, 1, 5, 15, 50]) }
         if self.hasExtraWork { self.downgradeSubscribers() }
         self.ledger.clients = self.clients.map { _ in ClusterLedger.Client() }
-        self.ledger.areNodesSound = self.weather == .links
+        self.ledger.areAllNodesAlive = self.profile == .links
     }
 
     // MARK: Chance
@@ -219,15 +219,15 @@ final class ClusterSimulation: @unchecked Sendable {
 
     // MARK: The story
 
-    func tell(_ line: @autoclosure () -> String) {
-        guard self.isTelling else { return }
-        self.story.append("\(self.time.now / 1_000_000).\(self.time.now / 1_000 % 1_000) \(line())")
+    func log(_ line: @autoclosure () -> String) {
+        guard self.recordsTrace else { return }
+        self.trace.append("\(self.time.now / 1_000_000).\(self.time.now / 1_000 % 1_000) \(line())")
     }
 
-    func breaks(_ rule: String) {
+    func reportViolation(_ rule: String) {
         guard self.broken == nil else { return }
         self.broken = rule
-        self.tell("BROKEN: \(rule)")
+        self.log("BROKEN: \(rule)")
     }
 
     // MARK: Nodes
@@ -242,7 +242,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// The nodes that clients choose from.
     var connectable: [VirtualNode] {
-        guard self.weather.isOperated else { return self.living }
+        guard self.profile.isOperated else { return self.living }
         return self.nodes.filter { $0.isServing && $0 !== self.isolatedHost }
     }
 
@@ -260,30 +260,30 @@ final class ClusterSimulation: @unchecked Sendable {
     }
 
     func onStarted(_ node: VirtualNode) {
-        self.tell("\(node.name) starts\(node.disk == nil ? "" : " with what it has stored")")
+        self.log("\(node.name) starts\(node.disk == nil ? "" : " with what it has stored")")
         if node.disk != nil { self.ledger.storing.insert(node.epoch) }
         self.faults.starts[node.epoch] = (node: node.index, time: self.time.now)
         self.membership.onStarted(node)
     }
 
     /// In most clusters with copies nodes are killed one at a time: each has a whole copy then, and nothing may be lost.
-    var isKillerPatient: Bool { self.weather == .crashes && self.ledger.hasReplicas && self.seed % 4 != 0 }
+    var killsOneAtATime: Bool { self.profile == .crashes && self.ledger.hasReplicas && self.seed % 4 != 0 }
 
-    func end(_ node: VirtualNode, isTold: Bool) {
+    func end(_ node: VirtualNode, notifiesPeers: Bool) {
         guard let process = node.process else { return }
-        self.tell("\(node.name) \(node.hasLeft ? "exits" : isTold ? "is killed" : "vanishes")")
+        self.log("\(node.name) \(node.hasLeft ? "exits" : notifiesPeers ? "is killed" : "vanishes")")
         let wasReplicated = self.hasReplicas && !self.mayLackReplica
         self.noteOutage(of: node)
         self.ledger.deaths[process.epoch] = self.time.now
         self.noteExit(of: node, process, wasReplicated: wasReplicated)
         self.noteLostShares(of: process)
         node.end()
-        if !isTold {
+        if !notifiesPeers {
             node.losePower()
-            self.network.silent.insert(node.site)
+            self.network.unresponsive.insert(node.site)
         }
-        self.network.end(node.site, isTold: isTold)
-        self.membership.lookAtAll()
+        self.network.end(node.site, notifiesPeers: notifiesPeers)
+        self.membership.updateAllViews()
         // Clients that hear nothing more notice it after a while.
         for client in self.clients where client.node === node {
             let connection = client.connection
@@ -293,7 +293,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// Whether some session is at one node alone. After a death it takes a while until all have copies again.
     var lacksReplicas: Bool {
-        !self.network.silent.isEmpty
+        !self.network.unresponsive.isEmpty
             || self.ledger.deaths.values.contains { self.time.now - $0 < Self.exposureTime }
             || self.living.contains { node in
                 guard let failover = node.process?.failover else { return true }
@@ -307,8 +307,8 @@ final class ClusterSimulation: @unchecked Sendable {
     var regularClients: [VirtualClient] { self.clients.filter { !$0.neverReturns } }
 
     /// Adds a client that subscribes to nothing.
-    func addClient(name: String? = nil, isKept: Bool = false) -> VirtualClient {
-        let client = VirtualClient(index: self.clients.count, name: name, isKept: isKept, simulation: self)
+    func addClient(name: String? = nil, isPersistent: Bool = false) -> VirtualClient {
+        let client = VirtualClient(index: self.clients.count, name: name, isPersistent: isPersistent, simulation: self)
         self.clients.append(client)
         self.wishes.append([])
         self.publishing.append([])

@@ -5,7 +5,7 @@ struct OffloadTests {
     @Test("nodes with several shards give jobs to their other loops")
     func jobsLeaveTheLinkLoop() throws {
         // With a seed that is a multiple of 3, even a single message is matched in advance.
-        let simulation = try ClusterSimulation(seed: 3, weather: .links, shards: 3)
+        let simulation = try ClusterSimulation(seed: 3, profile: .links, shards: 3)
         #expect(simulation.run() == nil)
         let count: UInt64 = simulation.nodes.reduce(0) { $0 + $1.offloadedCount }
         #expect(count > 10)

@@ -44,7 +44,7 @@ struct ShardLayoutTests {
     }
 
     @Test("all shards pause and die with their process")
-    func sharedFate() {
+    func loopsFailTogether() {
         let loops = self.makeLoops()
         loops[0].pausedUntil = 7
         loops[0].isDead = true

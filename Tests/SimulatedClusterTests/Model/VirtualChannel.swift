@@ -25,9 +25,9 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
     private var arrived = ByteBuffer()
     private var hasEnded = false
     /// Where bytes go out; nil when the channel is closed for writing.
-    var way: VirtualWay?
+    var pipe: VirtualPipe?
     /// The way that leads here.
-    var wayIn: VirtualWay?
+    var inboundPipe: VirtualPipe?
     var onWrite: ((ByteBuffer) -> Void)?
     private var unflushed: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var unsent: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
@@ -109,8 +109,8 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
     func abandon() {
         self.isOpen = false
         self.isActive = false
-        self.way = nil
-        self.wayIn = nil
+        self.pipe = nil
+        self.inboundPipe = nil
         for write in self.unsent + self.unflushed { write.promise?.fail(ChannelError.eof) }
         self.unsent = []
         self.unflushed = []
@@ -174,22 +174,22 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         self.isReadWanted = false
         self.pipeline.syncOperations.fireChannelRead(NIOAny(read))
         self.pipeline.syncOperations.fireChannelReadComplete()
-        self.wayIn?.onRead(count)
+        self.inboundPipe?.onRead(count)
         self.wantRead()
         self.planDelivery()
     }
 
     /// There is room on the way again, or something new to send.
     func send() {
-        while let first = self.unsent.first, let way = self.way, way.hasRoom {
+        while let first = self.unsent.first, let pipe = self.pipe, pipe.hasRoom {
             self.unsent.removeFirst()
             self.unsentBytes -= first.bytes.readableBytes
-            way.send(.bytes(first.bytes))
+            pipe.send(.bytes(first.bytes))
             first.promise?.succeed()
         }
         if self.isEnding, self.unsent.isEmpty {
             self.isEnding = false
-            self.way?.send(.end)
+            self.pipe?.send(.end)
         }
         self.updateWritability()
     }
@@ -258,10 +258,10 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         for write in self.unsent + self.unflushed { write.promise?.fail(error) }
         self.unsent = []
         self.unflushed = []
-        self.way?.send(.end)
-        self.way = nil
-        self.wayIn?.stopReading()
-        self.wayIn = nil
+        self.pipe?.send(.end)
+        self.pipe = nil
+        self.inboundPipe?.stopReading()
+        self.inboundPipe = nil
         promise?.succeed()
         self.pipeline.syncOperations.fireChannelInactive()
         self.pipeline.syncOperations.fireChannelUnregistered()

@@ -18,7 +18,7 @@ final class VirtualClient {
     let name: String
     let clientID: ClientID
     /// Its session outlives its connections.
-    let isKept: Bool
+    let isPersistent: Bool
     /// It asks for its earlier session even if that is not kept.
     var resumes = false
     /// Its next connection sets Clean Start even though its session is persistent.
@@ -29,9 +29,9 @@ final class VirtualClient {
     var neverReturns = false
     private(set) var isUnsubscribing = false
     /// It always returns to the node that has stored its session, however long that node is away.
-    let isPatient: Bool
+    let waitsForItsNode: Bool
     /// It does not connect before.
-    var awayUntil: UInt64 = 0
+    var offlineUntil: UInt64 = 0
     /// How long its wills wait; nil if it has none.
     var willDelaySeconds: UInt32?
     /// Its will is retained, and each connection begins with a retained birth message on the same topic.
@@ -63,13 +63,13 @@ final class VirtualClient {
     /// The QoS 2 messages that a node has written to one of its sockets, even an abandoned one.
     var writtenPayloads: Set<String> = []
 
-    init(index: Int, name: String? = nil, isKept: Bool, simulation: ClusterSimulation) {
+    init(index: Int, name: String? = nil, isPersistent: Bool, simulation: ClusterSimulation) {
         self.index = index
         self.name = name ?? "c\(index)"
         self.clientID = ClientID(text: self.name)
-        self.isKept = isKept
+        self.isPersistent = isPersistent
         self.sessionExpirySeconds = simulation.pair == nil ? 3_600 : .max
-        self.isPatient = simulation.chance(80)
+        self.waitsForItsNode = simulation.chance(80)
         self.simulation = simulation
         self.loop = VirtualLoop(simulation.time)
     }
@@ -115,22 +115,22 @@ final class VirtualClient {
             switch result {
             case .success: break
             case .failure(let error):
-                self.simulation.tell("\(self.name) cannot connect to \(node.name): \(error)")
+                self.simulation.log("\(self.name) cannot connect to \(node.name): \(error)")
                 self.simulation.onDisconnected(self)
             }
         }
         // No answer for long: the client gives up.
         self.simulation.time.plan(inMilliseconds: 6_000) {
             guard connection == self.connection, !self.isOnline else { return }
-            self.simulation.tell("\(self.name) has no answer from \(node.name)")
+            self.simulation.log("\(self.name) has no answer from \(node.name)")
             self.drop()
         }
     }
 
     /// Says goodbye. The node closes the connection when it has read that.
-    func sayGoodbye() {
+    func sendDisconnect() {
         guard self.isOnline else { return }
-        self.simulation.tell("\(self.name) says goodbye")
+        self.simulation.log("\(self.name) says goodbye")
         self.simulation.ledger.endWill(of: self.index, at: self.simulation.time.now, .leaving)
         self.isOnline = false
         self.send(.disconnect(Disconnect()))
@@ -139,12 +139,12 @@ final class VirtualClient {
     /// Breaks off, and tells nobody.
     func drop() {
         self.simulation.ledger.endWill(of: self.index, at: self.simulation.time.now, .dropped)
-        let wasThere = self.channel != nil || self.node != nil
+        let wasConnected = self.channel != nil || self.node != nil
         self.closeSocket()
         self.connection += 1
         self.isOnline = false
         self.node = nil
-        if wasThere { self.simulation.onDisconnected(self) }
+        if wasConnected { self.simulation.onDisconnected(self) }
     }
 
     private func closeSocket() {
@@ -155,9 +155,9 @@ final class VirtualClient {
 
     fileprivate func onActive(_ channel: VirtualChannel) {
         self.channel = channel
-        let cleanStart = self.startsClean || (!self.isKept && !self.resumes)
+        let cleanStart = self.startsClean || (!self.isPersistent && !self.resumes)
         var connect = Connect(version: self.version, cleanStart: cleanStart, clientIdentifier: self.name)
-        if self.isKept { connect.properties.sessionExpiryInterval = self.sessionExpirySeconds }
+        if self.isPersistent { connect.properties.sessionExpiryInterval = self.sessionExpirySeconds }
         if let delay = self.willDelaySeconds {
             let number = self.simulation.makeWill(of: self, delaySeconds: delay)
             var will = Will(
@@ -175,13 +175,13 @@ final class VirtualClient {
     fileprivate func onInactive() {
         guard self.node != nil else { return }
         // The node closes the connection when it has read a goodbye.
-        if self.channel != nil { self.simulation.ledger.onGoodbyeHeard(self.index, at: self.simulation.time.now) }
+        if self.channel != nil { self.simulation.ledger.onDisconnectReceived(self.index, at: self.simulation.time.now) }
         self.simulation.ledger.endWill(of: self.index, at: self.simulation.time.now, .replaced)
         self.channel = nil
         self.isOnline = false
         self.node = nil
         self.connection += 1
-        self.simulation.tell("\(self.name) is disconnected")
+        self.simulation.log("\(self.name) is disconnected")
         self.simulation.onDisconnected(self)
     }
 
@@ -193,7 +193,7 @@ final class VirtualClient {
         do {
             try packet.encode(into: &buffer, version: self.version)
         } catch {
-            return self.simulation.breaks("\(self.name) made what is no packet: \(error)")
+            return self.simulation.reportViolation("\(self.name) made what is no packet: \(error)")
         }
         channel.write0(NIOAny(buffer), promise: nil)
         channel.flush0()
@@ -242,25 +242,25 @@ final class VirtualClient {
         case .ack(let ack): self.onAck(ack)
         case .subAck(let response):
             guard let numbers = self.subscribing.removeValue(forKey: response.packetID) else {
-                return self.simulation.breaks("\(self.name) did not ask for \(packet)")
+                return self.simulation.reportViolation("\(self.name) did not ask for \(packet)")
             }
             guard response.reasons.allSatisfy({ !$0.isError }) else {
-                return self.simulation.breaks("\(self.name) may not subscribe: \(response.reasons)")
+                return self.simulation.reportViolation("\(self.name) may not subscribe: \(response.reasons)")
             }
             self.simulation.onSubscribed(self, numbers)
         case .unsubAck: self.isUnsubscribing = false
         case .disconnect(let packet):
-            self.simulation.tell("\(self.name) is told goodbye: \(packet.reason)")
+            self.simulation.log("\(self.name) is told goodbye: \(packet.reason)")
             // Closes both ends. A client that says goodbye waits for that.
             self.closeSocket()
             self.onInactive()
-        default: self.simulation.breaks("\(self.name) did not ask for \(packet)")
+        default: self.simulation.reportViolation("\(self.name) did not ask for \(packet)")
         }
     }
 
     private func onConnAck(_ response: ConnAck) {
         guard response.reason == .success else {
-            self.simulation.tell("\(self.name) is refused: \(response.reason)")
+            self.simulation.log("\(self.name) is refused: \(response.reason)")
             return self.drop()
         }
         self.isOnline = true
@@ -299,7 +299,7 @@ final class VirtualClient {
             self.previousValue = self.lastValues.updateValue(String(buffer: publish.payload), forKey: publish.topic)
             self.simulation.onReceived(self, publish)
         } else if held != publish.payload, self.hasOneSeries(for: publish.packetID) {
-            self.simulation.breaks(
+            self.simulation.reportViolation(
                 "\(self.name) takes a new message for a repetition of identifier \(publish.packetID)"
             )
         }
@@ -339,7 +339,7 @@ final class VirtualClient {
             self.send(.ack(Ack(.pubComp, packetID: ack.packetID)))
         case .pubAck, .pubRec:
             guard let index = self.outgoing.firstIndex(where: { $0.publish.packetID == ack.packetID }) else {
-                return self.simulation.breaks("\(self.name) did not ask for \(ack)")
+                return self.simulation.reportViolation("\(self.name) did not ask for \(ack)")
             }
             guard !ack.reason.isError else {
                 return self.simulation.onRefused(self.outgoing.remove(at: index).message, ack.reason)
@@ -353,7 +353,7 @@ final class VirtualClient {
             }
         case .pubComp:
             guard self.outgoing.contains(where: { $0.publish.packetID == ack.packetID && $0.isReceived }) else {
-                return self.simulation.breaks("\(self.name) did not ask for \(ack)")
+                return self.simulation.reportViolation("\(self.name) did not ask for \(ack)")
             }
             self.outgoing.removeAll { $0.publish.packetID == ack.packetID }
         }
@@ -402,7 +402,7 @@ final class VirtualClient {
                         at = frame.end
                     }
                 } catch {
-                    self.client.simulation.breaks("\(self.client.name) hears what is no packet: \(error)")
+                    self.client.simulation.reportViolation("\(self.client.name) hears what is no packet: \(error)")
                 }
             }
             self.bytes.removeFirst(at)

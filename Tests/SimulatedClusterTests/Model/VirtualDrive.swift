@@ -29,14 +29,14 @@ final class VirtualDrive: @unchecked Sendable {
     }
 
     func inject(_ fault: Fault) {
-        self.simulation.tell("the disk of \(self.node.name) has a fault: \(fault)")
+        self.simulation.log("the disk of \(self.node.name) has a fault: \(fault)")
         self.fault = fault
         self.windows.append(self.simulation.noteFault(.disk, of: [self.node]) { [unowned self] in self.fault == nil })
         if let process = self.node.process { self.watch(process, DiskFaultPolicy()) }
     }
 
     func repair() {
-        if self.fault != nil { self.simulation.tell("the disk of \(self.node.name) works again") }
+        if self.fault != nil { self.simulation.log("the disk of \(self.node.name) works again") }
         (self.fault, self.noticedAt) = (nil, nil)
     }
 
@@ -108,7 +108,7 @@ final class VirtualDrive: @unchecked Sendable {
             guard process.loop.isDead || self.simulation.time.now >= deadline else {
                 return self.exit(process, by: deadline)
             }
-            if self.node.process === process { self.simulation.end(self.node, isTold: true) }
+            if self.node.process === process { self.simulation.end(self.node, notifiesPeers: true) }
             self.isSteppingAside = false
         }
     }

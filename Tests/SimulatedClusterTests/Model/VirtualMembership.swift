@@ -7,7 +7,7 @@ import NIOCore
 /// Tells nodes of each other as gossip would: late, and not always correctly.
 final class VirtualMembership {
     /// A node has been told that another one is gone, or back.
-    struct Farewell {
+    struct LeaveNotice {
         var observer: Int
         var target: Int
         var time: UInt64
@@ -18,9 +18,9 @@ final class VirtualMembership {
     private var views: [Int: [Int: UInt64]] = [:]
     /// Which nodes are taken for dead, rightly or not, and until when.
     private var slandered: [Int: UInt64] = [:]
-    private(set) var farewells: [Farewell] = []
+    private(set) var farewells: [LeaveNotice] = []
     /// Nodes that were found, for the first time or again.
-    private var reunions: [Farewell] = []
+    private var reunions: [LeaveNotice] = []
     /// The nodes that learn that a process has left gracefully, by its boot epoch.
     private var leaveWitnesses: [UInt64: Set<Int>] = [:]
 
@@ -39,7 +39,7 @@ final class VirtualMembership {
     func believes(_ observer: Int, in target: Int) -> Bool { self.views[observer]?[target] != nil }
 
     /// Whether one of two nodes takes the other for gone, or has done so since then.
-    func wereParted(_ one: Int, _ two: Int, since: UInt64) -> Bool {
+    func wereSeparated(_ one: Int, _ two: Int, since: UInt64) -> Bool {
         guard self.believes(one, in: two), self.believes(two, in: one) else { return true }
         let pairs = [[one, two], [two, one]]
         return self.reunions.contains { $0.time >= since && pairs.contains([$0.observer, $0.target]) }
@@ -48,20 +48,20 @@ final class VirtualMembership {
     /// A process has begun: it knows nobody.
     func onStarted(_ node: VirtualNode) {
         self.views[node.index] = [:]
-        self.lookAtAll()
+        self.updateAllViews()
     }
 
     /// Something has changed, and the other nodes will find out.
-    func lookAtAll(fast: Bool = false) {
+    func updateAllViews(fast: Bool = false) {
         for observer in self.nodes {
-            for target in self.nodes where target !== observer { self.look(observer, target, fast: fast) }
+            for target in self.nodes where target !== observer { self.updateView(observer, target, fast: fast) }
         }
     }
 
     /// From now on, no living node is taken for dead.
-    func rehabilitate() {
+    func stopFalseDeaths() {
         self.slandered = [:]
-        self.lookAtAll()
+        self.updateAllViews()
     }
 
     /// All nodes know all others.
@@ -97,7 +97,7 @@ final class VirtualMembership {
     func announceLeave(of target: VirtualNode) {
         let witnesses = self.witnesses(of: target)
         self.leaveWitnesses[target.epoch] = Set(witnesses.map(\.index))
-        for observer in witnesses { self.look(observer, target, fast: true) }
+        for observer in witnesses { self.updateView(observer, target, fast: true) }
     }
 
     private func witnesses(of target: VirtualNode) -> [VirtualNode] {
@@ -105,20 +105,20 @@ final class VirtualMembership {
     }
 
     /// All others take a node for dead for a while.
-    func slander(_ target: VirtualNode, milliseconds: Double) {
+    func declareDeadFalsely(_ target: VirtualNode, milliseconds: Double) {
         self.simulation.noteUnreachable([target], nanoseconds: UInt64(milliseconds * 1e6))
         self.slandered[target.index] = self.time.now + UInt64(milliseconds * 1e6)
-        self.lookAtAll(fast: true)
-        self.time.plan(inMilliseconds: milliseconds) { self.lookAtAll() }
+        self.updateAllViews(fast: true)
+        self.time.plan(inMilliseconds: milliseconds) { self.updateAllViews() }
     }
 
     /// One node takes another one for dead, and soon learns better.
-    func misjudge(_ target: VirtualNode, by observer: VirtualNode) {
+    func suspectFalsely(_ target: VirtualNode, by observer: VirtualNode) {
         self.simulation.noteUnreachable([target], nanoseconds: 0)
         guard let process = observer.process else { return }
         self.time.plan(at: self.time.now, on: process.loop) { [unowned self] in
             self.declareAbsent(observer, target)
-            self.look(observer, target, fast: false)
+            self.updateView(observer, target, fast: false)
         }
     }
 
@@ -126,12 +126,12 @@ final class VirtualMembership {
     func confirmDead(_ name: String, epoch: UInt64, by observer: VirtualNode) {
         guard let target = self.nodes.first(where: { $0.name == name }) else { return }
         if target.process?.epoch == epoch, !target.isClosingLinks {
-            self.simulation.breaks("\(observer.name) holds \(name) for proven dead, and it lives")
+            self.simulation.reportViolation("\(observer.name) holds \(name) for proven dead, and it lives")
         }
-        self.lookAtAll(fast: true)
+        self.updateAllViews(fast: true)
     }
 
-    private func look(_ observer: VirtualNode, _ target: VirtualNode, fast: Bool) {
+    private func updateView(_ observer: VirtualNode, _ target: VirtualNode, fast: Bool) {
         guard let process = observer.process else { return }
         let delay: ClosedRange<Double> = fast ? 5...60 : self.isSeen(target, by: observer) ? 5...300 : 1_000...4_000
         let time = self.time.now + self.simulation.random(delay)
@@ -146,18 +146,18 @@ final class VirtualMembership {
         let known = self.views[observer.index]?[target.index]
         if self.isSeen(target, by: observer), let epoch = target.process?.epoch {
             guard known != epoch, let address = try? target.linkAddress else { return }
-            self.simulation.tell("\(observer.name) finds \(target.name)")
+            self.simulation.log("\(observer.name) finds \(target.name)")
             self.views[observer.index]?[target.index] = epoch
-            self.reunions.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
+            self.reunions.append(LeaveNotice(observer: observer.index, target: target.index, time: self.time.now))
             process.links.replication?.note(tags: target.tags, of: target.name)
             if target.tags[ReplicaConfiguration.countTag] != nil { process.broker.enableReconciliation() }
-            if self.simulation.weather == .machines {
+            if self.simulation.profile == .machines {
                 process.failover.members.addresses[target.name] = address.ipAddress
                 if !process.failover.records.admit(
                     NodeID(name: target.name, epoch: epoch),
                     directory: target.directoryID
                 ) {
-                    self.simulation.breaks("\(observer.name) refuses the data directory of \(target.name)")
+                    self.simulation.reportViolation("\(observer.name) refuses the data directory of \(target.name)")
                 }
             }
             process.hub.memberAlive(name: target.name, epoch: epoch, address: address)
@@ -171,8 +171,8 @@ final class VirtualMembership {
     /// On the observer's loop.
     private func declareAbsent(_ observer: VirtualNode, _ target: VirtualNode) {
         guard let known = self.views[observer.index]?.removeValue(forKey: target.index) else { return }
-        self.simulation.tell("\(observer.name) takes \(target.name) for gone")
-        self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
+        self.simulation.log("\(observer.name) takes \(target.name) for gone")
+        self.farewells.append(LeaveNotice(observer: observer.index, target: target.index, time: self.time.now))
         let hasLeft = self.leaveWitnesses[known]?.contains(observer.index) == true
         observer.process?.hub.memberDeparted(name: target.name, epoch: known, hasLeft: hasLeft)
         observer.process?.links.replication?.updateMembers()
@@ -189,8 +189,8 @@ final class VirtualMembership {
         while let node = edge.popLast() {
             if node === target { return true }
             for next in self.nodes where !reached.contains(next.index) && self.isAwake(next) {
-                guard !self.simulation.network.isCut(node.site, next.site),
-                    !self.simulation.network.isCut(next.site, node.site)
+                guard !self.simulation.network.isPartitioned(node.site, next.site),
+                    !self.simulation.network.isPartitioned(next.site, node.site)
                 else { continue }
                 reached.insert(next.index)
                 edge.append(next)

@@ -11,14 +11,14 @@ enum VirtualSite: Hashable {
 
 /// One direction of a connection. It keeps the order and adds delay. While the path is cut it holds the bytes back, as
 /// TCP does when it resends.
-final class VirtualWay {
+final class VirtualPipe {
     let from: VirtualSite
     let to: VirtualSite
     private unowned let network: VirtualNetwork
     unowned let connection: VirtualConnection
     private let windowBytes: Int
     private let delayMilliseconds: ClosedRange<Double>
-    private var bytesOnTheWay = 0
+    private var bytesInFlight = 0
     private var lastArrival: UInt64 = 0
     private var held: [VirtualChannel.Arrival] = []
     /// Whatever is sent, and is under way, is lost.
@@ -44,10 +44,10 @@ final class VirtualWay {
         self.delayMilliseconds = delayMilliseconds
     }
 
-    var hasRoom: Bool { self.isBroken ? self.bytesOnTheWay < 1 << 20 : self.bytesOnTheWay < self.windowBytes }
+    var hasRoom: Bool { self.isBroken ? self.bytesInFlight < 1 << 20 : self.bytesInFlight < self.windowBytes }
 
     func send(_ item: VirtualChannel.Arrival) {
-        if case .bytes(let bytes) = item { self.bytesOnTheWay += bytes.readableBytes }
+        if case .bytes(let bytes) = item { self.bytesInFlight += bytes.readableBytes }
         guard !self.isBroken else { return }
         let delay = self.network.random(self.delayMilliseconds)
         self.lastArrival = max(self.lastArrival, self.network.time.now + delay)
@@ -56,7 +56,7 @@ final class VirtualWay {
 
     private func arrive(_ item: VirtualChannel.Arrival) {
         guard !self.isBroken else { return }
-        guard self.held.isEmpty, !self.network.isCut(self.from, self.to) else {
+        guard self.held.isEmpty, !self.network.isPartitioned(self.from, self.to) else {
             self.held.append(item)
             return
         }
@@ -65,7 +65,7 @@ final class VirtualWay {
 
     private func deliver(_ item: VirtualChannel.Arrival) {
         guard let target = self.target else { return }
-        if case .end = item { self.connection.onWayEnded() }
+        if case .end = item { self.connection.onPipeEnded() }
         self.network.time.plan(at: self.network.time.now, on: target.loop) { target.onArrival(item) }
         if case .node = self.from, case .node = self.to { self.network.onPacketBetweenNodes?() }
     }
@@ -75,7 +75,7 @@ final class VirtualWay {
         guard !self.held.isEmpty else { return }
         let delay = self.network.random(self.delayMilliseconds) + self.network.random(0...200)
         self.network.time.plan(at: self.network.time.now + delay) {
-            guard !self.isBroken, !self.network.isCut(self.from, self.to) else { return }
+            guard !self.isBroken, !self.network.isPartitioned(self.from, self.to) else { return }
             let held = self.held
             self.held = []
             for item in held { self.deliver(item) }
@@ -84,7 +84,7 @@ final class VirtualWay {
 
     /// The target has read so much.
     func onRead(_ count: Int) {
-        self.bytesOnTheWay -= count
+        self.bytesInFlight -= count
         guard let source = self.source else { return }
         self.network.time.plan(at: self.network.time.now, on: source.loop) { source.send() }
     }
@@ -107,34 +107,34 @@ final class VirtualWay {
 
 /// A connection, as the network sees it.
 final class VirtualConnection {
-    let opener: VirtualSite
-    let called: VirtualSite
+    let initiator: VirtualSite
+    let acceptor: VirtualSite
     private unowned let network: VirtualNetwork
-    fileprivate(set) var there: VirtualWay?
-    fileprivate(set) var back: VirtualWay?
-    private var waysEnded = 0
+    fileprivate(set) var forward: VirtualPipe?
+    fileprivate(set) var back: VirtualPipe?
+    private var pipesEnded = 0
     private(set) var isOver = false
 
-    init(opener: VirtualSite, called: VirtualSite, network: VirtualNetwork) {
-        self.opener = opener
-        self.called = called
+    init(initiator: VirtualSite, acceptor: VirtualSite, network: VirtualNetwork) {
+        self.initiator = initiator
+        self.acceptor = acceptor
         self.network = network
     }
 
-    func onWayEnded() {
-        self.waysEnded += 1
-        if self.waysEnded == 2 { self.isOver = true }
+    func onPipeEnded() {
+        self.pipesEnded += 1
+        if self.pipesEnded == 2 { self.isOver = true }
     }
 
     /// Tells one end or both that the connection is broken. Bytes on their way are lost.
-    func reset(opener: Bool, called: Bool) {
-        let openerEnd = self.back?.target
-        let calledEnd = self.there?.target
-        self.there?.breakOff()
+    func reset(initiator: Bool, acceptor: Bool) {
+        let initiatorEnd = self.back?.target
+        let acceptorEnd = self.forward?.target
+        self.forward?.breakOff()
         self.back?.breakOff()
         self.isOver = true
-        for (end, isTold) in [(openerEnd, opener), (calledEnd, called)] {
-            guard isTold, let end else { continue }
+        for (end, isNotified) in [(initiatorEnd, initiator), (acceptorEnd, acceptor)] {
+            guard isNotified, let end else { continue }
             let time = self.network.time.now + self.network.random(0...30)
             self.network.time.plan(at: time, on: end.loop) { end.onArrival(.reset) }
         }
@@ -145,7 +145,7 @@ final class VirtualConnection {
 final class VirtualNetwork {
     /// Called whenever a node gets something from another one.
     var onPacketBetweenNodes: (() -> Void)?
-    var onCut: ((_ from: VirtualSite, _ to: VirtualSite) -> Void)?
+    var onPartition: ((_ from: VirtualSite, _ to: VirtualSite) -> Void)?
     /// Called with the node's end of each new connection from a client.
     var onClientAccepted: ((_ client: Int, VirtualChannel) -> Void)?
     struct Path: Hashable {
@@ -166,7 +166,7 @@ final class VirtualNetwork {
     private var listeners: [String: Listener] = [:]
     private(set) var cuts: Set<Path> = []
     /// Hosts that do not answer at all, not even that nobody listens.
-    var silent: Set<VirtualSite> = []
+    var unresponsive: Set<VirtualSite> = []
     private var connections: [VirtualConnection] = []
     private var channels: [VirtualChannel] = []
     let delayMaxMilliseconds: Double
@@ -191,19 +191,20 @@ final class VirtualNetwork {
 
     // MARK: Paths
 
-    func isCut(_ from: VirtualSite, _ to: VirtualSite) -> Bool {
-        self.cuts.contains(Path(from: from, to: to)) || self.silent.contains(from) || self.silent.contains(to)
+    func isPartitioned(_ from: VirtualSite, _ to: VirtualSite) -> Bool {
+        self.cuts.contains(Path(from: from, to: to)) || self.unresponsive.contains(from)
+            || self.unresponsive.contains(to)
     }
 
-    func cut(_ from: VirtualSite, _ to: VirtualSite) {
+    func partition(_ from: VirtualSite, _ to: VirtualSite) {
         self.cuts.insert(Path(from: from, to: to))
-        self.onCut?(from, to)
+        self.onPartition?(from, to)
     }
 
     func healAll() {
         self.cuts = []
         for connection in self.live {
-            connection.there?.heal()
+            connection.forward?.heal()
             connection.back?.heal()
         }
     }
@@ -211,7 +212,9 @@ final class VirtualNetwork {
     func heal(_ from: VirtualSite, _ to: VirtualSite) {
         self.cuts.remove(Path(from: from, to: to))
         for connection in self.live {
-            for way in [connection.there, connection.back] where way?.from == from && way?.to == to { way?.heal() }
+            for pipe in [connection.forward, connection.back] where pipe?.from == from && pipe?.to == to {
+                pipe?.heal()
+            }
         }
     }
 
@@ -238,10 +241,13 @@ final class VirtualNetwork {
 
     /// A site's process is gone. Nobody listens there any more. The other ends of its connections are told, or hear
     /// nothing more.
-    func end(_ site: VirtualSite, isTold: Bool) {
+    func end(_ site: VirtualSite, notifiesPeers: Bool) {
         self.listeners = self.listeners.filter { $0.value.site != site }
-        for connection in self.live where connection.opener == site || connection.called == site {
-            connection.reset(opener: isTold && connection.opener != site, called: isTold && connection.called != site)
+        for connection in self.live where connection.initiator == site || connection.acceptor == site {
+            connection.reset(
+                initiator: notifiesPeers && connection.initiator != site,
+                acceptor: notifiesPeers && connection.acceptor != site
+            )
         }
     }
 
@@ -250,7 +256,7 @@ final class VirtualNetwork {
         from site: VirtualSite,
         address: SocketAddress,
         loop: VirtualLoop,
-        to called: SocketAddress,
+        to acceptor: SocketAddress,
         timeout: TimeAmount,
         initialize: @escaping (VirtualChannel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
@@ -265,8 +271,9 @@ final class VirtualNetwork {
         let half = 0...self.delayMaxMilliseconds
         // A SYN, and what answers it.
         self.time.plan(at: self.time.now + self.random(half)) {
-            guard let host = self.site(of: called), !self.isCut(site, host), !self.isCut(host, site) else { return }
-            guard let listener = self.listeners["\(called)"] else {
+            guard let host = self.site(of: acceptor), !self.isPartitioned(site, host), !self.isPartitioned(host, site)
+            else { return }
+            guard let listener = self.listeners["\(acceptor)"] else {
                 self.time.plan(at: self.time.now + self.random(half), on: loop) {
                     guard isDone.set() else { return }
                     promise.fail(IOError(errnoCode: 111, reason: "connect"))
@@ -297,29 +304,29 @@ final class VirtualNetwork {
         _ promise: EventLoopPromise<any Channel>,
         _ isDone: Flag
     ) {
-        let called = self.makeChannel(listener.loop(), local: listener.address, remote: address)
-        let opener = self.makeChannel(loop, local: address, remote: listener.address)
-        if case .client(let client) = site { self.onClientAccepted?(client, called) }
-        let connection = VirtualConnection(opener: site, called: listener.site, network: self)
+        let acceptor = self.makeChannel(listener.loop(), local: listener.address, remote: address)
+        let initiator = self.makeChannel(loop, local: address, remote: listener.address)
+        if case .client(let client) = site { self.onClientAccepted?(client, acceptor) }
+        let connection = VirtualConnection(initiator: site, acceptor: listener.site, network: self)
         self.connections.append(connection)
-        connection.there = self.makeWay(site, listener.site, connection, opener, called)
-        connection.back = self.makeWay(listener.site, site, connection, called, opener)
-        self.time.plan(at: self.time.now, on: called.loop) {
+        connection.forward = self.makePipe(site, listener.site, connection, initiator, acceptor)
+        connection.back = self.makePipe(listener.site, site, connection, acceptor, initiator)
+        self.time.plan(at: self.time.now, on: acceptor.loop) {
             do {
-                try listener.initialize(called)
-                called.activate()
+                try listener.initialize(acceptor)
+                acceptor.activate()
             } catch {
-                called.close0(error: error, mode: .all, promise: nil)
+                acceptor.close0(error: error, mode: .all, promise: nil)
             }
         }
         self.time.plan(at: self.time.now + self.random(0...self.delayMaxMilliseconds), on: loop) {
-            guard isDone.set() else { return opener.close0(error: ChannelError.eof, mode: .all, promise: nil) }
+            guard isDone.set() else { return initiator.close0(error: ChannelError.eof, mode: .all, promise: nil) }
             do {
-                try initialize(opener)
-                opener.activate()
-                promise.succeed(opener)
+                try initialize(initiator)
+                initiator.activate()
+                promise.succeed(initiator)
             } catch {
-                opener.close0(error: error, mode: .all, promise: nil)
+                initiator.close0(error: error, mode: .all, promise: nil)
                 promise.fail(error)
             }
         }
@@ -345,16 +352,16 @@ final class VirtualNetwork {
         self.listeners = [:]
     }
 
-    private func makeWay(
+    private func makePipe(
         _ from: VirtualSite,
         _ to: VirtualSite,
         _ connection: VirtualConnection,
         _ source: VirtualChannel,
         _ target: VirtualChannel
-    ) -> VirtualWay {
+    ) -> VirtualPipe {
         var most = Double.random(in: 0.1...self.delayMaxMilliseconds, using: &self.generator)
         if case .node = from, case .node = to {} else if self.areClientsNear { most = min(most, 0.1) }
-        let way = VirtualWay(
+        let pipe = VirtualPipe(
             from: from,
             to: to,
             network: self,
@@ -362,11 +369,11 @@ final class VirtualNetwork {
             windowBytes: self.windowBytes,
             delayMilliseconds: (most / 10)...most
         )
-        way.source = source
-        way.target = target
-        source.way = way
-        target.wayIn = way
-        return way
+        pipe.source = source
+        pipe.target = target
+        source.pipe = pipe
+        target.inboundPipe = pipe
+        return pipe
     }
 
     // MARK: Addresses

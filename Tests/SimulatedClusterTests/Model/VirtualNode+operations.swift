@@ -9,7 +9,7 @@ extension VirtualNode {
     /// Drains and stops the node. The process's loop is dead once it has finished.
     func beginGracefulStop(drains: Bool = true) {
         guard let process = self.process, let address = try? self.clientAddress else { return }
-        self.simulation.tell("\(self.name) begins a graceful stop")
+        self.simulation.log("\(self.name) begins a graceful stop")
         self.isServing = false
         self.simulation.network.stopListening(at: address)
         let loop = process.loop
@@ -46,7 +46,7 @@ extension VirtualNode {
                 let origin = Stored.Setting(name: Stored.Setting.directoryOriginName, value: self.name)
                 try await backup.write([.put(.setting(origin))], isDurable: true)
             } catch {
-                self.simulation.breaks("cannot back up \(self.name): \(error)")
+                self.simulation.reportViolation("cannot back up \(self.name): \(error)")
             }
         }
         return backup
@@ -62,7 +62,9 @@ private struct VirtualLifecycleDelegate: NodeLifecycleDelegate {
     var isTerminated: Bool { self.loop.isDead }
 
     func didFailToLoadSessions(_ error: any Error) {
-        if !self.loop.isDead { self.node.simulation.breaks("\(self.node.name) cannot load its sessions: \(error)") }
+        if !self.loop.isDead {
+            self.node.simulation.reportViolation("\(self.node.name) cannot load its sessions: \(error)")
+        }
     }
 
     func activePeers() -> Set<String> { self.node.simulation.membership.peers(of: self.node) }

@@ -80,7 +80,7 @@ final class VirtualNode: @unchecked Sendable {
             self.shards = loop.time.onAllLoops { broker.shards.map(\.value) }
             self.links = service.state.value
             self.service = service
-            self.members = broker.keptMembers
+            self.members = broker.storedMembers
         }
 
         var hub: LinkHub { self.links.hub }
@@ -136,7 +136,7 @@ final class VirtualNode: @unchecked Sendable {
                 self.start = nil
                 self.simulation.onStarted(self)
             } catch {
-                if !loop.isDead { self.simulation.breaks("\(self.name) cannot start: \(error)") }
+                if !loop.isDead { self.simulation.reportViolation("\(self.name) cannot start: \(error)") }
             }
         }
     }
@@ -174,7 +174,7 @@ final class VirtualNode: @unchecked Sendable {
         var configuration = configuration ?? self.configuration
         let loops = configuration.promotion == nil ? self.simulation.shardLayout.makeLoops(first: loop) : [loop]
         configuration.shards = loops.count
-        if loops.count > 1 { self.simulation.tell("\(self.name) has \(loops.count) shards") }
+        if loops.count > 1 { self.simulation.log("\(self.name) has \(loops.count) shards") }
         // Without a disk there is something to copy all the same.
         if case .none = configuration.storage,
             let disk: any Storage = self.disk ?? (self.hasReplicas ? MemoryStorage.forReplication() : nil)
@@ -195,7 +195,7 @@ final class VirtualNode: @unchecked Sendable {
             access: try AccessControl(configuration),
             storage: storage?.writer,
             eventLoops: loops,
-            clock: storage?.clock ?? SteadyClock(startMilliseconds: now.wallMilliseconds, at: now.uptime),
+            clock: storage?.clock ?? MonotonicClock(startMilliseconds: now.wallMilliseconds, at: now.uptime),
             wallClock: { clock.milliseconds },
             boot: now.boot,
             seed: self.simulation.generator.next()
@@ -253,7 +253,7 @@ final class VirtualNode: @unchecked Sendable {
                 configuration,
                 found: found,
                 spaceMonitor: ReplicaSpaceMonitor(always: nil),
-                maker: VirtualPromotedReplicaMaker(node: self, host: broker, loop: loop, processExecutor: executor)
+                factory: VirtualPromotedReplicaMaker(node: self, host: broker, loop: loop, processExecutor: executor)
             )
         }
         let service = ClusterService(
@@ -269,12 +269,12 @@ final class VirtualNode: @unchecked Sendable {
         let network = self.simulation.network
         let site = self.site
         let loops = broker.shards.compactMap { $0.eventLoop as? VirtualLoop }
-        let place = { [unowned self] in self.simulation.shardLayout.pick(loops) }
+        let pickLoop = { [unowned self] in self.simulation.shardLayout.pick(loops) }
         let lifecycle = self.lifecycle(of: service, on: loop)
         let loadsSessions = broker.hadReplicas
         let listen = NIOLoopBound<() -> Void>(
             {
-                network.listen(at: address, site: site, loop: place) { channel in
+                network.listen(at: address, site: site, loop: pickLoop) { channel in
                     for own in broker.shards where own.eventLoop === channel.eventLoop {
                         let connection = Connection(shard: own.value, listener: listener)
                         try channel.pipeline.syncOperations.addHandler(connection)
@@ -284,12 +284,12 @@ final class VirtualNode: @unchecked Sendable {
             eventLoop: loop
         )
         Task(executorPreference: executor) {
-            _ = await lifecycle.join(loadsSessions: loadsSessions, patience: nil)
+            _ = await lifecycle.join(loadsSessions: loadsSessions, gracePeriod: nil)
             if !loop.isDead { await broker.acceptClients() }
             guard !loop.isDead else { return }
             listen.value()
             self.isServing = true
-            self.simulation.tell("\(self.name) accepts clients")
+            self.simulation.log("\(self.name) accepts clients")
         }
         return Process(epoch: self.epoch, loop: loop, executor: executor, broker: broker, service: service)
     }
@@ -351,7 +351,7 @@ final class VirtualNode: @unchecked Sendable {
         self.start?.executor.end()
         for process in self.earlierProcesses {
             process.broker.storage?.host.close()
-            process.failover.finishFirstWords()
+            process.failover.finishStartupCheck()
             process.hub.finishFirstSync(false)
             process.executor.end()
             process.links.migrations = nil
@@ -387,7 +387,7 @@ final class VirtualNode: @unchecked Sendable {
         configuration.links.offload.segmentBytesMin = 40
         configuration.links.offload.busyBytes = 0
         // Shorter than a stall, so that the link loop takes jobs back.
-        if self.simulation.seed % 4 < 2 { configuration.links.offload.patience = .milliseconds(2) }
+        if self.simulation.seed % 4 < 2 { configuration.links.offload.timeout = .milliseconds(2) }
         if self.simulation.script == .deepOutbox {
             configuration.links.sender.bytesMax = ClusterSimulation.smallLinkBytes
         }
@@ -397,14 +397,14 @@ final class VirtualNode: @unchecked Sendable {
     }
 
     var logger: Logger {
-        var log = StoryLog(node: self.name, simulation: self.simulation)
-        if !self.simulation.isTelling { log.logLevel = .notice }
+        var log = TraceLog(node: self.name, simulation: self.simulation)
+        if !self.simulation.recordsTrace { log.logLevel = .notice }
         return Logger(label: self.name) { _ in log }
     }
 }
 
 /// Adds the node's log to the story. One thread runs it all.
-private struct StoryLog: LogHandler, @unchecked Sendable {
+private struct TraceLog: LogHandler, @unchecked Sendable {
     let node: String
     unowned let simulation: ClusterSimulation
     var logLevel = Logger.Level.trace
@@ -422,9 +422,9 @@ private struct StoryLog: LogHandler, @unchecked Sendable {
 
     func log(event: LogEvent) {
         self.simulation.checkPagingTimeout(at: self.node, event.metadata ?? [:])
-        guard self.simulation.isTelling else { return }
+        guard self.simulation.recordsTrace else { return }
         let facts = (event.metadata ?? [:]).sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
-        self.simulation.tell("\(self.node) \(event.level): \(event.message) \(facts.joined(separator: " "))")
+        self.simulation.log("\(self.node) \(event.level): \(event.message) \(facts.joined(separator: " "))")
     }
 }
 
@@ -443,19 +443,19 @@ private struct VirtualPromotedReplicaMaker: PromotedReplicaFactory, @unchecked S
     }
 
     func make(_ replica: StoredReplica, willsHeldSeconds: UInt32) async throws -> PromotedReplica {
-        self.node.simulation.ledger.opened.insert(replica.head.epoch)
-        let now = self.host.nowMilliseconds.shifted(by: -replica.head.shift)
-        let clock = StoredClock(self.node.clock.reading, steadyMilliseconds: now)
+        self.node.simulation.ledger.opened.insert(replica.header.epoch)
+        let now = self.host.nowMilliseconds.shifted(by: -replica.header.shift)
+        let clock = StoredClock(self.node.clock.reading, monotonicMilliseconds: now)
         try await replica.storage.write([.put(.setting(clock.setting))], isDurable: false)
-        let name = PromotedReplica.name(of: replica.head.process, at: self.node.name)
-        let failedPrimaries = replica.freed.failedPrimaries(replica.head.epoch)
+        let name = PromotedReplica.name(of: replica.header.process, at: self.node.name)
+        let failedPrimaries = replica.freed.failedPrimaries(replica.header.epoch)
         let configuration = self.host.promotedReplicaConfiguration(
             name,
             replica.storage,
             willsHeldSeconds,
             failedPrimaries,
-            batch: replica.head.position.batch,
-            turn: replica.turn
+            batch: replica.header.position.batch,
+            rank: replica.rank
         )
         let loop = VirtualLoop(self.loop.time, inProcessOf: self.loop)
         let broker = try await self.node.makeBroker(loop, self.processExecutor, configuration)
@@ -465,7 +465,7 @@ private struct VirtualPromotedReplicaMaker: PromotedReplicaFactory, @unchecked S
             configuration: PromotedReplica.configuration(of: broker.identity, from: self.node.clusterConfiguration),
             sharedRetained: self.host.retained,
             transport: self.node.promotedReplicaTransport(loop),
-            generator: SplitMix64(seed: replica.head.epoch)
+            generator: SplitMix64(seed: replica.header.epoch)
         )
         self.node.simulation.checkInvariants(of: cluster.state.value, on: loop)
         return PromotedReplica(replica, broker: broker, cluster: cluster, isPrimaryDead: willsHeldSeconds == 0)

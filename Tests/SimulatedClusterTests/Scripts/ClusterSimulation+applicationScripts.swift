@@ -7,7 +7,7 @@ extension ClusterSimulation {
     private static let jobs = "$share/g/s/#"
 
     private func queueJobs(_ count: Int, beside topic: String? = nil, at node: VirtualNode) -> [Int] {
-        let publisher = self.join(node, isKept: false)
+        let publisher = self.join(node, isPersistent: false)
         var jobs: [Int] = []
         for index in 0..<count {
             jobs.append(self.ledger.messages.count)
@@ -24,18 +24,18 @@ extension ClusterSimulation {
         }
     }
 
-    private func leaveForGood(_ clients: [VirtualClient]) {
+    private func leavePermanently(_ clients: [VirtualClient]) {
         for client in clients {
-            client.awayUntil = .max
+            client.offlineUntil = .max
             client.drop()
         }
-        self.runWhileSound(milliseconds: 300)
+        self.runUntilViolation(milliseconds: 300)
     }
 
     func replaceWorkers(_ roles: Roles) {
         let mixed = self.join(roles.primary, subscribing: [Self.jobs, "t/0"])
         let restarted = self.join(roles.primary, subscribing: [Self.jobs])
-        self.leaveForGood([mixed, restarted])
+        self.leavePermanently([mixed, restarted])
         let jobs = self.queueJobs(120, beside: "t/0", at: roles.third)
         restarted.startsClean = true
         restarted.expectsNewSession = true
@@ -45,43 +45,47 @@ extension ClusterSimulation {
             self.run(milliseconds: Double(self.random(0...60)) / 1e6)
             // CONNACK does not promise that a session without subscriptions is replicated.
             if restarted.node === roles.primary { (restarted.startsClean, restarted.expectsNewSession) = (true, true) }
-            self.end(roles.primary, isTold: true)
+            self.end(roles.primary, notifiesPeers: true)
         }
         self.waitForJobs(jobs, at: [roles.replicaNode, roles.third].map { self.join($0, subscribing: [Self.jobs]) })
     }
 
     func dieAfterResumption(_ roles: Roles) {
         let worker = self.join(roles.primary, subscribing: [Self.jobs])
-        self.leaveForGood([worker])
-        let publisher = self.join(roles.third, isKept: false)
+        self.leavePermanently([worker])
+        let publisher = self.join(roles.third, isPersistent: false)
         self.send(5, on: "s/0", by: publisher)
         self.wait("the jobs are acknowledged") { !publisher.hasUnacknowledged }
         self.connect(worker, to: roles.primary, closingFirst: true)
         self.wait("the worker has a job", stepMilliseconds: 0.01) { !worker.unreleased.isEmpty }
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         let other = self.join(roles.third, subscribing: [Self.jobs])
-        self.runWhileSound(milliseconds: 6_000)
-        if !self.ledger.received(by: other.index).isEmpty { self.breaks("a second worker receives a QoS 2 job") }
+        self.runUntilViolation(milliseconds: 6_000)
+        if !self.ledger.received(by: other.index).isEmpty {
+            self.reportViolation("a second worker receives a QoS 2 job")
+        }
     }
 
     func dieDuringJobTransfer(_ roles: Roles) {
-        self.leaveForGood([self.join(roles.primary, subscribing: [Self.jobs])])
-        let publisher = self.join(roles.third, isKept: false)
+        self.leavePermanently([self.join(roles.primary, subscribing: [Self.jobs])])
+        let publisher = self.join(roles.third, isPersistent: false)
         let first = self.ledger.messages.count
         self.send(40, on: "s/0", by: publisher)
         self.wait("the jobs are acknowledged") { !publisher.hasUnacknowledged }
         let workers = [roles.replicaNode, roles.third].map { self.join($0, subscribing: [Self.jobs]) }
         self.wait("a worker has a job", stepMilliseconds: 0.05) { workers.contains { !$0.unreleased.isEmpty } }
-        self.network.cut(roles.primary.site, roles.replicaNode.site)
+        self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.run(milliseconds: Double(self.random(0...20)) / 1e6)
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.network.healAll()
         self.waitForJobs(Array(first..<(first + 40)), at: workers)
     }
 
     func outlastWills(_ roles: Roles) {
         let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])
-        let devices = [true, false].map { self.join(roles.primary, isKept: $0, hasWill: true, reportsPresence: true) }
+        let devices = [true, false].map {
+            self.join(roles.primary, isPersistent: $0, hasWill: true, reportsPresence: true)
+        }
         self.wait("the birth messages are acknowledged") { devices.allSatisfy { !$0.hasUnacknowledged } }
         let wills = devices.compactMap { self.latestWill(of: $0) }
         self.isolate(roles.primary)
@@ -101,9 +105,9 @@ extension ClusterSimulation {
         }
         self.finalCheck = { [unowned self] in
             let receipts = self.ledger.clients[watcher.index].received.count { wills.contains($0.message) }
-            if receipts != wills.count { self.breaks("\(wills.count) wills arrive \(receipts) times") }
+            if receipts != wills.count { self.reportViolation("\(wills.count) wills arrive \(receipts) times") }
             for device in devices where self.ledger.clients[device.index].disconnectTimes.count != 1 {
-                self.breaks("\(device.name) was not disconnected exactly once")
+                self.reportViolation("\(device.name) was not disconnected exactly once")
             }
         }
     }
@@ -111,16 +115,16 @@ extension ClusterSimulation {
     /// The general rule checks that each subscriber ends on the retained value.
     func writeOnBothSides(_ roles: Roles) {
         for node in [roles.primary, roles.third] {
-            for isKept in [true, false] { self.join(node, isKept: isKept, subscribing: ["r/#"]) }
+            for isPersistent in [true, false] { self.join(node, isPersistent: isPersistent, subscribing: ["r/#"]) }
         }
-        var writers = [roles.primary, roles.third].map { self.join($0, isKept: false) }
+        var writers = [roles.primary, roles.third].map { self.join($0, isPersistent: false) }
         if self.seed % 2 == 0 { writers.reverse() }
         self.isolate(roles.primary)
         for writer in writers {
-            self.runWhileSound(milliseconds: 3_000)
+            self.runUntilViolation(milliseconds: 3_000)
             self.publish(writer, topic: Self.sharedTopic, qos: .atLeastOnce, retain: true)
         }
-        self.runWhileSound(milliseconds: 500)
+        self.runUntilViolation(milliseconds: 500)
         self.healPartition()
         self.waitForRecovery()
     }

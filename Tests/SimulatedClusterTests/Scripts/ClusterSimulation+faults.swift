@@ -10,7 +10,9 @@ extension ClusterSimulation {
         if let packets = self.secondDeathAfter {
             return self.plan(in: 1_000...2_000) { [unowned self] in self.killNodeAndReplicaNode(after: packets) }
         }
-        guard !self.migratesAtDeath else { return self.plan(in: 1_000...2_000) { [unowned self] in self.killAndMigrate() } }
+        guard !self.migratesAtDeath else {
+            return self.plan(in: 1_000...2_000) { [unowned self] in self.killAndMigrate() }
+        }
         self.planClocks(milliseconds: milliseconds)
         for _ in 0..<Int.random(in: 0...8, using: &self.generator) {
             self.plan(in: 0...milliseconds) { [unowned self] in self.breakLink() }
@@ -22,17 +24,17 @@ extension ClusterSimulation {
 
     private func disturb() {
         guard self.isBusy else { return }
-        switch self.weather {
+        switch self.profile {
         case .links, .outages, .sites, .pair, .machines: self.breakLink()
-        case .pauses: if self.chance(60) { self.pause() } else { self.slander() }
+        case .pauses: if self.chance(60) { self.pause() } else { self.declareDeadFalsely() }
         case .crashes: if !self.living.isEmpty { self.crash(self.pick(self.living)) }
-        case .partitions: self.part()
+        case .partitions: self.partition()
         case .all:
             switch Int.random(in: 0..<4, using: &self.generator) {
             case 0: self.pause()
-            case 1: self.slander()
+            case 1: self.declareDeadFalsely()
             case 2: if !self.living.isEmpty { self.crash(self.pick(self.living)) }
-            default: self.part()
+            default: self.partition()
             }
         }
     }
@@ -41,23 +43,23 @@ extension ClusterSimulation {
     func breakLink() {
         guard self.isBusy else { return }
         let links = self.network.live.filter { connection in
-            if case .node = connection.opener { true } else { false }
+            if case .node = connection.initiator { true } else { false }
         }
         guard !links.isEmpty else { return }
         let link = self.pick(links)
         // In this weather nobody is silent for long.
         let kind = Int.random(
-            in: 0..<([.links, .outages, .machines].contains(self.weather) ? 8 : 10),
+            in: 0..<([.links, .outages, .machines].contains(self.profile) ? 8 : 10),
             using: &self.generator
         )
-        self.tell("the connection from \(link.opener) to \(link.called) is reset, \(kind)")
+        self.log("the connection from \(link.initiator) to \(link.acceptor) is reset, \(kind)")
         self.faults.linkResets.append(self.time.now)
         if kind >= 8 {
-            self.hasSilentLinks = true
-            let ends = self.nodes.filter { [link.opener, link.called].contains($0.site) }
+            self.hasUnresponsiveLinks = true
+            let ends = self.nodes.filter { [link.initiator, link.acceptor].contains($0.site) }
             self.noteUnreachable(ends, nanoseconds: 5 * FaultHistory.second)
         }
-        link.reset(opener: kind != 8, called: kind != 9)
+        link.reset(initiator: kind != 8, acceptor: kind != 9)
     }
 
     private func pause() {
@@ -71,19 +73,19 @@ extension ClusterSimulation {
         self.faults.pauses.append(
             FaultHistory.Pause(epoch: process.epoch, start: self.time.now, end: self.time.now + time)
         )
-        self.tell("\(node.name) stops for \(time / 1_000_000) ms")
+        self.log("\(node.name) stops for \(time / 1_000_000) ms")
         process.loop.pausedUntil = max(process.loop.pausedUntil, self.time.now + time)
         // A link that is silent for too long is given up by one side.
-        self.hasSilentLinks = true
-        self.membership.lookAtAll()
-        self.time.plan(at: self.time.now + time) { [unowned self] in self.membership.lookAtAll() }
+        self.hasUnresponsiveLinks = true
+        self.membership.updateAllViews()
+        self.time.plan(at: self.time.now + time) { [unowned self] in self.membership.updateAllViews() }
     }
 
-    private func slander() {
+    private func declareDeadFalsely() {
         guard let node = self.living.randomElement(using: &self.generator) else { return }
         let time = Double.random(in: 50...3_000, using: &self.generator)
-        self.tell("\(node.name) is taken for dead")
-        self.membership.slander(node, milliseconds: time)
+        self.log("\(node.name) is taken for dead")
+        self.membership.declareDeadFalsely(node, milliseconds: time)
     }
 
     /// Messages are on their way to members of share groups when the members' node dies, or are sent before others know
@@ -101,54 +103,54 @@ extension ClusterSimulation {
 
     func crash(_ node: VirtualNode) {
         guard self.living.count > 1, node.isAlive else { return }
-        if self.isKillerPatient, self.lacksReplicas {
+        if self.killsOneAtATime, self.lacksReplicas {
             self.time.plan(inMilliseconds: 100) { [unowned self] in if self.isBusy { self.crash(node) } }
             return
         }
-        let isTold = self.chance(70)
-        if !isTold { self.hasSilentLinks = true }
+        let notifiesPeers = self.chance(70)
+        if !notifiesPeers { self.hasUnresponsiveLinks = true }
         if self.chance(50) { self.publishToGroups(than: node) }
-        self.end(node, isTold: isTold)
+        self.end(node, notifiesPeers: notifiesPeers)
         self.plan(in: self.chance(30) ? 5...100 : 500...6_000) { [unowned self] in
             guard self.isBusy else { return }
-            self.network.silent.remove(node.site)
+            self.network.unresponsive.remove(node.site)
             self.start(node)
         }
     }
 
     /// Kills the node with most sessions, and the one that takes them over when so many packets have gone between nodes.
     private func killNodeAndReplicaNode(after packets: Int) {
-        let kept = { (node: VirtualNode) in self.clients.count { $0.isKept && $0.node === node } }
-        guard let node = self.living.max(by: { kept($0) < kept($1) }),
+        let persistentCount = { (node: VirtualNode) in self.clients.count { $0.isPersistent && $0.node === node } }
+        guard let node = self.living.max(by: { persistentCount($0) < persistentCount($1) }),
             let replicaNodes = node.process?.links.replication?.inSync, replicaNodes.count == 2,
             let replicaNode = self.nodes.first(where: { $0.name == replicaNodes[0].name })
-        else { return self.breaks("a node has no two backups") }
+        else { return self.reportViolation("a node has no two backups") }
         let primary = NodeID(name: node.name, epoch: node.epoch)
         self.ledger.hasSecondDeath = true
-        self.end(node, isTold: true)
+        self.end(node, notifiesPeers: true)
         var left = packets
         self.network.onPacketBetweenNodes = { [unowned self] in
             left -= 1
             self.wasFailoverOver = !self.isBusy || replicaNode.process?.failover.hasFailedOver(primary) == true
             guard left <= 0 || self.wasFailoverOver else { return }
             self.network.onPacketBetweenNodes = nil
-            self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(replicaNode, isTold: true) } }
+            self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(replicaNode, notifiesPeers: true) } }
         }
     }
 
     /// Kills a node, and its clients go elsewhere. The sessions at the others are on their way when its stand-in appears.
     private func killAndMigrate() {
         let dying = self.pick(self.living)
-        let isTold = self.chance(70)
-        if !isTold { self.hasSilentLinks = true }
-        self.end(dying, isTold: isTold)
+        let notifiesPeers = self.chance(70)
+        if !notifiesPeers { self.hasUnresponsiveLinks = true }
+        self.end(dying, notifiesPeers: notifiesPeers)
         for client in self.clients {
             guard let home = client.node else { continue }
             self.plan(in: 0...60) { [unowned self] in
                 if home === dying { client.drop() }
                 self.connect(client, to: self.pick(self.living.filter { $0 !== home }), closingFirst: true)
-                guard home !== dying, !isTold || self.chance(50) else { return }
-                self.keepMigrating(client, until: self.time.now + (isTold ? 500_000_000 : 4_000_000_000))
+                guard home !== dying, !notifiesPeers || self.chance(50) else { return }
+                self.keepMigrating(client, until: self.time.now + (notifiesPeers ? 500_000_000 : 4_000_000_000))
             }
         }
     }
@@ -164,7 +166,7 @@ extension ClusterSimulation {
         }
     }
 
-    private func part() {
+    private func partition() {
         var cuts: [(VirtualSite, VirtualSite)] = []
         switch Int.random(in: 0..<3, using: &self.generator) {
         case 0:
@@ -181,15 +183,15 @@ extension ClusterSimulation {
             if one != two { cuts = [(one, two)] }
         }
         guard !cuts.isEmpty else { return }
-        self.tell("paths are cut: \(cuts)")
-        self.hasSilentLinks = true
-        for (one, two) in cuts { self.network.cut(one, two) }
-        self.membership.lookAtAll()
+        self.log("paths are cut: \(cuts)")
+        self.hasUnresponsiveLinks = true
+        for (one, two) in cuts { self.network.partition(one, two) }
+        self.membership.updateAllViews()
         let time = self.random(100...7_000)
         self.time.plan(at: self.time.now + time) { [unowned self] in
-            self.tell("paths are whole: \(cuts)")
+            self.log("paths are whole: \(cuts)")
             for (one, two) in cuts { self.network.heal(one, two) }
-            self.membership.lookAtAll()
+            self.membership.updateAllViews()
         }
     }
 }

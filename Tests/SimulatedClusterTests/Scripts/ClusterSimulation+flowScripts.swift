@@ -6,14 +6,14 @@ import Protocol
 /// Scripts in which no node fails, but a link or subscriber is slow.
 extension ClusterSimulation {
     func subscribeOnLossyLink(_ roles: Roles) {
-        let publisher = self.join(roles.third, isKept: false)
+        let publisher = self.join(roles.third, isPersistent: false)
         for (topic, isReset) in [("t/0", false), ("t/1", true)] {
             let subscriber = self.join(roles.primary)
             self.ledger.owedByAllNodes.insert(subscriber.index)
-            self.network.cut(roles.primary.site, roles.third.site)
+            self.network.partition(roles.primary.site, roles.third.site)
             for link in self.network.live
-            where isReset && link.opener == roles.primary.site && link.called == roles.third.site {
-                link.reset(opener: true, called: true)
+            where isReset && link.initiator == roles.primary.site && link.acceptor == roles.third.site {
+                link.reset(initiator: true, acceptor: true)
             }
             self.plan(in: 600...600) { [unowned self] in self.network.healAll() }
             self.wishes[subscriber.index] = [(topic, .exactlyOnce)]
@@ -31,8 +31,8 @@ extension ClusterSimulation {
         let slow = self.join(roles.primary, subscribing: ["w/#"])
         slow.pubAckDelayMilliseconds = 150
         let other = self.join(roles.primary, subscribing: ["t/0"])
-        let publisher = self.join(roles.third, isKept: false)
-        let bystander = self.join(roles.third, isKept: false)
+        let publisher = self.join(roles.third, isPersistent: false)
+        let bystander = self.join(roles.third, isPersistent: false)
         func burst(_ count: Int, on topic: String, by client: VirtualClient) {
             for _ in 0..<count { self.publish(client, topic: topic, qos: .atLeastOnce, retain: false) }
             self.wait("the burst is acknowledged") { !client.hasUnacknowledged }
@@ -44,7 +44,7 @@ extension ClusterSimulation {
         let start = self.time.now
         burst(3 * Self.smallQueueLimit, on: "w/b/x", by: publisher)
         if self.time.now - start < Int64(2 * Self.smallQueueLimit) * StallBackoff.stallTime.nanoseconds {
-            self.breaks("the publisher was not slowed down")
+            self.reportViolation("the publisher was not slowed down")
         }
         self.wait("all messages arrive", milliseconds: 60_000) {
             self.ledger.received(by: slow.index).count == 6 * Self.smallQueueLimit

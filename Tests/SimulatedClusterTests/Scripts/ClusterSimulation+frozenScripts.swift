@@ -9,9 +9,9 @@ extension ClusterSimulation {
     /// A node that has no sessions freezes repeatedly, each time too briefly to be declared dead.
     func freezeUnrelatedNode(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
-        let publisher = self.join(roles.primary, isKept: false)
+        let publisher = self.join(roles.primary, isPersistent: false)
         let returning = self.join(roles.primary, subscribing: ["t/0"])
-        let visitor = self.join(roles.replicaNode, isKept: false)
+        let cleanClient = self.join(roles.replicaNode, isPersistent: false)
 
         self.freeze(roles.third) {
             let payload = "\(self.ledger.messages.count)"
@@ -19,13 +19,13 @@ extension ClusterSimulation {
             self.expectDuringFreeze("the retained message is acknowledged") { !publisher.hasUnacknowledged }
             let stores = self.nodes.compactMap { $0.process?.broker.retained }
             if stores.count(where: { self.retained("r/0", in: $0) == payload }) < 2 {
-                self.breaks("an acknowledged retained message is on fewer than two nodes")
+                self.reportViolation("an acknowledged retained message is on fewer than two nodes")
             }
         }
 
-        let newClient = self.addClient(isKept: true)
-        newClient.awayUntil = returning.awayUntil
-        let clients = [newClient, returning, visitor]
+        let newClient = self.addClient(isPersistent: true)
+        newClient.offlineUntil = returning.offlineUntil
+        let clients = [newClient, returning, cleanClient]
         self.freeze(roles.third) {
             for client in clients { self.connect(client, to: roles.primary, closingFirst: true) }
             self.expectDuringFreeze("all clients are connected") { clients.allSatisfy(\.isOnline) }
@@ -41,7 +41,7 @@ extension ClusterSimulation {
             self.send(5, by: publisher)
         }
         self.waitForRecovery()
-        for client in clients where !client.isOnline { self.breaks("\(client.name) was disconnected") }
+        for client in clients where !client.isOnline { self.reportViolation("\(client.name) was disconnected") }
     }
 
     /// The stalled node has no session of the client in the first two rounds, and its original session in the third.
@@ -57,8 +57,10 @@ extension ClusterSimulation {
             self.run(milliseconds: 400)
             self.move(client, to: next)
             let connection = client.connection
-            self.runWhileSound(milliseconds: Double(seconds + 4) * 1_000)
-            if client.connection != connection { self.breaks("an abandoned CONNECT has disconnected \(client.name)") }
+            self.runUntilViolation(milliseconds: Double(seconds + 4) * 1_000)
+            if client.connection != connection {
+                self.reportViolation("an abandoned CONNECT has disconnected \(client.name)")
+            }
         }
     }
 
@@ -67,7 +69,7 @@ extension ClusterSimulation {
         self.stall(node, nanoseconds: Self.freezeMilliseconds * 1_000_000)
         steps()
         // A failure detection that is still pending would coincide with the next freeze.
-        self.runWhileSound(milliseconds: 4_000)
+        self.runUntilViolation(milliseconds: 4_000)
     }
 
     /// Slow networks and lagging loops can use up the whole freeze by themselves.

@@ -13,7 +13,7 @@ extension ClusterSimulation {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         // The backlog for this second subscriber also reaches the provisional copy of the first.
         self.join(roles.replicaNode, subscribing: ["t/0"])
-        let publisher = self.join(roles.primary, isKept: false)
+        let publisher = self.join(roles.primary, isPersistent: false)
         self.isolate(roles.primary)
         // Unlike QoS 2, QoS 1 is delivered without waiting for the replica.
         for _ in 0..<3 { self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false) }
@@ -33,7 +33,7 @@ extension ClusterSimulation {
 
     func failAfterDrain(_ roles: Roles) {
         let subscriber = self.drainBehindPartition(roles)
-        self.end(roles.replicaNode, isTold: true)
+        self.end(roles.replicaNode, notifiesPeers: true)
         self.move(subscriber, to: roles.third)
         self.startAndWait(roles.replicaNode)
         self.endIsolation()
@@ -42,9 +42,9 @@ extension ClusterSimulation {
     func joinDuringLongOutage(_ roles: Roles) {
         let subscriber = self.drainBehindPartition(roles)
         self.joinNewNode()
-        self.runWhileSound(milliseconds: 3_000)
+        self.runUntilViolation(milliseconds: 3_000)
         self.move(subscriber, to: self.nodes[self.nodes.count - 1])
-        self.runWhileSound(milliseconds: Self.longWaitMilliseconds)
+        self.runUntilViolation(milliseconds: Self.longWaitMilliseconds)
         self.endIsolation()
     }
 
@@ -55,15 +55,15 @@ extension ClusterSimulation {
         self.waitForReplicas()
         let subscriber = self.addOfflineSubscriber(at: roles.primary, publishingAt: roles.primary)
         self.stopGracefully(roles.replicaNode)
-        self.runWhileSound(milliseconds: delay)
+        self.runUntilViolation(milliseconds: delay)
         self.drainQueue(of: subscriber, at: roles.primary)
         subscriber.drop()
-        self.runWhileSound(milliseconds: delay)
+        self.runUntilViolation(milliseconds: delay)
         self.stopGracefully(roles.primary)
         self.startAndWait(roles.primary)
         self.stopGracefully(roles.primary)
         self.startAndWait(roles.replicaNode)
-        self.runWhileSound(milliseconds: 7_000)
+        self.runUntilViolation(milliseconds: 7_000)
         self.startAndWait(roles.primary)
         self.startAndWait(roles.third)
         self.waitForRecovery()
@@ -74,7 +74,7 @@ extension ClusterSimulation {
         let subscriber = self.addOfflineSubscriber(at: node, publishingAt: partner)
         self.drainQueue(of: subscriber, at: node)
         if node.process?.session(of: subscriber.clientID)?.state.ledger != nil {
-            self.breaks("a session has a ledger although nothing has failed")
+            self.reportViolation("a session has a ledger although nothing has failed")
         }
         self.expectStoredHistory(false, at: node)
     }
@@ -82,7 +82,7 @@ extension ClusterSimulation {
     private func addOfflineSubscriber(at node: VirtualNode, publishingAt source: VirtualNode) -> VirtualClient {
         self.ledger.reportsAllAnomalies = true
         let subscriber = self.join(node, subscribing: ["t/0"])
-        self.queueMessages(for: subscriber, by: self.join(source, isKept: false))
+        self.queueMessages(for: subscriber, by: self.join(source, isPersistent: false))
         return subscriber
     }
 
@@ -92,13 +92,13 @@ extension ClusterSimulation {
             self.ledger.received(by: subscriber.index).count == self.ledger.messages.count
                 && subscriber.unreleased.isEmpty
         }
-        self.runWhileSound(milliseconds: 1_000)
+        self.runUntilViolation(milliseconds: 1_000)
     }
 
     /// The client receives messages that are also in its isolated original session, or in a backlog for it.
     private func drainBehindPartition(_ roles: Roles) -> VirtualClient {
         let subscriber = self.addOfflineSubscriber(at: roles.primary, publishingAt: roles.third)
-        let publisher = self.join(roles.third, isKept: false)
+        let publisher = self.join(roles.third, isPersistent: false)
         self.isolatedHost = roles.primary
         self.isolate(roles.primary)
         self.waitForProvisionalSessions(of: [subscriber])

@@ -4,7 +4,7 @@
 
 /// The `machines` profile: the cluster's machines come and go.
 extension ClusterSimulation {
-    private enum Fate: CaseIterable {
+    private enum MachineOutcome: CaseIterable {
         case sameNameAndAddress
         case sameName
         case sameAddress
@@ -14,7 +14,7 @@ extension ClusterSimulation {
 
     func playMachineChanges() {
         self.ledger.reportsAllAnomalies = true
-        self.hasSilentLinks = true
+        self.hasUnresponsiveLinks = true
         let roaming = self.clients.filter { _ in self.chance(70) }
         _ = self.connectOutageClients(host: self.pick(self.nodes))
         for client in roaming { self.keepRoaming(client, until: .max) }
@@ -27,10 +27,10 @@ extension ClusterSimulation {
             switch Int.random(in: 0..<3, using: &self.generator) {
             case 0:
                 self.stopGracefully(node)
-                self.apply(self.pickFate(), to: node)
+                self.apply(self.pickOutcome(), to: node)
             case 1:
                 self.powerOff([node])
-                self.apply(self.pickFate(), to: node)
+                self.apply(self.pickOutcome(), to: node)
             default: self.changeMachines(duringOutageOf: self.withReplicas(node))
             }
         }
@@ -54,7 +54,7 @@ extension ClusterSimulation {
             self.runFor(300...2_000)
         }
         for node in failed {
-            self.network.silent.remove(node.site)
+            self.network.unresponsive.remove(node.site)
             self.start(node)
         }
         self.wait("the failed nodes accept clients", milliseconds: 20_000) { failed.allSatisfy(\.isServing) }
@@ -68,27 +68,29 @@ extension ClusterSimulation {
 
     private func powerOff(_ nodes: [VirtualNode]) {
         for node in nodes {
-            self.end(node, isTold: false)
+            self.end(node, notifiesPeers: false)
             node.clock.restart()
         }
         self.runFor(self.chance(50) ? 0...1_000 : 1_000...6_000)
     }
 
-    private func pickFate() -> Fate { self.pick(Fate.allCases.filter { $0 != .forgotten || self.living.count > 2 }) }
+    private func pickOutcome() -> MachineOutcome {
+        self.pick(MachineOutcome.allCases.filter { $0 != .forgotten || self.living.count > 2 })
+    }
 
     /// The node's disk is gone.
-    private func apply(_ fate: Fate, to node: VirtualNode) {
+    private func apply(_ outcome: MachineOutcome, to node: VirtualNode) {
         guard self.broken == nil else { return }
-        self.tell("\(node.name) is gone for good: \(fate)")
-        switch fate {
+        self.log("\(node.name) is gone for good: \(outcome)")
+        switch outcome {
         case .sameName, .sameNameAndAddress:
-            if fate == .sameName { node.host = 100 + self.faults.starts.count }
+            if outcome == .sameName { node.host = 100 + self.faults.starts.count }
             node.replaceDisk(with: VirtualDisk())
-            self.network.silent.remove(node.site)
+            self.network.unresponsive.remove(node.site)
             self.startAndWait(node)
         case .sameAddress, .newNameAndAddress:
             node.isRetired = true
-            self.joinNewNode(atAddressOf: fate == .sameAddress ? node : nil)
+            self.joinNewNode(atAddressOf: outcome == .sameAddress ? node : nil)
         case .forgotten:
             node.isRetired = true
             self.waitUntilDeclaredDead(NodeID(name: node.name, epoch: node.epoch))
@@ -110,7 +112,7 @@ extension ClusterSimulation {
                                 $0.epoch != primary.epoch || $0.isAdopted
                             } != false
                         }
-                        && failover.promotions?.opened.values.allSatisfy {
+                        && failover.promotions?.promoted.values.allSatisfy {
                             $0.isServing && $0.promotedReplica?.sessionCount == 0
                         } != false
                 }
@@ -127,18 +129,18 @@ extension ClusterSimulation {
             (home: $0, client: self.join($0, subscribing: ["t/0"]))
         }
         for device in devices { device.client.drop() }
-        self.runWhileSound(milliseconds: 1_500)
+        self.runUntilViolation(milliseconds: 1_500)
         self.waitForRedundancy()
         guard self.broken == nil else { return }
         let destroyed = self.withReplicas(self.pick(self.living))
         self.powerOff(destroyed)
         var forgotten: Set<String> = []
         for node in destroyed {
-            let fate = self.pickFate()
-            if fate == .forgotten { forgotten.insert(node.name) }
-            self.apply(fate, to: node)
+            let outcome = self.pickOutcome()
+            if outcome == .forgotten { forgotten.insert(node.name) }
+            self.apply(outcome, to: node)
         }
-        self.runWhileSound(milliseconds: 5_000)
+        self.runUntilViolation(milliseconds: 5_000)
         self.waitForRedundancy()
         let lost = devices.filter { device in
             !self.living.contains { $0.process?.session(of: device.client.clientID) != nil }
@@ -154,12 +156,14 @@ extension ClusterSimulation {
     }
 
     func expectMissingSessions(of members: Set<String>) {
-        self.runWhileSound(milliseconds: 1_500)
+        self.runUntilViolation(milliseconds: 1_500)
         for node in self.living {
             let absences = node.process?.failover.members.absences.filter { $0.sessions == .missing } ?? []
             let named = Set(absences.map { $0.directoryMember ?? $0.name })
             if named != members {
-                self.breaks("\(node.name) misses the sessions of \(named.sorted()) instead of \(members.sorted())")
+                self.reportViolation(
+                    "\(node.name) misses the sessions of \(named.sorted()) instead of \(members.sorted())"
+                )
             }
         }
     }

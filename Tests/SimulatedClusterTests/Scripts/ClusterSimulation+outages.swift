@@ -53,7 +53,7 @@ extension ClusterSimulation {
         self.waitUntilDeclaredDead(failed)
         self.runFor(1_000...3_000)
 
-        // `calmDown` heals the network and starts the host, unless it is retired.
+        // `endFaults` heals the network and starts the host, unless it is retired.
         switch ending {
         case .heals, .returnsWithDisk, .restoredQuickly: break
         case .restored: host.replaceDisk(with: backup)
@@ -62,7 +62,7 @@ extension ClusterSimulation {
         }
         // Some offline subscribers return together with the host, the others in `finishOutage`.
         for client in offline where self.chance(30) {
-            client.awayUntil = 0
+            client.offlineUntil = 0
             self.plan(in: 0...1_000) { [unowned self] in self.reconnect(client) }
         }
     }
@@ -71,7 +71,7 @@ extension ClusterSimulation {
     func finishOutage() {
         self.isolatedHost = nil
         for client in self.clients {
-            client.awayUntil = 0
+            client.offlineUntil = 0
             self.reconnect(client)
         }
     }
@@ -92,7 +92,7 @@ extension ClusterSimulation {
 
     /// The client stays offline until `finishOutage`.
     func keepOffline(_ client: VirtualClient) {
-        client.awayUntil = .max
+        client.offlineUntil = .max
         client.drop()
     }
 
@@ -102,7 +102,7 @@ extension ClusterSimulation {
         for client in self.clients {
             // A member with a clean session or QoS 0 may lose a shared message, which would hide other losses.
             self.wishes[client.index].removeAll {
-                $0.filter.hasPrefix("$share/") && (!client.isKept || $0.qos == .atMostOnce)
+                $0.filter.hasPrefix("$share/") && (!client.isPersistent || $0.qos == .atMostOnce)
             }
             self.connect(client, to: self.pick(self.nodes), closingFirst: true)
         }
@@ -110,7 +110,7 @@ extension ClusterSimulation {
         // This subscriber leaves its node only when it is disconnected.
         if self.pair == nil { _ = self.addSubscriber(at: self.chance(50) ? host : self.pick(self.nodes)) }
         self.addWillSubscriber()
-        self.ledger.owedByAllNodes = Set(self.clients.filter(\.isKept).map(\.index))
+        self.ledger.owedByAllNodes = Set(self.clients.filter(\.isPersistent).map(\.index))
         self.wait("all clients are subscribed") {
             self.clients.allSatisfy(\.isOnline) && self.ledger.subscriptions.allSatisfy { $0.acknowledgedAt != nil }
         }
@@ -118,7 +118,7 @@ extension ClusterSimulation {
     }
 
     private func addSubscriber(at node: VirtualNode) -> VirtualClient {
-        let client = self.addClient(isKept: true)
+        let client = self.addClient(isPersistent: true)
         // Different filters keep one session's routes from hiding that another session's are missing.
         let filters: [String] = self.pick([["t/0", "t/1"], ["w/#"], ["t/1", "w/a/+"], ["s/+", "w/b/x"]])
         self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
@@ -127,19 +127,19 @@ extension ClusterSimulation {
     }
 
     private func beginOutage(of host: VirtualNode, _ ending: OutageEnding, backup: VirtualDisk) {
-        self.tell("the outage of \(host.name) begins; planned ending: \(ending)")
-        self.hasSilentLinks = true
+        self.log("the outage of \(host.name) begins; planned ending: \(ending)")
+        self.hasUnresponsiveLinks = true
         guard ending != .heals else {
             self.isolatedHost = host
             return self.isolate(host)
         }
-        self.end(host, isTold: false)
+        self.end(host, notifiesPeers: false)
         host.clock.restart()
         guard ending == .restoredQuickly else { return }
         self.plan(in: 50...500) { [unowned self] in
             guard self.isBusy else { return }
             host.replaceDisk(with: backup)
-            self.network.silent.remove(host.site)
+            self.network.unresponsive.remove(host.site)
             self.start(host)
         }
     }
@@ -152,7 +152,7 @@ extension ClusterSimulation {
         let canDrain = candidates.count > 1
         let node = self.pick(candidates)
         let action = self.pick(OperatorAction.allCases.filter { canDrain || $0 != .drain })
-        self.tell("operator action: \(action)")
+        self.log("operator action: \(action)")
         switch action {
         case .restart:
             self.stopGracefully(node)
@@ -160,7 +160,7 @@ extension ClusterSimulation {
             self.startAndWait(node)
         case .kill:
             self.waitUntilDeclaredDead(failed)
-            self.runWhileSound(milliseconds: 2_000)
+            self.runUntilViolation(milliseconds: 2_000)
             // A quickly restored host has lost its replicas, and needs time to start and to rebuild them.
             if self.reachable.contains(where: { $0.name == failed.name }) {
                 // Until its sessions are adopted, the promoted replica is their only copy.
@@ -169,7 +169,7 @@ extension ClusterSimulation {
                 }
                 self.waitForReplicas()
             }
-            self.end(node, isTold: true)
+            self.end(node, notifiesPeers: true)
             self.runFor(self.chance(30) ? 5...100 : 100...2_000)
             self.startAndWait(node)
         case .drain:
@@ -191,7 +191,7 @@ extension ClusterSimulation {
         guard self.broken == nil, let loop = node.process?.loop else { return }
         node.beginGracefulStop()
         self.wait("\(node.name) has stopped", milliseconds: 45_000) { loop.isDead }
-        self.end(node, isTold: true)
+        self.end(node, notifiesPeers: true)
     }
 
     func retire(_ node: VirtualNode) {
@@ -203,8 +203,8 @@ extension ClusterSimulation {
         let node = self.addNode()
         if let predecessor { node.host = predecessor.host }
         if let host = self.isolatedHost {
-            self.network.cut(host.site, node.site)
-            self.network.cut(node.site, host.site)
+            self.network.partition(host.site, node.site)
+            self.network.partition(node.site, host.site)
         }
         self.startAndWait(node)
     }

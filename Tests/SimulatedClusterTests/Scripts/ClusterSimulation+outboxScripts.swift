@@ -36,7 +36,7 @@ extension ClusterSimulation {
         self.subscribeAndIsolate(roles)
         let publisher = self.fillOutbox(of: roles.third)
         for _ in 0..<20 { self.sendAndWait(10, by: publisher) }
-        self.runWhileSound(milliseconds: 1_000 * seconds)
+        self.runUntilViolation(milliseconds: 1_000 * seconds)
         self.sendAndWait(3, by: publisher)
         self.healWhilePublishing(publisher)
     }
@@ -45,19 +45,19 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
         self.join(roles.primary, subscribing: ["t/0"])
-        let publisher = self.join(roles.replicaNode, isKept: false)
+        let publisher = self.join(roles.replicaNode, isPersistent: false)
         self.waitForReplicas()
         self.isolate(roles.primary)
-        self.runWhileSound(milliseconds: 8_000)
+        self.runUntilViolation(milliseconds: 8_000)
         self.time.skip(nanoseconds: 3_600 * FaultHistory.second)
-        self.runWhileSound(milliseconds: 2_000)
+        self.runUntilViolation(milliseconds: 2_000)
         self.sendAndWait(3, by: publisher)
         self.healPartition()
         for _ in 0..<100 {
             self.send(1, by: publisher)
-            self.runWhileSound(milliseconds: 10)
+            self.runUntilViolation(milliseconds: 10)
         }
-        self.runWhileSound(milliseconds: 3_000)
+        self.runUntilViolation(milliseconds: 3_000)
         self.switchOn(roles.third)
     }
 
@@ -73,24 +73,25 @@ extension ClusterSimulation {
 
     func migrateToReleasedMember(_ roles: Roles) {
         let isolated =
-            self.nodes.first { node in self.nodes.count { self.replicaNode(of: $0) === node } == 1 } ?? roles.replicaNode
+            self.nodes.first { node in self.nodes.count { self.replicaNode(of: $0) === node } == 1 }
+            ?? roles.replicaNode
         guard let released = self.nodes.first(where: { self.replicaNode(of: $0) === isolated }),
             let source = self.nodes.first(where: { $0 !== isolated && $0 !== released })
-        else { return self.breaks("no node holds just one replica") }
+        else { return self.reportViolation("no node holds just one replica") }
         self.join(released, subscribing: ["t/1"])
         let subscriber = self.join(source, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
         self.isolate(isolated)
-        self.runWhileSound(milliseconds: 8_000)
+        self.runUntilViolation(milliseconds: 8_000)
         self.move(subscriber, to: released)
         self.switchOff(isolated, gracefully: true)
         self.switchOn(isolated)
         self.fillOutbox(of: isolated)
         self.membership.delayedNews = [isolated.index, released.index]
         self.healPartition()
-        self.runWhileSound(milliseconds: 2_000)
+        self.runUntilViolation(milliseconds: 2_000)
         self.membership.delayedNews = []
-        self.membership.lookAtAll()
+        self.membership.updateAllViews()
         self.waitForRecovery()
     }
 
@@ -98,13 +99,13 @@ extension ClusterSimulation {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
         self.join(roles.replicaNode, subscribing: ["t/1"])
-        let publisher = self.join(roles.third, isKept: false)
-        self.hasSilentLinks = true
+        let publisher = self.join(roles.third, isPersistent: false)
+        self.hasUnresponsiveLinks = true
         self.membership.delayedNews = [roles.third.index, roles.replicaNode.index]
-        self.membership.misjudge(roles.replicaNode, by: roles.third)
-        self.runWhileSound(milliseconds: 10)
-        self.end(roles.primary, isTold: true)
-        self.runWhileSound(milliseconds: 500)
+        self.membership.suspectFalsely(roles.replicaNode, by: roles.third)
+        self.runUntilViolation(milliseconds: 10)
+        self.end(roles.primary, notifiesPeers: true)
+        self.runUntilViolation(milliseconds: 500)
         self.send(3, by: publisher)
         self.switchOn(roles.primary)
         self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
@@ -115,12 +116,12 @@ extension ClusterSimulation {
     /// The subscriber's node and its replica node lose power. A new node replicates the outbox, whose own disk is lost.
     func loseDiskWithOutbox(_ roles: Roles) {
         self.join(roles.primary, subscribing: ["t/0", "$share/g/s/#"]).drop()
-        self.hasSilentLinks = true
+        self.hasUnresponsiveLinks = true
         for node in [roles.primary, roles.replicaNode] { self.switchOff(node, gracefully: false) }
         self.joinNewNode()
         self.waitForReplicas()
         self.sendAndWait(3, on: "s/0", by: self.fillOutbox(of: roles.third))
-        self.end(roles.third, isTold: true)
+        self.end(roles.third, notifiesPeers: true)
         roles.third.replaceDisk(with: VirtualDisk())
         self.wait("the replica node has the outbox") { self.outboxCount(of: self.nodes[3]) >= 6 }
         for node in [roles.primary, roles.replicaNode, roles.third] { self.switchOn(node) }
@@ -131,8 +132,8 @@ extension ClusterSimulation {
     func dieBeforeAdoption(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
-        let publisher = self.join(roles.third, isKept: false)
-        self.end(roles.primary, isTold: true)
+        let publisher = self.join(roles.third, isPersistent: false)
+        self.end(roles.primary, notifiesPeers: true)
         self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false)
         self.wait("the promotion is known", stepMilliseconds: 0.02) {
             roles.third.process?.failover.core.promotedReplicas.isEmpty == false
@@ -141,9 +142,9 @@ extension ClusterSimulation {
         roles.replicaNode.process?.loop.pausedUntil = self.time.now + FaultHistory.second
         self.wait("the message is acknowledged", stepMilliseconds: 0.05) { !publisher.hasUnacknowledged }
         if roles.replicaNode.process?.session(of: subscriber.clientID)?.phase == .present {
-            self.breaks("the session is adopted already")
+            self.reportViolation("the session is adopted already")
         }
-        for node in [roles.replicaNode, roles.third] { self.end(node, isTold: true) }
+        for node in [roles.replicaNode, roles.third] { self.end(node, notifiesPeers: true) }
         for node in [roles.primary, roles.replicaNode, roles.third] { self.switchOn(node) }
         self.waitForRecovery()
     }
@@ -157,31 +158,31 @@ extension ClusterSimulation {
         if self.seed % 3 != 0 { self.join(host, subscribing: ["t/1"]) }
         for client in self.clients { self.keepOffline(client) }
         self.waitForReplicas()
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         var promotions: PromotionShell? { host.process?.failover.promotions }
-        self.wait("the promotion begins", stepMilliseconds: 0.005) { promotions?.opened.isEmpty == false }
-        guard let primary = promotions?.opened.keys.first else { return }
+        self.wait("the promotion begins", stepMilliseconds: 0.005) { promotions?.promoted.isEmpty == false }
+        guard let primary = promotions?.promoted.keys.first else { return }
         // A task that does nothing takes the place of a slow adoption.
-        promotions?.opened[primary]?.giving = Task {}
+        promotions?.promoted[primary]?.handoff = Task {}
         self.wait("the replica is promoted") { host.process?.failover.promotedReplicas.isEmpty == false }
         self.startAndWait(roles.primary)
         self.wait("the host has a replica") { self.replicaNode(of: host) === roles.primary }
-        self.runWhileSound(milliseconds: 1_000)
+        self.runUntilViolation(milliseconds: 1_000)
         if [host, roles.primary].contains(where: { $0.process?.session(of: subscriber.clientID) != nil }) {
-            return self.breaks("the session is not only in the promoted replica")
+            return self.reportViolation("the session is not only in the promoted replica")
         }
         if isKilled { self.switchOff(host, gracefully: false) } else { self.isolate(roles.primary) }
-        let publisher = self.join(roles.primary, isKept: false)
+        let publisher = self.join(roles.primary, isPersistent: false)
         // The links' backlogs for a promoted replica and for a member last 10 and 30 minutes.
         for minutes: UInt64 in [0, 15, 25] {
             self.time.skip(nanoseconds: minutes * 60 * FaultHistory.second)
-            self.runWhileSound(milliseconds: 8_000)
+            self.runUntilViolation(milliseconds: 8_000)
             for topic in ["t/0", "s/0"] { self.sendAndWait(2, on: topic, by: publisher) }
         }
         self.healPartition()
         if !isKilled {
             self.runFor(0...2_000)
-            promotions?.opened[primary]?.giving = nil
+            promotions?.promoted[primary]?.handoff = nil
             self.time.onAllLoops { promotions?.adopt(primary) }
         }
         for node in isKilled ? [host, roles.third] : [roles.third] { self.switchOn(node) }
@@ -191,13 +192,13 @@ extension ClusterSimulation {
     func joinBeforeDetection(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         self.ledger.owedByAllNodes.insert(subscriber.index)
-        self.hasSilentLinks = true
+        self.hasUnresponsiveLinks = true
         self.membership.delayedNews = Set(self.nodes.map(\.index))
         self.switchOff(roles.primary, gracefully: false)
         self.joinNewNode()
-        self.sendAndWait(3, by: self.join(self.nodes[3], isKept: false))
+        self.sendAndWait(3, by: self.join(self.nodes[3], isPersistent: false))
         self.membership.delayedNews = []
-        self.membership.lookAtAll()
+        self.membership.updateAllViews()
         self.runFor(0...8_000)
         self.switchOn(roles.primary)
         self.waitForRecovery()
@@ -215,9 +216,9 @@ extension ClusterSimulation {
     /// - Returns: the publisher.
     @discardableResult
     private func fillOutbox(of node: VirtualNode) -> VirtualClient {
-        let publisher = self.join(node, isKept: false)
+        let publisher = self.join(node, isPersistent: false)
         self.sendAndWait(3, by: publisher)
-        if self.outboxCount(of: node) < 3 { self.breaks("the outbox of \(node.name) lacks the messages") }
+        if self.outboxCount(of: node) < 3 { self.reportViolation("the outbox of \(node.name) lacks the messages") }
         return publisher
     }
 
@@ -234,7 +235,7 @@ extension ClusterSimulation {
         self.healPartition()
         for _ in 0..<50 {
             self.send(1, by: publisher)
-            self.runWhileSound(milliseconds: 20)
+            self.runUntilViolation(milliseconds: 20)
         }
         self.waitForRecovery()
     }

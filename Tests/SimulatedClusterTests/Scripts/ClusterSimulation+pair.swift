@@ -39,7 +39,7 @@ extension ClusterSimulation {
             if self.chance(15) || step == 0 { self.addDoomedDevice(at: self.pick(self.nodes)) }
             if self.chance(10) {
                 let device = self.addDoomedDevice(at: self.pick(self.nodes))
-                self.plan(in: 300...500) { device.sayGoodbye() }
+                self.plan(in: 300...500) { device.sendDisconnect() }
                 self.runFor(2_500...2_500)
             }
             let firstMessage = self.ledger.messages.count
@@ -58,19 +58,19 @@ extension ClusterSimulation {
     }
 
     private func connectSite() -> Site {
-        self.hasSilentLinks = true
+        self.hasUnresponsiveLinks = true
         for client in self.clients where client.willDelaySeconds ?? 0 == 0 && self.chance(50) { client.version = .v311 }
         let roaming = self.clients.filter { _ in self.chance(60) }
-        let sensors = self.nodes.map { _ in self.addClient(isKept: true) }
+        let sensors = self.nodes.map { _ in self.addClient(isPersistent: true) }
         for sensor in sensors {
             sensor.version = .v311
             self.publishing[sensor.index] = [("t/0", .atLeastOnce), ("w/a/x", .atLeastOnce), ("t/1", .exactlyOnce)]
         }
-        let historian = self.addClient(isKept: true)
+        let historian = self.addClient(isPersistent: true)
         historian.version = .v311
         self.wishes[historian.index] = [(Self.floodTopic, .atLeastOnce)]
         // The worker's jobs wait together with the archive's messages, on a topic that also has a retained value.
-        let (worker, archive) = (self.addClient(isKept: true), self.addClient(isKept: true))
+        let (worker, archive) = (self.addClient(isPersistent: true), self.addClient(isPersistent: true))
         self.wishes[worker.index] = [("$share/k/\(Self.mixedTopic)", .atLeastOnce)]
         self.wishes[archive.index] = [(Self.mixedTopic, .exactlyOnce), (Self.settingTopic, .atLeastOnce)]
         self.publishing[sensors[1].index].append((Self.mixedTopic, .exactlyOnce))
@@ -121,7 +121,7 @@ extension ClusterSimulation {
     /// They run between three steps, so that one long timeout can start the next.
     private func skipTime() {
         let hours: UInt64 = self.pick([1, 4, 80, 500])
-        self.tell("\(hours) hours pass")
+        self.log("\(hours) hours pass")
         let step = hours * 1_200 * FaultHistory.second
         // Links time out, including those of a promoted replica.
         if self.living.contains(where: { $0.process?.hub.peers.isEmpty == false }) {
@@ -149,7 +149,7 @@ extension ClusterSimulation {
         guard self.broken == nil else { return }
         let node = self.pick(self.nodes)
         let partner = self.nodes[1 - node.index]
-        self.tell("fault: \(fault) of \(node.name)")
+        self.log("fault: \(fault) of \(node.name)")
         switch fault {
         case .outage:
             self.stopSomehow(node)
@@ -210,7 +210,7 @@ extension ClusterSimulation {
     /// The partner adopts a session, whose client then ends it. It must not come back with the node.
     private func endSession(duringOutageOf node: VirtualNode, _ site: Site) {
         let partner = self.nodes[1 - node.index]
-        let device = self.addClient(isKept: true)
+        let device = self.addClient(isPersistent: true)
         let replacement = self.addClient(name: device.name)
         for client in [device, replacement] { client.neverReturns = true }
         self.move(device, to: node)
@@ -226,6 +226,10 @@ extension ClusterSimulation {
     }
 
     private func stopSomehow(_ node: VirtualNode) {
-        if self.chance(33) { self.end(node, isTold: true) } else { self.switchOff(node, gracefully: self.chance(40)) }
+        if self.chance(33) {
+            self.end(node, notifiesPeers: true)
+        } else {
+            self.switchOff(node, gracefully: self.chance(40))
+        }
     }
 }

@@ -20,7 +20,7 @@ extension ClusterSimulation {
         self.waitForRecovery()
         self.finalCheck = { [unowned self] in
             if !self.ledger.hasStayedConnected(subscriber.index) {
-                self.breaks("\(subscriber.name) was disconnected")
+                self.reportViolation("\(subscriber.name) was disconnected")
             }
             self.expectNothing(
                 on: "\(Self.willTopic)\(subscriber.index)",
@@ -34,7 +34,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
-        let publishers = self.nodes.map { self.join($0, isKept: false) }
+        let publishers = self.nodes.map { self.join($0, isPersistent: false) }
         for _ in 0..<3 where self.broken == nil {
             self.publishSteadily(by: publishers, seconds: 1)
             self.isolate(roles.primary)
@@ -48,7 +48,7 @@ extension ClusterSimulation {
     func unsubscribeBehindPartition(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         let subscribers = (0..<2).map { _ in self.join(roles.primary, subscribing: ["t/0", "t/1"]) }
-        let publisher = self.join(roles.third, isKept: false)
+        let publisher = self.join(roles.third, isPersistent: false)
         self.isolate(roles.primary)
         self.waitForProvisionalSessions(of: subscribers)
         for subscriber in subscribers { subscriber.unsubscribe(from: "t/1") }
@@ -72,7 +72,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         let subscribers = (0..<3).map { _ in self.join(roles.primary, subscribing: ["t/0"]) }
         for subscriber in subscribers { subscriber.drop() }
-        let publisher = self.join(roles.third, isKept: false)
+        let publisher = self.join(roles.third, isPersistent: false)
         self.publishSteadily(by: [publisher], seconds: 1)
         self.isolate(roles.primary)
         self.publishSteadily(by: [publisher], seconds: 5)
@@ -103,7 +103,7 @@ extension ClusterSimulation {
     func dieDuringMerge(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
-        let publisher = self.join(roles.replicaNode, isKept: false)
+        let publisher = self.join(roles.replicaNode, isPersistent: false)
         self.isolate(roles.primary)
         self.waitForProvisionalSessions(of: [subscriber])
         self.publishSteadily(by: [publisher], seconds: 2)
@@ -112,19 +112,19 @@ extension ClusterSimulation {
         if let process = roles.replicaNode.process {
             self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(roles.primary.name) }
         }
-        self.runWhileSound(milliseconds: 2_000)
+        self.runUntilViolation(milliseconds: 2_000)
         self.healPartition()
         self.wait("the provisional session is sent", stepMilliseconds: 0.02) {
             roles.replicaNode.process?.links.migrations?.core.outgoing.values.contains { $0.isSent } == true
         }
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.start(roles.primary)
-        self.runWhileSound(milliseconds: 8_000)
+        self.runUntilViolation(milliseconds: 8_000)
     }
 
     func publishSteadily(by publishers: [VirtualClient], seconds: Int) {
         for _ in 0..<(2 * seconds) {
-            self.runWhileSound(milliseconds: 500)
+            self.runUntilViolation(milliseconds: 500)
             for publisher in publishers { self.send(1, by: publisher) }
         }
     }
@@ -138,9 +138,9 @@ extension ClusterSimulation {
     }
 
     func healPartition() {
-        self.tell("the partition heals")
+        self.log("the partition heals")
         self.network.healAll()
-        self.membership.lookAtAll()
+        self.membership.updateAllViews()
     }
 
     func waitForRecovery() {
@@ -149,14 +149,14 @@ extension ClusterSimulation {
         }
         if self.hasReplicas { self.waitForReplicas() }
         // Sessions are merged only after the links are up.
-        self.runWhileSound(milliseconds: 2_000)
+        self.runUntilViolation(milliseconds: 2_000)
     }
 
     func expectNothing(on topic: String, at clients: [VirtualClient], _ reason: String) {
         for client in clients {
             let received = self.ledger.clients[client.index].received.map(\.message)
             guard let number = received.first(where: { self.ledger.messages[$0].topic == topic }) else { continue }
-            self.breaks("\(client.name) receives \(self.ledger.words(number)), \(reason)")
+            self.reportViolation("\(client.name) receives \(self.ledger.description(number)), \(reason)")
         }
     }
 }

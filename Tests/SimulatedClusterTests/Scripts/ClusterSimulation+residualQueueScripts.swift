@@ -16,7 +16,8 @@ extension ClusterSimulation {
 
     func migrateAroundHeal(_ roles: Roles) {
         let (subscriber, publisher) = self.buildBacklog(roles, path: [], allowsReordering: false)
-        self.plan(in: 0...1_000) { [unowned self] in self.connect(subscriber, to: roles.replicaNode, closingFirst: true) }
+        self.plan(in: 0...1_000) { [unowned self] in self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
+        }
         self.run(milliseconds: 500)
         self.reunite()
         self.publishSteadily(by: [publisher], seconds: 3)
@@ -35,8 +36,8 @@ extension ClusterSimulation {
         self.wait("the backlog is forwarded", stepMilliseconds: 0.02) {
             forwarder.process?.links.migrations?.residualQueues.hasChunks == true
         }
-        self.end(roles.replicaNode, isTold: true)
-        self.runWhileSound(milliseconds: 8_000)
+        self.end(roles.replicaNode, notifiesPeers: true)
+        self.runUntilViolation(milliseconds: 8_000)
     }
 
     func migrateBeyondResidualQueueLimit(_ roles: Roles) {
@@ -58,7 +59,7 @@ extension ClusterSimulation {
                 return migration.nodes.values.contains { $0.isReady }
             }
         }
-        self.network.cut(roles.primary.site, roles.replicaNode.site)
+        self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.publishSteadily(by: [publisher], seconds: 14)
         self.healPartition()
         self.waitForRecovery()
@@ -96,7 +97,7 @@ extension ClusterSimulation {
         self.ledger.reportsAllAnomalies = true
         self.ledger.allowsReordering = allowsReordering
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
-        let publisher = self.join(roles.third, isKept: false)
+        let publisher = self.join(roles.third, isPersistent: false)
         self.isolatedHost = roles.third
         self.isolate(roles.third)
         self.publishSteadily(by: [publisher], seconds: 6)
@@ -111,7 +112,7 @@ extension ClusterSimulation {
     private func passBacklogToSource(_ roles: Roles) {
         self.network.heal(roles.primary.site, roles.third.site)
         self.network.heal(roles.third.site, roles.primary.site)
-        self.membership.lookAtAll()
+        self.membership.updateAllViews()
         self.wait("the source has the backlog") {
             roles.primary.process?.links.migrations?.departing.values.contains { $0.hasResidual } == true
         }
@@ -120,10 +121,10 @@ extension ClusterSimulation {
 
     private func killSourceWithBacklog(_ roles: Roles, restarts: Bool) {
         self.passBacklogToSource(roles)
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         if restarts { self.start(roles.primary) }
         self.reunite()
-        self.runWhileSound(milliseconds: 8_000)
+        self.runUntilViolation(milliseconds: 8_000)
     }
 
     private func reunite() {

@@ -11,44 +11,44 @@ extension ClusterSimulation {
     func run() -> String? {
         let isAlone = self.script == .deathAfterJoin
         self.watchIdentifiers()
-        self.network.onCut = { [unowned self] in self.noteCut(from: $0, to: $1) }
+        self.network.onPartition = { [unowned self] in self.notePartition(from: $0, to: $1) }
         for node in isAlone ? [self.nodes[0]] : self.nodes { self.start(node) }
         self.watch()
         self.run(milliseconds: 3_000)
-        if self.fullyLinkedSince == nil, !isAlone { self.breaks("the links do not stand after three seconds") }
+        if self.fullyLinkedSince == nil, !isAlone { self.reportViolation("the links do not stand after three seconds") }
         self.startedAt = self.time.now
         self.ledger.hasReplicas = self.hasReplicas
-        self.ledger.areDeathsCertain = self.weather == .crashes || self.weather == .links
+        self.ledger.areDeathsCertain = self.profile == .crashes || self.profile == .links
         if let script = self.script {
             self.play(script)
-        } else if self.weather == .outages {
+        } else if self.profile == .outages {
             self.playOutage()
-        } else if self.weather == .sites {
+        } else if self.profile == .sites {
             self.playSiteFailures()
-        } else if self.weather == .machines {
+        } else if self.profile == .machines {
             self.playMachineChanges()
         } else if let pair = self.pair {
             self.playPair(pair)
         } else {
-            self.playByChance()
+            self.playRandomly()
         }
-        self.calmDown()
+        self.endFaults()
         self.runUntilFullyLinked()
-        if self.weather.isOperated { self.finishOutage() }
+        if self.profile.isOperated { self.finishOutage() }
         self.settle()
         self.probe()
         self.checkGuarantees()
         self.checkLossCounts()
-        if self.weather == .machines { self.expectMissingSessions(of: []) }
+        if self.profile == .machines { self.expectMissingSessions(of: []) }
         self.forgetRetiredNodes()
         self.checkWillsOfDoomedDevices()
         self.leave()
-        if self.weather == .machines { self.destroyMachines() }
+        if self.profile == .machines { self.destroyMachines() }
         self.end()
         return self.broken
     }
 
-    private func playByChance() {
+    private func playRandomly() {
         for client in self.clients {
             self.plan(in: 0...500) { [unowned self] in
                 self.connect(client, to: self.pick(self.living), closingFirst: true)
@@ -61,7 +61,7 @@ extension ClusterSimulation {
         self.planWork(until: self.time.now + UInt64(seconds * 1e9))
         self.planExtraWork()
         self.planFaults(milliseconds: seconds * 1_000)
-        self.runWhileSound(milliseconds: seconds * 1_000)
+        self.runUntilViolation(milliseconds: seconds * 1_000)
     }
 
     /// Frees everything, in an order in which nothing is missing too early.
@@ -74,7 +74,7 @@ extension ClusterSimulation {
         for node in self.nodes { node.forget() }
     }
 
-    func runWhileSound(milliseconds: Double) {
+    func runUntilViolation(milliseconds: Double) {
         let end = self.time.now + UInt64(milliseconds * 1e6)
         while self.time.now < end, self.broken == nil { self.run(milliseconds: min(100, milliseconds)) }
     }
@@ -100,7 +100,7 @@ extension ClusterSimulation {
 
     /// Two sessions of a client at a time.
     private func watchSessions() {
-        for client in self.regularClients where client.isKept {
+        for client in self.regularClients where client.isPersistent {
             let sessions = self.living.compactMap { $0.process?.session(of: client.clientID) }
                 .filter { $0.state.provisional == nil }
             if sessions.count(where: { $0.phase == .present && $0.cutover == nil }) > 1 { self.split(client) }
@@ -131,7 +131,9 @@ extension ClusterSimulation {
         for client in self.clients where !self.publishing[client.index].isEmpty {
             self.keepPublishing(client, until: end)
         }
-        for client in self.clients where self.chance(70) && !self.migratesAtDeath { self.keepRoaming(client, until: end) }
+        for client in self.clients where self.chance(70) && !self.migratesAtDeath {
+            self.keepRoaming(client, until: end)
+        }
     }
 
     func keepPublishing(_ client: VirtualClient, until end: UInt64) {
@@ -160,11 +162,11 @@ extension ClusterSimulation {
 
     /// The client disconnects or changes nodes, unless it is staying offline.
     func roam(_ client: VirtualClient) {
-        guard client.awayUntil <= self.time.now else { return }
+        guard client.offlineUntil <= self.time.now else { return }
         if self.chance(30) {
             // Some clients stay away for longer than the delays of their wills.
-            if self.chance(40) { client.awayUntil = self.time.now + self.random(1_000...5_000) }
-            if self.chance(30) { client.sayGoodbye() } else { client.drop() }
+            if self.chance(40) { client.offlineUntil = self.time.now + self.random(1_000...5_000) }
+            if self.chance(30) { client.sendDisconnect() } else { client.drop() }
         } else if self.waitedFor(by: client) == nil, !self.connectable.isEmpty {
             self.connect(client, to: self.pick(self.connectable), closingFirst: self.chance(50))
         }
@@ -173,13 +175,13 @@ extension ClusterSimulation {
     // MARK: The end
 
     /// All faults are over.
-    private func calmDown() {
+    private func endFaults() {
         self.isBusy = false
-        self.tell("all faults are over")
-        self.network.silent.subtract(self.members.map(\.site))
+        self.log("all faults are over")
+        self.network.unresponsive.subtract(self.members.map(\.site))
         self.network.healAll()
         for node in self.members { self.start(node) }
-        self.membership.rehabilitate()
+        self.membership.stopFalseDeaths()
     }
 
     /// Links come back within two seconds after the nodes have found each other. Those that start together with copies first wait
@@ -187,13 +189,15 @@ extension ClusterSimulation {
     /// first.
     func runUntilFullyLinked() {
         guard self.broken == nil else { return }
-        let patience = self.time.now + 12_000_000_000
-        while self.time.now < patience, !self.membership.isComplete { self.run(milliseconds: 50) }
-        if !self.membership.isComplete { return self.breaks("nodes do not know each other after the faults") }
+        let deadline = self.time.now + 12_000_000_000
+        while self.time.now < deadline, !self.membership.isComplete { self.run(milliseconds: 50) }
+        if !self.membership.isComplete { return self.reportViolation("nodes do not know each other after the faults") }
         let usual: UInt64 = self.hasReplicas ? 4_500_000_000 : 2_000_000_000
-        let limit = self.time.now + (self.hasSilentLinks ? 8_000_000_000 : usual)
+        let limit = self.time.now + (self.hasUnresponsiveLinks ? 8_000_000_000 : usual)
         while self.time.now < limit, !self.isFullyLinked { self.run(milliseconds: 50) }
-        if !self.isFullyLinked { self.breaks("links or tables are not in order after the faults: \(self.outOfSyncLinks)") }
+        if !self.isFullyLinked {
+            self.reportViolation("links or tables are not in order after the faults: \(self.outOfSyncLinks)")
+        }
     }
 
     private var outOfSyncLinks: String {
@@ -212,12 +216,14 @@ extension ClusterSimulation {
             self.run(milliseconds: 100)
         }
         for client in self.regularClients where !client.isOnline {
-            self.breaks("\(client.name) cannot connect any more")
+            self.reportViolation("\(client.name) cannot connect any more")
         }
         for client in self.clients where client.hasUnacknowledged {
-            self.breaks("\(client.name) has \(client.unacknowledgedCount) messages that are never acknowledged")
+            self.reportViolation(
+                "\(client.name) has \(client.unacknowledgedCount) messages that are never acknowledged"
+            )
         }
-        self.runWhileSound(milliseconds: milliseconds)
+        self.runUntilViolation(milliseconds: milliseconds)
     }
 
     /// Without faults now, each node sends messages to all subscribers.
@@ -229,15 +235,15 @@ extension ClusterSimulation {
             probes.append(client)
             self.connect(client, to: node, closingFirst: true)
         }
-        self.runWhileSound(milliseconds: 500)
+        self.runUntilViolation(milliseconds: 500)
         for client in probes {
             for topic in ["t/0", "t/1", "w/a/x", "s/0"] {
                 self.publish(client, topic: topic, qos: .exactlyOnce, retain: false)
             }
         }
-        self.runWhileSound(milliseconds: 3_000)
+        self.runUntilViolation(milliseconds: 3_000)
         for client in probes where client.hasUnacknowledged || !client.isOnline {
-            self.breaks("\(client.name) publishes in vain at \(client.node?.name ?? "?")")
+            self.reportViolation("\(client.name) publishes in vain at \(client.node?.name ?? "?")")
         }
     }
 
@@ -258,8 +264,8 @@ extension ClusterSimulation {
         for client in self.clients { client.drop() }
         self.run(milliseconds: 2_000)
         self.checkRetainedWills(of: connected)
-        for client in self.clients where client.isKept || client.neverReturns { self.forget(client) }
-        self.runWhileSound(milliseconds: 15_000)
+        for client in self.clients where client.isPersistent || client.neverReturns { self.forget(client) }
+        self.runUntilViolation(milliseconds: 15_000)
         // A node that takes a better backup just now tells the others so.
         for _ in 0..<10
         where self.living.contains(where: { $0.process?.hub.statistics.contains { $0.queuedMessages > 0 } == true }) {

@@ -34,9 +34,9 @@ extension ClusterSimulation {
         /// Messages for share groups are in flight to a node that is killed.
         case groupsAtDeath
         /// The same, but the node is only cut off, and its copy is opened.
-        case groupsInCut
+        case groupsInPartition
         /// The same, but its host is gone for longer than others keep anything for it.
-        case groupsInLongSilence
+        case groupsInLongOutage
         /// A node dies with QoS 2 messages for a connected subscriber that are not yet replicated.
         case deathBeforeDelivery
         /// A node dies after receiving a PUBREC that is not yet replicated.
@@ -146,7 +146,7 @@ extension ClusterSimulation {
         /// The destination of a migration dies after the arriving session has taken messages for its share group.
         case arrivingMember
         /// A client acknowledges messages while another node is silent and not yet declared dead.
-        case silentBystander
+        case unresponsiveBystander
         /// A client acknowledges messages while the source of its migration may still have them on disk.
         case acknowledgedAfterMigration
         /// A node restarts before any peer has heard of a client's latest connection.
@@ -229,7 +229,7 @@ extension ClusterSimulation {
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
             switch self {
-            case .groupsInLongSilence, .joinDuringLongOutage, .slowOrderlyRestarts, .longPartition: true
+            case .groupsInLongOutage, .joinDuringLongOutage, .slowOrderlyRestarts, .longPartition: true
             default: false
             }
         }
@@ -245,7 +245,8 @@ extension ClusterSimulation {
 
         var needsDisks: Bool {
             switch self {
-            case .staleReplicaPromoted, .deathAfterJoin, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: true
+            case .staleReplicaPromoted, .deathAfterJoin, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts:
+                true
             case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
                 .outboxFailover, .deathBeforeAdoption:
                 true
@@ -262,7 +263,8 @@ extension ClusterSimulation {
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
                 .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
                 true
-            case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
+            case .oldReplica, .abandonedReplica, .unresponsiveBystander, .acknowledgedAfterMigration,
+                .unannouncedConnection:
                 true
             default: false
             }
@@ -278,27 +280,32 @@ extension ClusterSimulation {
         }
 
         /// By whose rules it is judged.
-        var weather: Weather {
+        var profile: FaultProfile {
             switch self {
-            case .lostBatch, .deathBeforeReplication, .deathBeforeAcknowledgement, .lostMarker, .migratedMember, .groupsAtDeath: .crashes
+            case .lostBatch, .deathBeforeReplication, .deathBeforeAcknowledgement, .lostMarker, .migratedMember,
+                .groupsAtDeath:
+                .crashes
             case .deathAfterJoin, .deathOfSource, .deathOfDestination: .crashes
             case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
             case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
             case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions
             case .unsubscribeBehindPartition, .cleanStartBehindPartition, .deathDuringMerge: .partitions
-            case .changeOfSides, .migrationBeforePartition, .groupsInCut, .earlyMarker, .lostResponse: .partitions
-            case .staleReplicaPromoted, .formerReplicaNode, .groupsInLongSilence: .all
+            case .changeOfSides, .migrationBeforePartition, .groupsInPartition, .earlyMarker, .lostResponse: .partitions
+            case .staleReplicaPromoted, .formerReplicaNode, .groupsInLongOutage: .all
             case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
             case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode, .abandonedConnect: .pauses
             case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: .all
             case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyResidualQueues: .partitions
-            case .residualQueueFailover, .residualQueueRestart, .residualQueueBesideSession, .residualQueueAfterCleanStart: .all
+            case .residualQueueFailover, .residualQueueRestart, .residualQueueBesideSession,
+                .residualQueueAfterCleanStart:
+                .all
             case .residualQueueAtStop, .unconfirmedBacklog, .brokenChain: .all
             case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
                 .outboxFailover, .deathBeforeAdoption:
                 .all
-            case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
+            case .oldReplica, .abandonedReplica, .unresponsiveBystander, .acknowledgedAfterMigration,
+                .unannouncedConnection:
                 .all
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,

@@ -35,7 +35,7 @@ extension ClusterSimulation {
         case .outboxFailover: self.loseDiskWithOutbox(roles)
         case .deathBeforeAdoption: self.dieBeforeAdoption(roles)
         case .oldReplica, .abandonedReplica: self.promoteOldReplica(roles, isRestarted: script == .oldReplica)
-        case .silentBystander: self.acknowledgeBesideSilentNode(roles)
+        case .unresponsiveBystander: self.acknowledgeBesideUnresponsiveNode(roles)
         case .acknowledgedAfterMigration: self.acknowledgeAfterMigration(roles)
         case .unannouncedConnection: self.restartWithUnannouncedConnection(roles)
         case .restartAfterAdoption: self.restartAfterAdoption(roles)
@@ -75,8 +75,8 @@ extension ClusterSimulation {
         case .jobsForFinishedPromotion: self.sendJobsToUnreachablePromotion(roles)
         case .deathAfterResumption: self.dieAfterResumption(roles)
         case .lostBatch: self.loseBatch(roles)
-        case .deathBeforeReplication: self.dieWhilePublishing(roles, cutFrom: replicaNode)
-        case .deathBeforeAcknowledgement: self.dieWhilePublishing(roles, cutFrom: third)
+        case .deathBeforeReplication: self.dieWhilePublishing(roles, partitionedFrom: replicaNode)
+        case .deathBeforeAcknowledgement: self.dieWhilePublishing(roles, partitionedFrom: third)
         case .deathOfSource: self.dieAsSource(roles)
         case .deathOfDestination: self.dieAsDestination(roles)
         case .changeOfSides: self.changeSides(roles)
@@ -87,15 +87,15 @@ extension ClusterSimulation {
         case .earlyMarker: self.markEarly(roles)
         case .lostResponse: self.loseResponse(roles)
         case .migratedMember: self.migrateMember(roles)
-        case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
+        case .groupsAtDeath, .groupsInPartition, .groupsInLongOutage: self.publishToGroups(roles, script)
         case .deathBeforeDelivery: self.dieBeforeDelivery(roles)
         case .deathBeforeRelease: self.dieBeforeRelease(roles)
         case .rollbackWithoutStorage: self.rollBackAfterDelivery(roles)
         case .outageDuringAdoption: self.loseHostDuringAdoption(roles)
         case .joinBeforeDetection: self.joinBeforeDetection(roles)
-        case .unreplicatedMigration: self.dieAfterMigration(roles, cutFrom: replicaNode)
-        case .unconfirmedMigration: self.dieAfterMigration(roles, cutFrom: third)
-        case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteOutOfSight(roles, script)
+        case .unreplicatedMigration: self.dieAfterMigration(roles, partitionedFrom: replicaNode)
+        case .unconfirmedMigration: self.dieAfterMigration(roles, partitionedFrom: third)
+        case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteUnseen(roles, script)
         case .returnDuringClaim: self.returnDuringClaim(roles)
         case .connectedBehindPartition: self.stayConnectedBehindPartition(roles)
         case .repeatedPartitions: self.repeatPartitions(roles)
@@ -130,12 +130,12 @@ extension ClusterSimulation {
         case .slowSubscriber: self.outpaceSubscriber(roles)
         case .deathAfterLazyWrite: self.dieAfterLazyWrite(roles)
         }
-        self.runWhileSound(milliseconds: 3_000)
+        self.runUntilViolation(milliseconds: 3_000)
         for client in self.regularClients {
-            client.awayUntil = 0
+            client.offlineUntil = 0
             if client.node == nil { self.connect(client, to: third, closingFirst: true) }
         }
-        self.runWhileSound(milliseconds: 1_000)
+        self.runUntilViolation(milliseconds: 1_000)
     }
 
     // MARK: The scripts
@@ -151,40 +151,41 @@ extension ClusterSimulation {
         }
         // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
         if second.process?.failover.hasReplicas(primary.name) != true {
-            self.breaks("the backup has not begun with copies")
+            self.reportViolation("the backup has not begun with copies")
         }
-        self.end(primary, isTold: true)
+        self.end(primary, notifiesPeers: true)
         self.move(client, to: second)
-        self.runWhileSound(milliseconds: 3_000)
+        self.runUntilViolation(milliseconds: 3_000)
     }
 
     private func loseBatch(_ roles: Roles) {
         self.join(roles.primary, subscribing: ["t/0"]).drop()
-        let publisher = self.join(roles.primary, isKept: false)
+        let publisher = self.join(roles.primary, isPersistent: false)
         // A comparison of the copy would mend it. One table is compared each second, so the seed decides which one is next.
         self.time.run(until: self.time.now + self.random(0...6_000))
-        self.network.cut(roles.primary.site, roles.replicaNode.site)
+        self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 300)
-        for link in self.network.live where link.opener == roles.primary.site && link.called == roles.replicaNode.site {
-            link.reset(opener: true, called: true)
+        for link in self.network.live
+        where link.initiator == roles.primary.site && link.acceptor == roles.replicaNode.site {
+            link.reset(initiator: true, acceptor: true)
         }
         self.network.healAll()
         self.run(milliseconds: 500)
         self.send(1, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
     }
 
-    private func dieWhilePublishing(_ roles: Roles, cutFrom node: VirtualNode) {
+    private func dieWhilePublishing(_ roles: Roles, partitionedFrom node: VirtualNode) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
         self.join(roles.third, subscribing: ["t/0"])
         let publishers = [self.join(roles.primary), self.join(roles.third)]
-        self.network.cut(roles.primary.site, node.site)
+        self.network.partition(roles.primary.site, node.site)
         for publisher in publishers { self.send(3, by: publisher) }
         self.run(milliseconds: 500)
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.network.healAll()
         self.run(milliseconds: 500)
         self.move(subscriber, to: roles.third)
@@ -193,40 +194,40 @@ extension ClusterSimulation {
 
     private func dieAsSource(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
-        let publisher = self.join(roles.replicaNode, isKept: false)
-        self.network.cut(roles.third.site, roles.primary.site)
+        let publisher = self.join(roles.replicaNode, isPersistent: false)
+        self.network.partition(roles.third.site, roles.primary.site)
         self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         self.run(milliseconds: 400)
         self.send(3, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.send(3, by: publisher)
         self.network.healAll()
     }
 
     private func dieAsDestination(_ roles: Roles) {
-        self.join(roles.third, isKept: false, subscribing: ["t/0"])
+        self.join(roles.third, isPersistent: false, subscribing: ["t/0"])
         let publisher = self.join(roles.third)
         self.connect(publisher, to: roles.primary, closingFirst: true)
         self.wait("the session has come", stepMilliseconds: 0.005) {
             roles.primary.process?.session(of: publisher.clientID)?.connection != nil
         }
-        self.network.cut(roles.primary.site, roles.replicaNode.site)
+        self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.wait("its client is connected") { publisher.isOnline }
         self.send(3, by: publisher)
         self.run(milliseconds: 1_500)
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.network.healAll()
         self.move(publisher, to: roles.third)
     }
 
     private func changeSides(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
-        let near = self.join(roles.primary, isKept: false)
-        let far = self.join(roles.replicaNode, isKept: false)
+        let near = self.join(roles.primary, isPersistent: false)
+        let far = self.join(roles.replicaNode, isPersistent: false)
         self.isolate(roles.primary)
         self.send(5, by: far)
-        self.runWhileSound(milliseconds: 5_000)
+        self.runUntilViolation(milliseconds: 5_000)
         self.send(5, by: near)
         self.wait("a message has come", stepMilliseconds: 0.02) { !subscriber.unreleased.isEmpty }
         self.move(subscriber, to: roles.replicaNode)
@@ -235,7 +236,7 @@ extension ClusterSimulation {
     private func migrateBeforePartition(_ roles: Roles) {
         let other = self.join(roles.primary, subscribing: ["t/0"])
         let subscriber = self.join(roles.third, subscribing: ["t/0"])
-        let publisher = self.join(roles.replicaNode, isKept: false)
+        let publisher = self.join(roles.replicaNode, isPersistent: false)
         self.connect(subscriber, to: roles.primary, closingFirst: true)
         self.wait("the session has come", stepMilliseconds: 0.005) {
             roles.primary.process?.session(of: subscriber.clientID)?.connection != nil
@@ -246,18 +247,18 @@ extension ClusterSimulation {
         self.send(3, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
         self.network.healAll()
-        self.membership.lookAtAll()
+        self.membership.updateAllViews()
     }
 
     private func promoteStaleReplica(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
         subscriber.drop()
-        let publisher = self.join(roles.primary, isKept: false)
+        let publisher = self.join(roles.primary, isPersistent: false)
         self.isolate(roles.primary)
-        self.runWhileSound(milliseconds: 5_000)
+        self.runUntilViolation(milliseconds: 5_000)
         self.send(3, by: publisher)
         self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.network.healAll()
         self.move(subscriber, to: roles.replicaNode)
     }
@@ -266,35 +267,35 @@ extension ClusterSimulation {
         self.isolate(roles.replicaNode)
         self.wait("there is another backup") { self.replicaNode(of: roles.primary) === roles.third }
         self.join(roles.primary, subscribing: ["t/0"]).drop()
-        let publisher = self.join(roles.primary, isKept: false)
+        let publisher = self.join(roles.primary, isPersistent: false)
         self.send(3, by: publisher)
         self.network.healAll()
-        self.membership.lookAtAll()
+        self.membership.updateAllViews()
         self.wait("all is acknowledged, and all are linked") { !publisher.hasUnacknowledged && self.isFullyLinked }
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
     }
 
     private func loseMarker(_ roles: Roles) {
         let subscriber = self.join(roles.replicaNode, subscribing: ["t/0"])
-        for node in [roles.replicaNode, roles.third] { self.network.cut(roles.primary.site, node.site) }
+        for node in [roles.replicaNode, roles.third] { self.network.partition(roles.primary.site, node.site) }
         self.connect(subscriber, to: roles.third, closingFirst: true)
         self.run(milliseconds: 400)
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.network.healAll()
         self.wait("the client has its session", milliseconds: 1_200) { subscriber.isOnline }
     }
 
     private func markEarly(_ roles: Roles) {
         let subscriber = self.join(roles.primary, subscribing: ["t/0"])
-        let publisher = self.join(roles.third, isKept: false)
-        self.network.cut(roles.third.site, roles.primary.site)
+        let publisher = self.join(roles.third, isPersistent: false)
+        self.network.partition(roles.third.site, roles.primary.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 200)
         self.connect(subscriber, to: roles.replicaNode, closingFirst: true)
         self.run(milliseconds: 400)
         self.send(3, by: publisher)
         self.run(milliseconds: 200)
-        self.membership.misjudge(roles.third, by: roles.primary)
+        self.membership.suspectFalsely(roles.third, by: roles.primary)
         self.run(milliseconds: 1)
         self.network.healAll()
         // The rules excuse the order for a client that moves while a living node is taken for dead.
@@ -309,17 +310,17 @@ extension ClusterSimulation {
 
     private func loseResponse(_ roles: Roles) {
         // The client's last node is waited for, though the session there has ended.
-        let client = self.join(roles.third, isKept: false)
+        let client = self.join(roles.third, isPersistent: false)
         client.resumes = true
         client.drop()
         self.run(milliseconds: 500)
-        self.network.cut(roles.third.site, roles.primary.site)
+        self.network.partition(roles.third.site, roles.primary.site)
         self.connect(client, to: roles.primary, closingFirst: true)
         self.run(milliseconds: 400)
-        self.membership.misjudge(roles.primary, by: roles.third)
+        self.membership.suspectFalsely(roles.primary, by: roles.third)
         self.run(milliseconds: 1)
-        for link in self.network.live where link.opener == roles.third.site && link.called == roles.primary.site {
-            link.reset(opener: true, called: true)
+        for link in self.network.live where link.initiator == roles.third.site && link.acceptor == roles.primary.site {
+            link.reset(initiator: true, acceptor: true)
         }
         self.network.healAll()
         self.wait("the client is connected", milliseconds: 3_000) { client.isOnline }
@@ -328,30 +329,30 @@ extension ClusterSimulation {
     private func migrateMember(_ roles: Roles) {
         let member = self.join(roles.primary, subscribing: ["$share/g/s/#"])
         member.drop()
-        self.send(4, on: "s/0", by: self.join(roles.third, isKept: false))
-        self.runWhileSound(milliseconds: 1_000)
+        self.send(4, on: "s/0", by: self.join(roles.third, isPersistent: false))
+        self.runUntilViolation(milliseconds: 1_000)
         self.join(roles.replicaNode, subscribing: ["$share/g/s/#"])
-        self.network.cut(roles.primary.site, roles.replicaNode.site)
+        self.network.partition(roles.primary.site, roles.replicaNode.site)
         self.move(member, to: roles.third)
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.network.healAll()
     }
 
     private func publishToGroups(_ roles: Roles, _ script: Script) {
-        self.join(roles.primary, isKept: false, subscribing: ["$share/g/s/1"])
+        self.join(roles.primary, isPersistent: false, subscribing: ["$share/g/s/1"])
         self.join(roles.primary, subscribing: ["$share/h/s/0"])
-        self.join(roles.third, isKept: false, subscribing: ["$share/g/s/1", "$share/h/s/0"])
-        let opener = self.join(roles.primary, subscribing: ["t/0"])
-        let publisher = self.join(roles.replicaNode, isKept: false)
-        if script == .groupsInCut {
+        self.join(roles.third, isPersistent: false, subscribing: ["$share/g/s/1", "$share/h/s/0"])
+        let firstClient = self.join(roles.primary, subscribing: ["t/0"])
+        let publisher = self.join(roles.replicaNode, isPersistent: false)
+        if script == .groupsInPartition {
             self.isolate(roles.primary)
         } else {
-            self.end(roles.primary, isTold: script == .groupsAtDeath)
+            self.end(roles.primary, notifiesPeers: script == .groupsAtDeath)
         }
         for topic in ["s/0", "s/1"] { self.send(10, on: topic, by: publisher) }
-        self.runWhileSound(milliseconds: 5_000)
-        self.move(opener, to: roles.replicaNode)
-        if script == .groupsInLongSilence { self.run(milliseconds: 31 * 60_000) }
+        self.runUntilViolation(milliseconds: 5_000)
+        self.move(firstClient, to: roles.replicaNode)
+        if script == .groupsInLongOutage { self.run(milliseconds: 31 * 60_000) }
     }
 
     // MARK: Their steps
@@ -369,7 +370,7 @@ extension ClusterSimulation {
     ) {
         let deadline = self.time.now + UInt64(milliseconds * 1e6)
         while self.broken == nil, !condition() {
-            if self.time.now > deadline { self.breaks("not within \(Int(milliseconds)) ms: \(what)") }
+            if self.time.now > deadline { self.reportViolation("not within \(Int(milliseconds)) ms: \(what)") }
             self.run(milliseconds: stepMilliseconds)
         }
     }
@@ -378,16 +379,16 @@ extension ClusterSimulation {
     @discardableResult
     func join(
         _ node: VirtualNode,
-        isKept: Bool = true,
+        isPersistent: Bool = true,
         hasWill: Bool = false,
         reportsPresence: Bool = false,
         subscribing filters: [String] = []
     ) -> VirtualClient {
-        let client = self.addClient(isKept: isKept)
+        let client = self.addClient(isPersistent: isPersistent)
         if hasWill { client.willDelaySeconds = 0 }
         client.reportsPresence = reportsPresence
         self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
-        client.awayUntil = self.time.now + 3_600_000_000_000
+        client.offlineUntil = self.time.now + 3_600_000_000_000
         let earlier = self.ledger.subscriptions.count
         self.move(client, to: node)
         self.wait("it is subscribed") {
@@ -407,12 +408,12 @@ extension ClusterSimulation {
     }
 
     func isolate(_ node: VirtualNode) {
-        self.tell("\(node.name) is cut off")
-        self.hasSilentLinks = true
+        self.log("\(node.name) is cut off")
+        self.hasUnresponsiveLinks = true
         for other in self.nodes where other !== node {
-            self.network.cut(node.site, other.site)
-            self.network.cut(other.site, node.site)
+            self.network.partition(node.site, other.site)
+            self.network.partition(other.site, node.site)
         }
-        self.membership.lookAtAll()
+        self.membership.updateAllViews()
     }
 }

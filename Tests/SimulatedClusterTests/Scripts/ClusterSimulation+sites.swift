@@ -3,7 +3,7 @@ extension ClusterSimulation {
     func playSiteFailures() {
         _ = self.connectOutageClients(host: self.pick(self.nodes))
         for client in self.clients where self.chance(40) { self.keepRoaming(client, until: .max) }
-        self.hasSilentLinks = true
+        self.hasUnresponsiveLinks = true
         for _ in 0..<(1 + self.seed % 2) where self.broken == nil {
             self.runFor(300...1_500)
             self.waitForReplicas()
@@ -33,12 +33,12 @@ extension ClusterSimulation {
 
     func switchOff(_ node: VirtualNode, gracefully: Bool) {
         if gracefully { return self.stopGracefully(node) }
-        self.end(node, isTold: false)
+        self.end(node, notifiesPeers: false)
         node.clock.restart()
     }
 
     func switchOn(_ node: VirtualNode) {
-        self.network.silent.remove(node.site)
+        self.network.unresponsive.remove(node.site)
         self.startAndWait(node)
     }
 }

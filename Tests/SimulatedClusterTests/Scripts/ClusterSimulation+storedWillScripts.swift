@@ -8,38 +8,38 @@ extension ClusterSimulation {
         roles.primary.drive.inject(.hung)
         self.plan(in: 300...400) { roles.primary.drive.repair() }
         self.move(device, to: roles.primary)
-        self.end(roles.primary, isTold: false)
-        self.runWhileSound(milliseconds: 3_000)
+        self.end(roles.primary, notifiesPeers: false)
+        self.runUntilViolation(milliseconds: 3_000)
         self.startAndWait(roles.primary)
     }
 
     func losePowerWithUnconfirmedWill(_ roles: Roles) {
         let device = self.addWatchedDevice(roles)
         self.move(device, to: roles.primary)
-        self.network.cut(roles.primary.site, roles.third.site)
+        self.network.partition(roles.primary.site, roles.third.site)
         device.drop()
-        self.runWhileSound(milliseconds: 300)
-        self.end(roles.primary, isTold: false)
+        self.runUntilViolation(milliseconds: 300)
+        self.end(roles.primary, notifiesPeers: false)
         self.healPartition()
-        self.runWhileSound(milliseconds: 5_000)
+        self.runUntilViolation(milliseconds: 5_000)
     }
 
     func publishWillFromOldReplica(_ roles: Roles) {
         let device = self.addWatchedDevice(roles)
         self.move(device, to: roles.primary)
-        self.runWhileSound(milliseconds: 1_500)
+        self.runUntilViolation(milliseconds: 1_500)
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: .diskShort)
-        self.end(roles.replicaNode, isTold: true)
-        self.runWhileSound(milliseconds: 3_000)
+        self.end(roles.replicaNode, notifiesPeers: true)
+        self.runUntilViolation(milliseconds: 3_000)
         self.move(self.clients[0], to: roles.primary)
-        self.runWhileSound(milliseconds: 3_000)
+        self.runUntilViolation(milliseconds: 3_000)
         self.start(roles.replicaNode)
         self.wait("the replica node can prove a death", stepMilliseconds: 0.02) {
             roles.replicaNode.process?.failover.isLinked(roles.primary.name) == true
         }
-        self.end(roles.primary, isTold: true)
+        self.end(roles.primary, notifiesPeers: true)
         self.wait("the old replica is promoted") { self.ledger.opened.contains(roles.primary.epoch) }
-        self.runWhileSound(milliseconds: 3_000)
+        self.runUntilViolation(milliseconds: 3_000)
         roles.third.process?.failover.hostedReplicas?.spaceMonitor = ReplicaSpaceMonitor(always: nil)
         self.startAndWait(roles.primary)
         self.waitForRecovery()
@@ -47,8 +47,8 @@ extension ClusterSimulation {
 
     private func addWatchedDevice(_ roles: Roles) -> VirtualClient {
         self.ledger.owedByAllNodes = [self.join(roles.third, subscribing: ["\(Self.willTopic)#"]).index]
-        self.runWhileSound(milliseconds: 1_500)
-        let device = self.addClient(isKept: true)
+        self.runUntilViolation(milliseconds: 1_500)
+        let device = self.addClient(isPersistent: true)
         device.neverReturns = true
         device.willDelaySeconds = 0
         return device

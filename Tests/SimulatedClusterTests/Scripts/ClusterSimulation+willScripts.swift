@@ -22,20 +22,20 @@ extension ClusterSimulation {
         let fleet = self.addFleet(at: roles.primary, watchedFrom: self.nodes)
         self.isolate(roles.primary)
         // The isolated node notices the closed connections only after the new birth messages.
-        for device in fleet.devices { self.network.cut(.client(device.index), roles.primary.site) }
+        for device in fleet.devices { self.network.partition(.client(device.index), roles.primary.site) }
         self.reconnectDevices(of: fleet, roles)
         for device in fleet.devices { self.network.heal(.client(device.index), roles.primary.site) }
-        self.runWhileSound(milliseconds: 1_000)
+        self.runUntilViolation(milliseconds: 1_000)
         self.healPartition()
         self.expectPresence(of: fleet)
     }
 
     func restartWithWills(_ roles: Roles) {
         let fleet = self.addFleet(at: roles.primary, watchedFrom: [roles.replicaNode, roles.third])
-        self.hasSilentLinks = true
-        self.end(roles.primary, isTold: self.seed % 2 == 0)
+        self.hasUnresponsiveLinks = true
+        self.end(roles.primary, notifiesPeers: self.seed % 2 == 0)
         self.reconnectDevices(of: fleet, roles)
-        self.network.silent.remove(roles.primary.site)
+        self.network.unresponsive.remove(roles.primary.site)
         self.startAndWait(roles.primary)
         self.expectPresence(of: fleet)
     }
@@ -44,11 +44,11 @@ extension ClusterSimulation {
     func delayWillDuringTakeover(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         self.membership.ignoresPartitions = true
-        let watcher = self.join(roles.third, isKept: false, subscribing: ["\(Self.willTopic)#"])
+        let watcher = self.join(roles.third, isPersistent: false, subscribing: ["\(Self.willTopic)#"])
         for isBrief in [true, false] {
-            let device = self.addDevice(at: roles.primary, isKept: false)
+            let device = self.addDevice(at: roles.primary, isPersistent: false)
             let will = self.latestWill(of: device)
-            self.network.cut(roles.primary.site, roles.third.site)
+            self.network.partition(roles.primary.site, roles.third.site)
             self.connect(device, to: roles.replicaNode, closingFirst: self.seed % 2 == 0)
             self.run(milliseconds: isBrief ? 150 : 1_500)
             self.network.healAll()
@@ -61,7 +61,7 @@ extension ClusterSimulation {
     func reconnectAtOnce(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])
-        let devices = (0..<8).map { self.addDevice(at: self.pick(self.nodes), isKept: $0 % 2 == 0) }
+        let devices = (0..<8).map { self.addDevice(at: self.pick(self.nodes), isPersistent: $0 % 2 == 0) }
         for node in [roles.primary, roles.replicaNode] {
             for device in devices { self.connect(device, to: node, closingFirst: self.chance(50)) }
             self.wait("all devices are online") { devices.allSatisfy { $0.isOnline && !$0.hasUnacknowledged } }
@@ -69,8 +69,8 @@ extension ClusterSimulation {
         self.expectPresence(of: Fleet(watchers: [watcher], returning: devices, offline: []))
     }
 
-    private func addDevice(at node: VirtualNode, isKept: Bool) -> VirtualClient {
-        let device = self.join(node, isKept: isKept, hasWill: true, reportsPresence: true)
+    private func addDevice(at node: VirtualNode, isPersistent: Bool) -> VirtualClient {
+        let device = self.join(node, isPersistent: isPersistent, hasWill: true, reportsPresence: true)
         self.wait("the birth message is acknowledged") { !device.hasUnacknowledged }
         return device
     }
@@ -81,16 +81,16 @@ extension ClusterSimulation {
         let persistence: [Bool] = [self.hasReplicas, false]
         return Fleet(
             watchers: nodes.map { self.join($0, subscribing: ["\(Self.willTopic)#"]) },
-            returning: persistence.map { self.addDevice(at: node, isKept: $0) },
-            offline: persistence.map { self.addDevice(at: node, isKept: $0) }
+            returning: persistence.map { self.addDevice(at: node, isPersistent: $0) },
+            offline: persistence.map { self.addDevice(at: node, isPersistent: $0) }
         )
     }
 
     private func reconnectDevices(of fleet: Fleet, _ roles: Roles) {
         for device in fleet.devices { device.drop() }
-        self.runWhileSound(milliseconds: 5_000)
+        self.runUntilViolation(milliseconds: 5_000)
         for device in fleet.returning { self.move(device, to: self.pick([roles.replicaNode, roles.third])) }
-        self.runWhileSound(milliseconds: 500)
+        self.runUntilViolation(milliseconds: 500)
     }
 
     private func expectPresence(of fleet: Fleet) {
@@ -103,14 +103,14 @@ extension ClusterSimulation {
             // Without replication, the restarted node may publish the will before it has found every peer.
             if self.hasReplicas { self.waitForWill(will, at: fleet.watchers) }
         }
-        for device in fleet.returning where !device.isOnline { self.breaks("\(device.name) was disconnected") }
+        for device in fleet.returning where !device.isOnline { self.reportViolation("\(device.name) was disconnected") }
         self.checkRetainedBirths()
     }
 
     private func waitForWill(_ will: Int?, at watchers: [VirtualClient]) {
-        guard let will else { return self.breaks("the device has no will") }
+        guard let will else { return self.reportViolation("the device has no will") }
         for watcher in watchers {
-            self.wait("\(watcher.name) receives \(self.ledger.words(will))", stepMilliseconds: 50) {
+            self.wait("\(watcher.name) receives \(self.ledger.description(will))", stepMilliseconds: 50) {
                 self.ledger.received(by: watcher.index).contains(will)
             }
         }

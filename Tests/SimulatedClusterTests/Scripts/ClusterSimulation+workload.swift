@@ -15,7 +15,7 @@ extension ClusterSimulation {
 
     func planExtraWork() {
         guard self.hasExtraWork else { return }
-        let client = self.addClient(isKept: true)
+        let client = self.addClient(isPersistent: true)
         self.connect(client, to: self.pick(self.connectable), closingFirst: true)
         self.keepRoaming(client, until: .max)
         self.toggleSubscription(of: client, from: nil)

@@ -96,7 +96,8 @@ package struct LocalSession: Sendable {
     /// Handles SUBACK and UNSUBACK. Returns the problem if a subscription was refused.
     package mutating func onPacket(_ packet: Packet) -> String? {
         if case .unsubAck(let response) = packet { self.pending[response.packetID] = nil }
-        guard case .subAck(let response) = packet, let filters = self.pending.removeValue(forKey: response.packetID) else {
+        guard case .subAck(let response) = packet, let filters = self.pending.removeValue(forKey: response.packetID)
+        else {
             return nil
         }
         for (filter, reason) in zip(filters, response.reasons) where reason.isError {

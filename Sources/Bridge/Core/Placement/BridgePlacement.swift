@@ -22,9 +22,9 @@ package struct BridgePlacement: Sendable {
     }
 
     package static let pollInterval: TimeAmount = .seconds(1)
-    private static let turn: TimeAmount = .seconds(1)
+    private static let rankDelay: TimeAmount = .seconds(1)
     /// The node that stores the session may still be starting. Waiting for it saves migrating the queue.
-    private static let holderTurn: TimeAmount = .seconds(5)
+    private static let holderDelay: TimeAmount = .seconds(5)
     /// How long a member that has never responded is assumed to run the bridge.
     private static let unknownPeerTimeout: TimeAmount = .seconds(3)
     /// An unresponsive node is normally declared dead much sooner. If only its link is down, that counts as a partition.
@@ -88,7 +88,7 @@ package struct BridgePlacement: Sendable {
     /// Another node has taken the local session. A poll that is in progress may not show that yet.
     package mutating func onDisplaced(now: NIODeadline) {
         self.vacantSince = nil
-        self.earliestStart = now + Self.pollInterval + Self.turn
+        self.earliestStart = now + Self.pollInterval + Self.rankDelay
     }
 
     private mutating func whileRunning(own: PlacementReport, peers: [Peer], now: NIODeadline) -> Action? {
@@ -112,17 +112,17 @@ package struct BridgePlacement: Sendable {
         for peer in peers {
             guard let report: PlacementReport = peer.report, report.isEligible, !report.isRunning else { continue }
             if report.holdsSession == own.holdsSession {
-                if peer.node < self.node { delay += Self.turn }
+                if peer.node < self.node { delay += Self.rankDelay }
             } else if report.holdsSession {
-                delay += Self.holderTurn
+                delay += Self.holderDelay
             }
         }
         return delay
     }
 
     private static func mayBeRunning(_ peer: Peer, now: NIODeadline) -> Bool {
-        let silence: TimeAmount = now - (peer.unresponsiveSince ?? now)
-        guard let report: PlacementReport = peer.report else { return silence < Self.unknownPeerTimeout }
-        return report.isRunning && silence < Self.activePeerTimeout
+        let unresponsiveTime: TimeAmount = now - (peer.unresponsiveSince ?? now)
+        guard let report: PlacementReport = peer.report else { return unresponsiveTime < Self.unknownPeerTimeout }
+        return report.isRunning && unresponsiveTime < Self.activePeerTimeout
     }
 }

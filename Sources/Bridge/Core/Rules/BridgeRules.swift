@@ -15,13 +15,13 @@ package struct BridgeRules: Sendable {
         let incoming: [BridgeRule] = configuration.incoming + configuration.both.map(\.reversed)
         self.outgoing = TopicMap(outgoing, maximumQoS: maximumQoS)
         self.incoming = TopicMap(incoming, maximumQoS: maximumQoS)
-        let subscribed: [TopicPattern] = self.incoming.sources
+        let subscribed: [RuleFilter] = self.incoming.sources
         self.mayEcho = self.outgoing.destinations.contains { subscribed.contains(where: $0.overlaps) }
     }
 
     /// Whether the incoming rules cover all local topics of an outgoing filter.
     package func isTwoWay(_ filter: String) -> Bool {
-        let outgoing: TopicPattern = TopicPattern(filter)
+        let outgoing: RuleFilter = RuleFilter(filter)
         return self.mayEcho && self.incoming.destinations.contains { $0.intersection(outgoing) == outgoing }
     }
 }

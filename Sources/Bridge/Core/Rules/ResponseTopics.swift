@@ -1,10 +1,10 @@
 /// Renames the Response Topic of a request, so that the rules of the opposite direction bring the response back.
 struct ResponseTopics: Sendable {
-    private let rules: [(here: TopicPattern, there: TopicPattern)]
+    private let rules: [(here: RuleFilter, there: RuleFilter)]
 
     /// - Parameter returning: the rules that responses take.
     init(returning: TopicMap) {
-        let rules: [(here: TopicPattern, there: TopicPattern)] = zip(returning.destinations, returning.sources).map {
+        let rules: [(here: RuleFilter, there: RuleFilter)] = zip(returning.destinations, returning.sources).map {
             ($0, $1)
         }
         self.rules = rules.contains { $0.here != $0.there } ? rules : []

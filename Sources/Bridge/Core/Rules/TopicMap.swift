@@ -3,10 +3,10 @@ package import Protocol
 /// The rules of one direction: which topics are forwarded, under which names and at which QoS.
 package struct TopicMap: Sendable {
     private struct Entry: Sendable {
-        let source: TopicPattern
+        let source: RuleFilter
         /// Nil if topics are unchanged.
-        let destination: TopicPattern?
-        let exceptions: [TopicPattern]
+        let destination: RuleFilter?
+        let exceptions: [RuleFilter]
         let qos: QoS
     }
 
@@ -22,14 +22,14 @@ package struct TopicMap: Sendable {
         // Keyed by bytes, because strings compare equal after Unicode normalization and topics do not.
         var positions: [[UInt8]: Int] = [:]
         for rule in rules {
-            let source: TopicPattern = TopicPattern(rule.topics)
-            let destination: TopicPattern = TopicPattern(rule.destination ?? rule.topics)
+            let source: RuleFilter = RuleFilter(rule.topics)
+            let destination: RuleFilter = RuleFilter(rule.destination ?? rule.topics)
             let qos: QoS = min(rule.qos, maximumQoS)
             entries.append(
                 Entry(
                     source: source,
                     destination: destination == source ? nil : destination,
-                    exceptions: rule.except.map { TopicPattern($0) },
+                    exceptions: rule.except.map { RuleFilter($0) },
                     qos: qos
                 )
             )
@@ -45,8 +45,8 @@ package struct TopicMap: Sendable {
         self.highestQoS = entries.map(\.qos).max() ?? .atMostOnce
     }
 
-    var sources: [TopicPattern] { self.entries.map(\.source) }
-    var destinations: [TopicPattern] { self.entries.map { $0.destination ?? $0.source } }
+    var sources: [RuleFilter] { self.entries.map(\.source) }
+    var destinations: [RuleFilter] { self.entries.map { $0.destination ?? $0.source } }
 
     /// The destination topic; nil if the topic is not forwarded.
     func map(_ topic: [UInt8]) -> [UInt8]? {
@@ -71,7 +71,7 @@ package struct TopicMap: Sendable {
                     !self.entries[index].exceptions.contains(where: { $0.matches(topic) })
                 else { continue }
                 if best == nil {
-                    if let destination: TopicPattern = self.entries[index].destination {
+                    if let destination: RuleFilter = self.entries[index].destination {
                         destination.expand(topic, matching: self.entries[index].source, into: &result)
                     } else {
                         result.append(contentsOf: topic)

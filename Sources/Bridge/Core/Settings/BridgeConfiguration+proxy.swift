@@ -13,11 +13,11 @@ extension BridgeConfiguration {
         }
         let rest: Substring = text.trimmingPrefix("http://")
         guard text.hasPrefix("http://"), text.unicodeScalars.allSatisfy(\.isVisible), !text.contains("?"),
-            let place = HostPort(argument: String(rest.last == "/" ? rest.dropLast() : rest))
+            let endpoint = HostPort(argument: String(rest.last == "/" ? rest.dropLast() : rest))
         else {
             throw self.invalid("proxy", "expected an http URL without a path, such as http://proxy.example.org:3128")
         }
-        return ServerAddress(.tcp, host: place.host, port: place.port ?? 80)
+        return ServerAddress(.tcp, host: endpoint.host, port: endpoint.port ?? 80)
     }
 
     func validateProxy() throws(BridgeConfigurationError) {

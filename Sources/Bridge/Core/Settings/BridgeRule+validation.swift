@@ -47,7 +47,7 @@ extension BridgeRule {
             guard filter.utf8.count <= Self.filterBytesMax, TopicFilter.isValid(filter, shared: false) else {
                 return Self.invalidFilter(filter)
             }
-            guard TopicPattern(filter).overlaps(TopicPattern(self.topics)) else {
+            guard RuleFilter(filter).overlaps(RuleFilter(self.topics)) else {
                 return """
                     except "\(filter.logged)" matches none of "\(self.topics.logged)"; write the whole filter, as in \
                     {topics: plant/#, except: plant/debug/#}
@@ -57,7 +57,7 @@ extension BridgeRule {
         return nil
     }
 
-    private static func wildcards(_ filter: String) -> [UInt8] { filter.utf8.filter(TopicPattern.isWildcard) }
+    private static func wildcards(_ filter: String) -> [UInt8] { filter.utf8.filter(RuleFilter.isWildcard) }
 
     private static func invalidFilter(_ filter: String) -> String {
         guard !filter.isEmpty else { return "the topic filter is empty; use one such as plant/#" }

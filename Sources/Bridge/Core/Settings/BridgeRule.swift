@@ -24,9 +24,9 @@ public struct BridgeRule: Hashable, Sendable, ExpressibleByStringLiteral {
 
     /// The rule for the opposite direction.
     var reversed: BridgeRule {
-        let source: TopicPattern = TopicPattern(self.topics)
-        let destination: TopicPattern = TopicPattern(self.destination ?? self.topics)
-        let exceptions: [String] = self.except.compactMap { source.rename(TopicPattern($0), to: destination)?.text }
+        let source: RuleFilter = RuleFilter(self.topics)
+        let destination: RuleFilter = RuleFilter(self.destination ?? self.topics)
+        let exceptions: [String] = self.except.compactMap { source.rename(RuleFilter($0), to: destination)?.text }
         return BridgeRule(destination.text, except: exceptions, as: self.topics, qos: self.qos)
     }
 

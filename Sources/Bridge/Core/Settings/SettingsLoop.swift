@@ -40,12 +40,12 @@ struct SettingsLoop {
         self.bridges = bridges
     }
 
-    private mutating func find() -> (sender: Int, receiver: Int, filter: TopicPattern)? {
+    private mutating func find() -> (sender: Int, receiver: Int, filter: RuleFilter)? {
         for sender in self.bridges.indices {
             for receiver in self.bridges.indices where receiver != sender {
                 for published in self.bridges[sender].outgoing.destinations {
                     for subscribed in self.bridges[receiver].incoming.sources {
-                        guard let filter: TopicPattern = published.intersection(subscribed) else { continue }
+                        guard let filter: RuleFilter = published.intersection(subscribed) else { continue }
                         if self.circulates(filter.sample, receivedBy: receiver) { return (sender, receiver, filter) }
                     }
                 }

@@ -7,9 +7,9 @@ import Protocol
 /// a user property. If that copy returns, every message gets the property for a while, and those that return are
 /// discarded.
 struct LoopDetector: Sendable {
-    /// A message whose repetitions are counted, until `patience` other messages have passed without one.
+    /// A message whose repetitions are counted, until `lifetime` other messages have passed without one.
     private struct Sample {
-        let patience: Int
+        let lifetime: Int
         var hash: UInt64 = 0
         var remaining: Int = 0
         var repeats: Int = 0
@@ -26,7 +26,7 @@ struct LoopDetector: Sendable {
     /// Distinguishes this detector's marks from those of other bridges.
     private let salt: UInt64
     /// Any number of messages may be circulating, so the samples have very different lifetimes.
-    private var samples: [Sample] = [4, 128, 4_096, 131_072].map { Sample(patience: $0) }
+    private var samples: [Sample] = [4, 128, 4_096, 131_072].map { Sample(lifetime: $0) }
     private var suspect: UInt64?
     private var tested: [UInt64: NIODeadline] = [:]
     private var marksAllUntil: NIODeadline = .distantPast
@@ -86,18 +86,18 @@ struct LoopDetector: Sendable {
             } else if self.samples[index].remaining > 0 {
                 self.samples[index].remaining -= 1
             } else {
-                let patience: Int = self.samples[index].patience
-                self.samples[index] = Sample(patience: patience, hash: hash, remaining: patience, start: now)
+                let lifetime: Int = self.samples[index].lifetime
+                self.samples[index] = Sample(lifetime: lifetime, hash: hash, remaining: lifetime, start: now)
             }
         }
     }
 
     private mutating func onRepeated(_ index: Int, now: NIODeadline) {
-        self.samples[index].remaining = self.samples[index].patience
+        self.samples[index].remaining = self.samples[index].lifetime
         self.samples[index].repeats += 1
         guard self.samples[index].repeats >= Self.repeatsMax else { return }
         let sample: Sample = self.samples[index]
-        self.samples[index] = Sample(patience: sample.patience)
+        self.samples[index] = Sample(lifetime: sample.lifetime)
         if now < sample.start + Self.repeatTime, now >= self.tested[sample.hash] ?? now { self.suspect = sample.hash }
     }
 

@@ -22,7 +22,7 @@ struct OutgoingFlow {
 
     let limits: RemoteLimits
     var handshakes: OutgoingHandshakes
-    var pacer: SendPacer = SendPacer()
+    var rateLimiter: SendRateLimiter = SendRateLimiter()
     var probe: Probe = .unsent
     /// The ping that follows a QoS 0 packet on trial, in place of an acknowledgement.
     var trialProbe: Probe = .unsent
@@ -48,7 +48,7 @@ struct OutgoingFlow {
         self.rewriter = PublishRewriter(responses: ResponseTopics(returning: plan.rules.incoming))
         self.handshakes = OutgoingHandshakes(
             remoteQoS: limits.maximumQoS,
-            timeout: .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds * memory.patience)),
+            timeout: .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds * memory.timeoutMultiplier)),
             longestPause: .seconds(Int64(plan.configuration.maximumRetrySeconds))
         )
         self.apply(memory.throttle)
@@ -67,13 +67,13 @@ struct OutgoingFlow {
         guard self.handshakes.refused.isEmpty else {
             return min(self.limits.window + self.handshakes.refused.count, RemoteLimits.windowMax)
         }
-        return min(self.window, 5 * (self.pacer.messageRate ?? self.window))
+        return min(self.window, 5 * (self.rateLimiter.messageRate ?? self.window))
     }
 
     mutating func apply(_ throttle: SpliceThrottle) {
         self.window = throttle.scale(self.limits.window)
-        self.pacer.messageRate = (self.limits.messageRate ?? throttle.measuredRate).map(throttle.scale)
-        self.pacer.byteRate = self.limits.byteRate.map(throttle.scale)
+        self.rateLimiter.messageRate = (self.limits.messageRate ?? throttle.measuredRate).map(throttle.scale)
+        self.rateLimiter.byteRate = self.limits.byteRate.map(throttle.scale)
     }
 
     mutating func onPublish(
@@ -189,7 +189,8 @@ struct OutgoingFlow {
         let isWithheld: Bool = trial.map { $0 > effects.now } ?? false
         let rejectionReason: String? =
             isWithheld
-            ? PoisonSearch.closesConnection : Self.rejectionReason(on: identity, topic: bytes.extracting(view.topic), &effects)
+            ? PoisonSearch.closesConnection
+            : Self.rejectionReason(on: identity, topic: bytes.extracting(view.topic), &effects)
         if let reason: String = self.rejection(of: view, matches: matches, size: size) ?? rejectionReason {
             self.reject(view, identity, in: bytes, size: size, reason: reason, &effects)
             return true
@@ -205,7 +206,7 @@ struct OutgoingFlow {
         self.fallback.onSent(view.packetID)
         if !view.dup { effects.memory.outgoingLoops.onForwarded(hash, now: effects.now) }
         self.rewriter.write(view, in: bytes, with: header, into: &effects.remote.buffer)
-        self.pacer.onSent(size: size, now: effects.now)
+        self.rateLimiter.onSent(size: size, now: effects.now)
         if view.qos != .atMostOnce { self.probe = .unsent }
         if qos == .atMostOnce {
             effects.counts.sent += 1
@@ -223,7 +224,8 @@ struct OutgoingFlow {
         _ effects: inout SpliceEffects
     ) -> String? {
         let rejectionReason: String? = effects.memory.poison.rejectionReason(on: message)
-        guard rejectionReason != nil || !effects.memory.refusedTopics.isEmpty, topic.byteCount < InflightQueue.topicBytesMax
+        guard rejectionReason != nil || !effects.memory.refusedTopics.isEmpty,
+            topic.byteCount < InflightQueue.topicBytesMax
         else {
             return rejectionReason
         }
@@ -285,7 +287,7 @@ struct OutgoingFlow {
         // A message that exceeds the limit by itself is sent alone.
         let inflightBytes: Int = self.handshakes.bytes
         if qos != .atMostOnce && inflightBytes > 0 && inflightBytes + size > self.limits.inflightBytes { return false }
-        guard let later = self.pacer.delay(forSize: size, now: effects.now) else { return true }
+        guard let later = self.rateLimiter.delay(forSize: size, now: effects.now) else { return true }
         self.deadline = later
         return false
     }

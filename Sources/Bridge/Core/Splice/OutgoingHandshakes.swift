@@ -96,7 +96,7 @@ struct OutgoingHandshakes {
                 )
             }
             if effects.memory.stall != nil { effects.setStall(nil) }
-            effects.memory.patience = 1
+            effects.memory.timeoutMultiplier = 1
             self.lastRefusal = nil
             self.acceptedEnd = max(self.acceptedEnd, entry.outputEnd)
             self.refused.onAccepted(entry.packetID, &effects)

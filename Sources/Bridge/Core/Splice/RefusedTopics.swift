@@ -15,7 +15,7 @@ struct RefusedTopics: Sendable {
 
     private static let pauses: ClosedRange<TimeAmount> = TimeAmount.minutes(1)...TimeAmount.minutes(16)
     /// How long an accepted message shows that its topic is permitted.
-    private static let proofTime: TimeAmount = .minutes(10)
+    private static let permittedDuration: TimeAmount = .minutes(10)
     private static let countMax: Int = 256
 
     private var entries: [[UInt8]: Entry] = [:]
@@ -48,7 +48,7 @@ struct RefusedTopics: Sendable {
         if let (old, entry) = self.entries.first, entry.until + Self.pauses.upperBound < now { self.entries[old] = nil }
         guard isSearching else { return }
         if self.permittedUntil.count >= Self.countMax { self.permittedUntil = [:] }
-        self.permittedUntil[topic] = now + Self.proofTime
+        self.permittedUntil[topic] = now + Self.permittedDuration
     }
 
     /// The operator may have corrected the remote broker.

@@ -16,12 +16,13 @@ struct RemoteKeepAlive {
     private(set) var sentPings: Int = 0
     private(set) var acknowledgedPings: Int = 0
 
-    init(plan: BridgePlan, setup: SpliceSetup, patience: Int, now: NIODeadline) {
+    init(plan: BridgePlan, setup: SpliceSetup, timeoutMultiplier: Int, now: NIODeadline) {
         // [MQTT-3.2.2-21]
         let seconds: Int =
             setup.remote.properties.serverKeepAlive.map { Int($0) } ?? plan.configuration.keepAliveSeconds
         self.interval = seconds > 0 ? .seconds(Int64(seconds)) : nil
-        self.timeout = (self.interval ?? .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds))) * patience
+        self.timeout =
+            (self.interval ?? .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds))) * timeoutMultiplier
         self.lastSent = now
         self.lastReceived = now
     }

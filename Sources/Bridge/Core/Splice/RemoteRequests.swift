@@ -229,7 +229,7 @@ struct RemoteRequests {
         }
         let start: Int64 = effects.remote.end
         Self.send(.publish(publish), &effects)
-        flow.pacer.onSent(size: Int(effects.remote.end - start), now: effects.now)
+        flow.rateLimiter.onSent(size: Int(effects.remote.end - start), now: effects.now)
         return publish.qos == .atMostOnce ? nil : publish.packetID
     }
 

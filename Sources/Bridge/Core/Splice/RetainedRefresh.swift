@@ -20,7 +20,7 @@ struct RetainedRefresh {
     private var lastRetained: NIODeadline = .distantPast
     private var replayEnd: NIODeadline = .distantFuture
     /// The filters whose stored messages are arriving.
-    private var granted: [TopicPattern] = []
+    private var granted: [RuleFilter] = []
     /// How many retained messages each topic has had, by its hash.
     private var arrivals: [UInt64: Int] = [:]
 
@@ -50,7 +50,7 @@ struct RetainedRefresh {
     }
 
     mutating func onGranted(_ filter: String, now: NIODeadline) {
-        self.granted.append(TopicPattern(filter))
+        self.granted.append(RuleFilter(filter))
         self.replayEnd = now + Self.replayGap
     }
 

@@ -25,7 +25,7 @@ package struct Splice {
     private static let phaseTimeout: TimeAmount = .seconds(1)
     /// How long sending continues after the local broker had no room for an incoming message.
     private static let blockedTimeout: TimeAmount = .seconds(10)
-    private static let patienceMax: Int = 16
+    private static let timeoutMultiplierMax: Int = 16
 
     package private(set) var sweep: ReleaseSweep?
     private var phase: Phase = .sweeping
@@ -65,7 +65,12 @@ package struct Splice {
         self.outgoing.fallback = setup.fallback
         self.incoming = IncomingFlow(plan: plan, setup: setup)
         self.requests = RemoteRequests(plan: plan, setup: setup, limits: limits)
-        self.keepAlive = RemoteKeepAlive(plan: plan, setup: setup, patience: memory.patience, now: now)
+        self.keepAlive = RemoteKeepAlive(
+            plan: plan,
+            setup: setup,
+            timeoutMultiplier: memory.timeoutMultiplier,
+            now: now
+        )
         self.strays = StrayReceipts(plan: plan, setup: setup)
         self.phaseDeadline = now + self.outgoing.handshakes.timeout
         if (plan.rules.outgoing.filters + plan.rules.incoming.filters).contains(where: { $0.qos > limits.maximumQoS }) {
@@ -168,7 +173,7 @@ package struct Splice {
         }
         if let reason: ReasonCode = self.effects.throttling.take() {
             // The other codes need not concern the rate, and that of an idle bridge would be far too low a limit.
-            let rate: Int? = reason == .messageRateTooHigh ? max(self.outgoing.pacer.measuredRate, 10) : nil
+            let rate: Int? = reason == .messageRateTooHigh ? max(self.outgoing.rateLimiter.measuredRate, 10) : nil
             self.effects.memory.throttle.halve(measuredRate: rate, now: now)
         }
         self.outgoing.apply(self.effects.memory.throttle)
@@ -378,7 +383,9 @@ package struct Splice {
                     self.outgoing.trialProbe = .unsent
                     self.effects.updateRefusals { $0.onTrialPassed() }
                 }
-                if self.outgoing.probe == .sent(ping: self.keepAlive.acknowledgedPings) { self.outgoing.probe = .responded }
+                if self.outgoing.probe == .sent(ping: self.keepAlive.acknowledgedPings) {
+                    self.outgoing.probe = .responded
+                }
             default:
                 self.effects.end(.remoteProtocolError("unexpected CONNACK or AUTH"))
             }
@@ -423,7 +430,9 @@ package struct Splice {
     private var isStopping: Bool { self.phase == .draining || self.phase == .closing }
     private var isActive: Bool { !self.isStopping && self.effects.ending == nil }
     private var acceptsMessages: Bool { self.isActive && !self.incoming.isBlocked }
-    private var awaitsLocalAck: Bool { self.outgoing.handshakes.awaitedReleases > 0 || self.incoming.unacknowledged > 0 }
+    private var awaitsLocalAck: Bool {
+        self.outgoing.handshakes.awaitedReleases > 0 || self.incoming.unacknowledged > 0
+    }
     private var isPaused: Bool {
         !self.isActive || !self.isRemoteWritable || self.phase == .sweeping || self.requests.isTrialDue
     }
@@ -501,7 +510,10 @@ package struct Splice {
 
     private mutating func timeOut(_ ending: SpliceEnding) {
         if self.outgoing.handshakes.bytes > RemoteOutput.unwrittenMax {
-            self.effects.memory.patience = min(self.effects.memory.patience * 2, Self.patienceMax)
+            self.effects.memory.timeoutMultiplier = min(
+                self.effects.memory.timeoutMultiplier * 2,
+                Self.timeoutMultiplierMax
+            )
         }
         self.effects.end(ending)
     }
@@ -530,7 +542,9 @@ package struct Splice {
     private mutating func continueStopping() {
         let isOverdue: Bool = self.effects.now >= self.phaseDeadline
         if self.phase == .draining {
-            guard isOverdue || (self.outgoing.handshakes.count == 0 && self.incoming.unacknowledged == 0) else { return }
+            guard isOverdue || (self.outgoing.handshakes.count == 0 && self.incoming.unacknowledged == 0) else {
+                return
+            }
             self.requests.publishState("0", &self.outgoing, &self.effects)
             self.phase = .closing
         }

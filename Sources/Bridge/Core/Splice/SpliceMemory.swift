@@ -13,7 +13,7 @@ package struct SpliceMemory: Sendable {
     /// Why the queue is not moving although the remote broker is reachable.
     var stall: String?
     /// Multiplies the timeouts after one has expired with much data in flight. A proxy can hide the progress of a slow link.
-    var patience: Int = 1
+    var timeoutMultiplier: Int = 1
     /// The settings, such as `state-topic`, whose refusal has been reported.
     var reportedRefusals: Set<String> = []
     /// The health message that the remote broker has acknowledged, which a resumed session does not need again.

@@ -15,7 +15,7 @@ final class DeadLetterConnection {
     private let broker: Broker
     private let logger: Logger
     private let counters: BridgeCounters
-    private var connection: (endpoint: BridgeEndpoint, link: BridgeLink)?
+    private var connection: (endpoint: BridgeEndpoint, link: BridgeSessionConnection)?
     private var timer: Scheduled<Void>?
     private var pause: TimeAmount = .zero
     /// The rejected messages that are still in flight on `outgoing`, oldest first.
@@ -59,7 +59,9 @@ final class DeadLetterConnection {
         self.timer = nil
         let before: (Int, Int) = (self.pending.count, self.retries)
         if self.connection?.endpoint.isClosed != false { self.open() }
-        if let link: BridgeLink = self.connection?.link, let outgoing, let count: Int = link.deadLetterCount {
+        if let link: BridgeSessionConnection = self.connection?.link, let outgoing,
+            let count: Int = link.deadLetterCount
+        {
             self.retries = min(self.retries, count)
             if self.retries > 0 {
                 self.retries -= link.retryDeadLetters(limit: self.retries, on: outgoing.link)

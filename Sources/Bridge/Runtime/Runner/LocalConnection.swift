@@ -15,7 +15,7 @@ final class LocalConnection {
     }
 
     let endpoint: BridgeEndpoint
-    let link: BridgeLink
+    let link: BridgeSessionConnection
     /// Both are nil until CONNACK.
     private(set) var connAck: ConnAck?
     private(set) var session: LocalSession?

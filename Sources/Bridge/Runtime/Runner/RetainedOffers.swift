@@ -23,9 +23,9 @@ struct RetainedOffers {
     mutating func onRemoteRetainedReceived(_ local: LocalConnection) {
         local.link.releaseImportedRetained()
         // A remote broker that has kept its retained messages lacks only those that were deleted there.
-        let isKept: Bool = local.link.hasRemoteKeptRetained
+        let hasRetained: Bool = local.link.hasRemoteKeptRetained
         local.link.resendRetained(
-            filters: exchange(&self.waiting, with: []).filter { !(isKept && self.rules.isTwoWay($0)) }
+            filters: exchange(&self.waiting, with: []).filter { !(hasRetained && self.rules.isTwoWay($0)) }
         )
     }
 }

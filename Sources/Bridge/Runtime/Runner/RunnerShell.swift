@@ -218,7 +218,8 @@ final class RunnerShell {
         self.take(step, peers: PeerActivity())
     }
 
-    private func onAccepted(_ connect: Connect, _ connAck: ConnAck, _ remote: BridgeEndpoint, _ local: LocalConnection) {
+    private func onAccepted(_ connect: Connect, _ connAck: ConnAck, _ remote: BridgeEndpoint, _ local: LocalConnection)
+    {
         let attempt: RemoteAttempt = self.schedule.attempt
         self.phase = .preparing(remote)
         self.schedule.onAccepted()

@@ -34,7 +34,7 @@ package struct FailoverCore: Sendable {
     /// The node that completed each of those failovers, if this node witnessed it.
     package private(set) var adopters: [String: String] = [:]
     /// Replicas that this node is about to promote. In a promoted replica, all that its host knows to be promoted.
-    package var opening: [NodeID: LinkHello.FailoverRecord] = [:]
+    package var promoting: [NodeID: LinkHello.FailoverRecord] = [:]
     /// The primaries whose replicas each reachable member would promote, by member.
     package var heldReplicas: [String: [NodeID]] = [:]
     /// Members that have failed or left, and until when they are expected to return.
@@ -57,7 +57,9 @@ package struct FailoverCore: Sendable {
         }
         // An isolated node may have completed a failover from an older replica.
         self.failoverRecords[notice.primary.name] = nil
-        guard let other = self.promotedReplicas[notice.primary], other.notice.node != notice.node else { return .accept }
+        guard let other = self.promotedReplicas[notice.primary], other.notice.node != notice.node else {
+            return .accept
+        }
         // Several replicas in sync all have every acknowledged message, so proof of death decides between them.
         func rank(_ notice: PromotionNotice, _ host: String) -> (Int, UInt64, String) {
             (notice.isPrimaryDead && hasSeveralReplicas ? 1 : 0, notice.batch, host)
@@ -65,7 +67,7 @@ package struct FailoverCore: Sendable {
         guard !other.isOver, other.host != host, rank(other.notice, other.host) > rank(notice, host) else {
             return .replace(other)
         }
-        self.promotedReplicas[notice.primary]?.rival = (notice, host)
+        self.promotedReplicas[notice.primary]?.standby = (notice, host)
         RecoveryBranch.secondPromotionStandsBy.mark()
         return .standBy
     }
@@ -74,10 +76,16 @@ package struct FailoverCore: Sendable {
     ///
     /// - Returns: whether none was known for this process.
     @discardableResult
-    package mutating func note(_ failoverRecord: LinkHello.FailoverRecord, of name: String, at host: String? = nil) -> Bool {
+    package mutating func note(
+        _ failoverRecord: LinkHello.FailoverRecord,
+        of name: String,
+        at host: String? = nil
+    ) -> Bool {
         let known: LinkHello.FailoverRecord? = self.failoverRecords[name]
         guard
-            known.map({ self.rank(name, $0.epoch, $0.batch) <= self.rank(name, failoverRecord.epoch, failoverRecord.batch) })
+            known.map({
+                self.rank(name, $0.epoch, $0.batch) <= self.rank(name, failoverRecord.epoch, failoverRecord.batch)
+            })
                 ?? true
         else { return false }
         if known != failoverRecord || host != nil { self.adopters[name] = host }
@@ -94,7 +102,8 @@ package struct FailoverCore: Sendable {
     /// Whether a completed failover has recovered everything that a primary had stored up to this batch.
     package func isRecovered(_ primary: NodeID, through batch: UInt64 = 0) -> Bool {
         guard let failoverRecord: LinkHello.FailoverRecord = self.failoverRecords[primary.name] else { return false }
-        return self.rank(primary.name, failoverRecord.epoch, failoverRecord.batch) >= self.rank(primary.name, primary.epoch, batch)
+        return self.rank(primary.name, failoverRecord.epoch, failoverRecord.batch)
+            >= self.rank(primary.name, primary.epoch, batch)
     }
 
     /// Whether the member has had another data directory since this process.
@@ -119,7 +128,7 @@ package struct FailoverCore: Sendable {
 
     /// The replicas that are promoted at any node, or about to be at this one.
     package var promotedReplicaRecords: [NodeID: LinkHello.FailoverRecord] {
-        self.promotedReplicas.filter { !$0.value.isOver }.mapValues(\.notice.failoverRecord).merging(self.opening) {
+        self.promotedReplicas.filter { !$0.value.isOver }.mapValues(\.notice.failoverRecord).merging(self.promoting) {
             $0.batch < $1.batch ? $1 : $0
         }
     }
@@ -134,7 +143,8 @@ package struct FailoverCore: Sendable {
 
     /// The failover record to send to a node that has restarted.
     package func failoverRecord(of name: String, before epoch: UInt64) -> LinkHello.FailoverRecord? {
-        (self.promotedReplicaRecords.filter { $0.key.name == name }.map(\.value) + (self.failoverRecords[name].map { [$0] } ?? []))
+        (self.promotedReplicaRecords.filter { $0.key.name == name }.map(\.value)
+            + (self.failoverRecords[name].map { [$0] } ?? []))
             .filter { $0.epoch < epoch && !self.isSuperseded(NodeID(name: name, epoch: $0.epoch)) }
             .max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
     }
@@ -149,7 +159,9 @@ package struct FailoverCore: Sendable {
     /// - Parameter hasTable: whether it has the subscription table of a node or promoted replica.
     package func knowsReplicatedSessions(hasTable: (String) -> Bool) -> Bool {
         self.heldReplicas.values.joined().allSatisfy { primary in
-            if let known = self.promotedReplicas[primary], !known.isOver, hasTable(known.notice.node.name) { return true }
+            if let known = self.promotedReplicas[primary], !known.isOver, hasTable(known.notice.node.name) {
+                return true
+            }
             return hasTable(primary.name) || self.isRecovered(primary)
         }
     }
@@ -232,7 +244,8 @@ package struct FailoverCore: Sendable {
     /// - Parameter isSettled: all links and replicas are in sync, and no session is waiting to be merged.
     package mutating func onTime(_ now: NIODeadline, isSettled: Bool) {
         self.absences = self.absences.filter { $0.value.until > now }
-        let isFailingOver: Bool = self.absences.values.contains(where: { !$0.hasLeft }) || !self.promotedReplicaRecords.isEmpty
+        let isFailingOver: Bool =
+            self.absences.values.contains(where: { !$0.hasLeft }) || !self.promotedReplicaRecords.isEmpty
         if isFailingOver || !isSettled && !self.isHealthy(at: now) { self.onDisturbance(now: now) }
     }
 
@@ -241,11 +254,13 @@ package struct FailoverCore: Sendable {
     package var violatedInvariant: String? {
         for (primary, known) in self.promotedReplicas {
             if known.notice.primary != primary { return "a promoted replica is listed under another primary" }
-            if let rival = known.rival, rival.notice.primary != primary || rival.notice.node == known.notice.node {
+            if let standby = known.standby,
+                standby.notice.primary != primary || standby.notice.node == known.notice.node
+            {
                 return "the standby for \(primary.name) is not another replica of it"
             }
         }
-        for (primary, failoverRecord) in self.opening where failoverRecord.epoch != primary.epoch {
+        for (primary, failoverRecord) in self.promoting where failoverRecord.epoch != primary.epoch {
             return "the replica being promoted for \(primary.name) belongs to another process"
         }
         return self.failoverRecords.count <= Self.failoverRecordsMax ? nil : "too many failovers are remembered"

@@ -96,7 +96,7 @@ package struct MemberRecords: Codable, Hashable, Sendable {
             self.members[name]?.order = core.processOrders[name]
             guard let replaced: RetiredDirectory = record.replaced,
                 let failoverRecord: LinkHello.FailoverRecord = core.failoverRecords[name],
-                failoverRecord.epoch == replaced.epoch && !failoverRecord.isOld || isEstablished(name)
+                failoverRecord.epoch == replaced.epoch && !failoverRecord.mayBeStale || isEstablished(name)
             else { continue }
             self.members[name]?.replaced = nil
             self.retire(replaced)

@@ -11,7 +11,7 @@ package import NIOCore
 package struct PromotionCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long a replica found at startup waits for its primary, unless one of its clients connects.
-        package var silenceMax = TimeAmount.minutes(5)
+        package var startupTimeout = TimeAmount.minutes(5)
         /// After this long an absence, a primary counts as dead, because other nodes no longer keep a backlog for it.
         package var absenceMax = TimeAmount.minutes(30)
 
@@ -28,7 +28,7 @@ package struct PromotionCore: Sendable {
 
     package enum Instruction: Hashable, Sendable {
         /// - Parameter isPrimaryDead: the primary counts as dead, and not merely unreachable.
-        case open(NodeID, isPrimaryDead: Bool)
+        case promote(NodeID, isPrimaryDead: Bool)
         /// The primary is dead: adopt its sessions permanently.
         case settle(NodeID)
         /// The primary may be alive: adopt its sessions provisionally.
@@ -38,7 +38,7 @@ package struct PromotionCore: Sendable {
     }
 
     /// A primary that is absent.
-    private struct Absence: Sendable {
+    private struct OfflineDeadlines: Sendable {
         var since: NIODeadline
         var isDead: Bool
         /// One of its clients has connected on this side of the network.
@@ -48,8 +48,8 @@ package struct PromotionCore: Sendable {
     }
 
     /// The state of a promoted replica.
-    private enum Use: Sendable {
-        case open
+    private enum PromotionState: Sendable {
+        case promoted
         case adopting
         /// The sessions are being adopted permanently.
         case settling
@@ -62,8 +62,8 @@ package struct PromotionCore: Sendable {
     private let settings: Settings
     /// The members that are alive, with their boot epochs.
     private var members: [String: UInt64] = [:]
-    private var absences: [NodeID: Absence] = [:]
-    private var opened: [NodeID: Use] = [:]
+    private var absences: [NodeID: OfflineDeadlines] = [:]
+    private var promoted: [NodeID: PromotionState] = [:]
     /// When a client of each primary last connected.
     private var clients: [NodeID: NIODeadline] = [:]
 
@@ -80,14 +80,14 @@ package struct PromotionCore: Sendable {
 
     /// A node is a member, for the first time or again.
     ///
-    /// - Parameter goesOn: it has started with the sessions of its previous process.
-    package mutating func onAlive(_ node: NodeID, goesOn: Bool) {
+    /// - Parameter resumesSessions: it has started with the sessions of its previous process.
+    package mutating func onAlive(_ node: NodeID, resumesSessions: Bool) {
         self.members[node.name] = node.epoch
         self.absences[node] = nil
         // Its earlier processes are dead. Their replicas are not needed if it has kept their data, unless they are
         // already promoted.
         for primary in self.absences.keys where primary.name == node.name {
-            if goesOn, self.opened[primary] == nil {
+            if resumesSessions, self.promoted[primary] == nil {
                 self.absences[primary] = nil
             } else {
                 self.absences[primary]?.isDead = true
@@ -99,7 +99,7 @@ package struct PromotionCore: Sendable {
     package mutating func onPeerLost(_ node: NodeID, isDead: Bool, now: NIODeadline) {
         if self.members[node.name] == node.epoch { self.members[node.name] = nil }
         let before = self.absences[node]
-        self.absences[node] = Absence(
+        self.absences[node] = OfflineDeadlines(
             since: before?.since ?? now,
             isDead: isDead || before?.isDead == true,
             isWanted: before?.isWanted == true || self.clients[node].map { now - $0 < Self.clientTime } == true
@@ -114,7 +114,7 @@ package struct PromotionCore: Sendable {
 
     /// A promoted replica has ended.
     package mutating func onClosed(_ primary: NodeID) {
-        self.opened[primary] = nil
+        self.promoted[primary] = nil
     }
 
     /// Call it after each event, and regularly.
@@ -126,24 +126,24 @@ package struct PromotionCore: Sendable {
     package mutating func decide(replicas: [NodeID], doubtful: Set<NodeID> = [], now: NIODeadline) -> [Instruction] {
         self.clients = self.clients.filter { now - $0.value < Self.clientTime }
         for (primary, absence) in self.absences where now - absence.since > self.settings.absenceMax * 2 {
-            if self.opened[primary] == nil, !replicas.contains(primary) { self.absences[primary] = nil }
+            if self.promoted[primary] == nil, !replicas.contains(primary) { self.absences[primary] = nil }
         }
         var instructions: [Instruction] = []
-        for primary in self.opened.keys.sorted() where self.opened[primary] != .closing {
+        for primary in self.promoted.keys.sorted() where self.promoted[primary] != .closing {
             guard let absence = self.absences[primary] else {
-                self.opened[primary] = .closing
+                self.promoted[primary] = .closing
                 instructions.append(.close(primary))
                 continue
             }
-            if self.opened[primary] != .settling, self.isDead(absence, now, isDoubtful: doubtful.contains(primary)) {
-                self.opened[primary] = .settling
+            if self.promoted[primary] != .settling, self.isDead(absence, now, isDoubtful: doubtful.contains(primary)) {
+                self.promoted[primary] = .settling
                 instructions.append(.settle(primary))
-            } else if self.opened[primary] == .open {
-                self.opened[primary] = .adopting
+            } else if self.promoted[primary] == .promoted {
+                self.promoted[primary] = .adopting
                 instructions.append(.adopt(primary))
             }
         }
-        for primary in replicas.sorted() where self.opened[primary] == nil {
+        for primary in replicas.sorted() where self.promoted[primary] == nil {
             // The replica was found at startup. Its primary is absent, but may still appear.
             if self.absences[primary] == nil, self.members[primary.name] == nil {
                 self.onPeerLost(primary, isDead: false, now: now)
@@ -152,21 +152,21 @@ package struct PromotionCore: Sendable {
             guard let absence = self.absences[primary] else { continue }
             let isDead = self.isDead(absence, now, isDoubtful: doubtful.contains(primary))
             let early: TimeAmount = doubtful.contains(primary) ? self.settings.doubtTime : self.settings.proofTime
-            let patience: TimeAmount = absence.isPresumed ? self.settings.silenceMax : early
-            guard isDead || absence.isWanted || now - absence.since >= patience else { continue }
-            self.opened[primary] = isDead ? .settling : .open
-            instructions.append(.open(primary, isPrimaryDead: isDead))
+            let timeout: TimeAmount = absence.isPresumed ? self.settings.startupTimeout : early
+            guard isDead || absence.isWanted || now - absence.since >= timeout else { continue }
+            self.promoted[primary] = isDead ? .settling : .promoted
+            instructions.append(.promote(primary, isPrimaryDead: isDead))
         }
         return instructions
     }
 
-    private func isDead(_ absence: Absence, _ now: NIODeadline, isDoubtful: Bool) -> Bool {
+    private func isDead(_ absence: OfflineDeadlines, _ now: NIODeadline, isDoubtful: Bool) -> Bool {
         absence.isDead && !isDoubtful || now - absence.since >= self.settings.absenceMax
     }
 
     /// Holds after `decide`.
     package var violatedInvariant: String? {
-        for (primary, use) in self.opened where use != .closing && self.absences[primary] == nil {
+        for (primary, state) in self.promoted where state != .closing && self.absences[primary] == nil {
             return "the replica of \(primary.name) is promoted although its primary is present"
         }
         for primary in self.absences.keys where self.members[primary.name] == primary.epoch {

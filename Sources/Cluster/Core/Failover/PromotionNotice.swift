@@ -9,22 +9,29 @@ package struct PromotionNotice: Hashable, Sendable {
     /// The primary's number for the last batch in the replica.
     package var batch: UInt64
     /// The replica may lack acknowledged changes, because its host has restarted or it was out of sync.
-    package var isOld: Bool
+    package var mayBeStale: Bool
     /// The primary's process is proven dead, and not merely unreachable.
     package var isPrimaryDead: Bool
 
-    package init(primary: NodeID, node: NodeID, port: UInt16, batch: UInt64, isOld: Bool = false, isPrimaryDead: Bool) {
+    package init(
+        primary: NodeID,
+        node: NodeID,
+        port: UInt16,
+        batch: UInt64,
+        mayBeStale: Bool = false,
+        isPrimaryDead: Bool
+    ) {
         self.primary = primary
         self.node = node
         self.port = port
         self.batch = batch
-        self.isOld = isOld
+        self.mayBeStale = mayBeStale
         self.isPrimaryDead = isPrimaryDead
     }
 
     /// The failover record that the primary is sent when it returns.
     package var failoverRecord: LinkHello.FailoverRecord {
-        LinkHello.FailoverRecord(epoch: self.primary.epoch, batch: self.batch, isOld: self.isOld)
+        LinkHello.FailoverRecord(epoch: self.primary.epoch, batch: self.batch, mayBeStale: self.mayBeStale)
     }
 }
 
@@ -36,17 +43,17 @@ package struct KnownPromotion {
     /// It has ended.
     package var isOver = false
     /// Another promoted replica of the same primary, which takes over if this one ends without completing the failover.
-    package var rival: (notice: PromotionNotice, host: String)?
+    package var standby: (notice: PromotionNotice, host: String)?
 
     package init(
         notice: PromotionNotice,
         host: String,
         isOver: Bool = false,
-        rival: (notice: PromotionNotice, host: String)? = nil
+        standby: (notice: PromotionNotice, host: String)? = nil
     ) {
         self.notice = notice
         self.host = host
         self.isOver = isOver
-        self.rival = rival
+        self.standby = standby
     }
 }

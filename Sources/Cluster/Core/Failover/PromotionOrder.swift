@@ -47,7 +47,7 @@ package struct PromotionOrder: Sendable {
     }
 
     /// The primaries whose other replica nodes may wait for this node.
-    package var duties: [NodeID] {
+    package var dependentPrimaries: [NodeID] {
         self.lists.values.joined().filter { $0.replicaNodes.contains { $0.name == self.own } }.map(\.primary).sorted()
     }
 }

@@ -68,8 +68,7 @@ package struct WillBarrierCore: Sendable {
     ///   - wills: how many wills have been published.
     ///   - peers: the peers that can be asked now.
     ///   - areDelivered: whether the peers have acknowledged all messages so far.
-    package mutating func advance(wills: UInt64, peers: Set<String>, areDelivered: Bool, now: NIODeadline) -> Request?
-    {
+    package mutating func advance(wills: UInt64, peers: Set<String>, areDelivered: Bool, now: NIODeadline) -> Request? {
         var round = self.round ?? Round(wills: wills, deadline: now + Self.roundTimeMax)
         round.awaited?.formIntersection(peers)
         var request: Request?

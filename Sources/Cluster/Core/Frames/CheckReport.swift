@@ -34,7 +34,7 @@ package struct CheckReport: Hashable, Sendable {
     }
 
     /// The number of peers in one part, which keeps it within the acceptor's frame limit.
-    static let peersInPart = 64
+    static let peersPerPart = 64
     /// How many recent states of its table a node reports. The table changes while other nodes are asked, so a replica
     /// that lags slightly is compared with the state that it should equal.
     static let statesMax = 256
@@ -78,11 +78,11 @@ package struct CheckReport: Hashable, Sendable {
 
     /// The report, split into parts of one frame each.
     package var parts: [CheckReport] {
-        let starts = stride(from: 0, to: max(1, self.peers.count), by: Self.peersInPart)
+        let starts = stride(from: 0, to: max(1, self.peers.count), by: Self.peersPerPart)
         return starts.map { start in
             var part = self
-            part.peers = Array(self.peers[start..<min(start + Self.peersInPart, self.peers.count)])
-            part.isLast = start + Self.peersInPart >= self.peers.count
+            part.peers = Array(self.peers[start..<min(start + Self.peersPerPart, self.peers.count)])
+            part.isLast = start + Self.peersPerPart >= self.peers.count
             return part
         }
     }

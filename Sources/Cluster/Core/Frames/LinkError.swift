@@ -23,13 +23,13 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
         /// The compressed stream cannot be decoded, or exceeds its limits.
         case compression
         /// The peer has been unresponsive for too long.
-        case silence = "silence"
+        case unresponsive = "silence"
         /// This node has no link credentials, and the connection came from a public address.
-        case strangerAddress = "strangerAddress"
+        case publicAddress = "strangerAddress"
         /// Too many unauthenticated connections are open.
-        case tooManyStrangers = "tooManyStrangers"
+        case tooManyHandshakes = "tooManyStrangers"
         /// The peer has closed the link gracefully.
-        case goodbye = "goodbye"
+        case closedByPeer = "goodbye"
     }
 
     package let code: Code

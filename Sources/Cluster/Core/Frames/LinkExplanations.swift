@@ -12,10 +12,10 @@ extension LinkError.Code {
         case .handshake: "handshake failed"
         case .sequence: "sequence error"
         case .compression: "compression error"
-        case .silence: "peer unresponsive"
-        case .strangerAddress: "address not allowed"
-        case .tooManyStrangers: "connection limit reached"
-        case .goodbye: "closed by the peer"
+        case .unresponsive: "peer unresponsive"
+        case .publicAddress: "address not allowed"
+        case .tooManyHandshakes: "connection limit reached"
+        case .closedByPeer: "closed by the peer"
         }
     }
 }
@@ -49,7 +49,7 @@ extension RelayResponse {
     }
 }
 
-extension LinkGoodbye {
+extension LinkCloseReason {
     package var explanation: String {
         switch self {
         case .stopping: "the node is stopping"

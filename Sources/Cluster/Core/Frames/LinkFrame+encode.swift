@@ -28,7 +28,7 @@ extension LinkFrame {
         case .written: LinkFrameType.written.rawValue
         case .snapshotRequest: LinkFrameType.snapshotRequest.rawValue
         case .retainedRequest: LinkFrameType.retainedRequest.rawValue
-        case .goodbye: LinkFrameType.goodbye.rawValue
+        case .close: LinkFrameType.close.rawValue
         case .control: LinkFrameType.control.rawValue
         case .checkRequest: LinkFrameType.checkRequest.rawValue
         case .checkReport: LinkFrameType.checkReport.rawValue
@@ -120,7 +120,7 @@ extension LinkFrame {
             for digest in digests { body.writeInteger(digest) }
         case .control(let control):
             body.writeImmutableBuffer(control)
-        case .goodbye(let reason):
+        case .close(let reason):
             body.writeInteger(reason.rawValue)
         case .completedJobs(let jobs):
             body.writeLinkInteger(UInt64(jobs.count))
@@ -160,7 +160,7 @@ extension LinkFrame {
         case .relayResponse(let decision):
             body.writeInteger(decision.rawValue)
         case .clocks(let clocks):
-            body.writeInteger(clocks.steady)
+            body.writeInteger(clocks.monotonic)
             body.writeInteger(clocks.wall)
         case .connections(let page):
             body.writeLinkInteger(UInt64(page.connections.count))
@@ -202,7 +202,7 @@ extension LinkFrame {
         let failoverRecord = hello.failoverRecord ?? LinkHello.FailoverRecord(epoch: 0, batch: 0)
         body.writeInteger(failoverRecord.epoch)
         body.writeInteger(failoverRecord.batch)
-        body.writeInteger(failoverRecord.isOld ? 1 : 0 as UInt8)
+        body.writeInteger(failoverRecord.mayBeStale ? 1 : 0 as UInt8)
         body.writeInteger(hello.linkedCount)
     }
 

@@ -17,7 +17,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case acknowledgement = 12
     case snapshotRequest = 13
     case retainedRequest = 14
-    case goodbye = 15
+    case close = 15
     case control = 16
     case relay = 17
     case relayResponse = 18
@@ -77,10 +77,10 @@ package struct RecordBatch: Hashable, Sendable {
 /// One change of a node's table of subscriptions, or one entry of a snapshot of it.
 package struct TableChange: Hashable, Sendable {
     /// Set if a subscriber has a persistent session.
-    package static let keptBit: UInt8 = 4
+    package static let persistentBit: UInt8 = 4
 
     package var filter: [UInt8]
-    /// The highest QoS of the subscriptions, with `keptBit` if a persistent session subscribes at QoS 1 or 2; `nil` if
+    /// The highest QoS of the subscriptions, with `persistentBit` if a persistent session subscribes at QoS 1 or 2; `nil` if
     /// the filter has no subscribers any more.
     package var interest: UInt8?
     /// For a share group: twice the number of connected members, plus one if it has offline members.
@@ -120,7 +120,7 @@ package struct LinkHeartbeat: Hashable, Sendable {
 }
 
 /// Why one end closes a link deliberately.
-package enum LinkGoodbye: UInt8, Hashable, Sendable {
+package enum LinkCloseReason: UInt8, Hashable, Sendable {
     case stopping = 0
     case superseded = 1
     case protocolError = 2
@@ -178,10 +178,10 @@ package enum LinkFrame: Hashable, Sendable {
     case response(number: UInt64, isLast: Bool, ByteBuffer)
     case replicated(ReplicationResponse)
     // Instead of a hello: a request to relay the link to another member, and its response.
-    case relay(RelayCall)
+    case relay(RelayRequest)
     case relayResponse(RelayResponse)
     // From either.
-    case goodbye(LinkGoodbye)
+    case close(LinkCloseReason)
     /// A frame of a later release, to be ignored.
     case skipped(type: UInt8)
 }

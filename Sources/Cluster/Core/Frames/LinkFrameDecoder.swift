@@ -158,8 +158,8 @@ package struct LinkFrameDecoder: Sendable {
         case .control:
             guard reader.remaining > 0 else { throw LinkError(.malformed, "an empty control frame") }
             return .control(reader.rest())
-        case .goodbye:
-            return .goodbye(LinkGoodbye(rawValue: try reader.integer()) ?? .stopping)
+        case .close:
+            return .close(LinkCloseReason(rawValue: try reader.integer()) ?? .stopping)
         case .checkRequest:
             return .checkRequest(try reader.linkInteger())
         case .checkReport:
@@ -175,7 +175,7 @@ package struct LinkFrameDecoder: Sendable {
         case .relayResponse:
             return .relayResponse(try self.relayResponse(&reader))
         case .clocks:
-            return .clocks(LinkClocks(steady: try reader.integer(), wall: try reader.integer()))
+            return .clocks(LinkClocks(monotonic: try reader.integer(), wall: try reader.integer()))
         case .replication:
             return .replication(try ReplicationMessage(&reader))
         case .replicated:
@@ -204,7 +204,7 @@ package struct LinkFrameDecoder: Sendable {
             failoverRecord = LinkHello.FailoverRecord(
                 epoch: try reader.integer(),
                 batch: try reader.integer(),
-                isOld: try reader.integer(as: UInt8.self) == 1
+                mayBeStale: try reader.integer(as: UInt8.self) == 1
             )
         }
         let linkedCount = failoverRecord != nil && reader.remaining >= 2 ? try reader.integer(as: UInt16.self) : 0
@@ -272,7 +272,8 @@ package struct LinkFrameDecoder: Sendable {
         for _ in 0..<count {
             let interest = try reader.integer(as: UInt8.self)
             let length = try reader.linkInteger()
-            guard interest & ~TableChange.keptBit <= 2 || interest == LinkFrame.removed, length >= 1, length <= 65_535
+            guard interest & ~TableChange.persistentBit <= 2 || interest == LinkFrame.removed, length >= 1,
+                length <= 65_535
             else {
                 throw LinkError(.malformed, "invalid table entry")
             }

@@ -54,17 +54,17 @@ package struct LinkHello: Hashable, Sendable {
         /// The last batch in the replica.
         package var batch: UInt64
         /// The replica may lack the last acknowledged changes.
-        package var isOld: Bool
+        package var mayBeStale: Bool
 
         private enum CodingKeys: String, CodingKey {
             case epoch, batch
-            case isOld = "isOld"
+            case mayBeStale = "isOld"
         }
 
-        package init(epoch: UInt64, batch: UInt64, isOld: Bool = false) {
+        package init(epoch: UInt64, batch: UInt64, mayBeStale: Bool = false) {
             self.epoch = epoch
             self.batch = batch
-            self.isOld = isOld
+            self.mayBeStale = mayBeStale
         }
     }
 

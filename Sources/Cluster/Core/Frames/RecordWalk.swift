@@ -33,7 +33,7 @@ enum RecordWalk {
     }
 
     /// A placeholder record, with its length. Its list of share groups is empty, so it is delivered to no subscriber.
-    static func recordForNobody(qos: UInt8) -> [UInt8] {
+    static func placeholderRecord(qos: UInt8) -> [UInt8] {
         [10, RecordFlags.groups | qos, 5, 0, 0, 0, 0, 0, 0, 1, UInt8(ascii: "-")]
     }
 

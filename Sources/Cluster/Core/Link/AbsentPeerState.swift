@@ -31,7 +31,7 @@ package struct AbsentPeerState: Hashable, Sendable {
     package init() {}
 
     /// Whether a failover has taken over the backlog.
-    package var isHandedOver: Bool { self.phase == .inherited || self.phase == .redundant }
+    package var isAdopted: Bool { self.phase == .inherited || self.phase == .redundant }
 
     /// Whether the sessions' new nodes have received the backlog.
     package var isDelivered: Bool { self.phase == .redundant || self.phase == .redirected }
@@ -45,7 +45,7 @@ package struct AbsentPeerState: Hashable, Sendable {
 
     package mutating func onAdopted() { self.phase = .redundant }
 
-    package mutating func onRedirected() { self.phase = self.isHandedOver ? .redundant : .redirected }
+    package mutating func onRedirected() { self.phase = self.isAdopted ? .redundant : .redirected }
 
     /// - Parameter isReplaced: a promoted replica of the peer is running or has completed its failover.
     package func disposal(isReplaced: Bool, isInOutbox: Bool) -> Disposal {

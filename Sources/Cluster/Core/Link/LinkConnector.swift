@@ -11,9 +11,9 @@ package struct LinkConnector: Hashable, Sendable {
         /// The host has refused the connection, so no process listens on the port.
         case connectionRefused
         /// The peer's address answered with the peer's name and another boot epoch: the process has been replaced.
-        case reborn
+        case restarted
         /// The peer has announced that it is stopping. That is no proof of death; gossip reports whether it has left.
-        case goodbye
+        case peerStopping
         /// Anything else: a timeout, a reset, an unresponsive peer or a refused hello.
         case other
     }
@@ -65,8 +65,8 @@ package struct LinkConnector: Hashable, Sendable {
         now: NIODeadline,
         using generator: inout some RandomNumberGenerator
     ) -> Instruction {
-        if ending == .goodbye { self.wasUp = false }
-        let isProof = ending == .reborn || (ending == .connectionRefused && self.wasUp)
+        if ending == .peerStopping { self.wasUp = false }
+        let isProof = ending == .restarted || (ending == .connectionRefused && self.wasUp)
         if wasConnected, let since = self.upSince.take() {
             self.briefLinks = now - since < Self.briefTime ? self.briefLinks + 1 : 0
             self.failures += max(0, self.briefLinks - 2)

@@ -28,7 +28,7 @@ package import NIOCore
 /// - The peer is slow. Above the high-water mark, which is half of the limits, the oldest QoS 0 records are dropped,
 ///   and publishers get backpressure until the queue is below a quarter. At the limits, new QoS 1 and 2 records are
 ///   dropped too and counted as lost, unless the outbox bounds them.
-/// - The peer is declared dead. Its numbered batches are kept in case it returns (`onPeerAway`). Placeholders replace
+/// - The peer is declared dead. Its numbered batches are kept in case it returns (`onPeerAbsent`). Placeholders replace
 ///   the control messages that are no longer valid, and the records that go to other members of share groups, so that
 ///   the numbers stay the same.
 /// - The peer crashes and restarts. It reports the position that it has stored. That is exact for QoS 2, but can lag
@@ -85,7 +85,7 @@ package struct LinkSender: Sendable {
         /// The value of `taken` at the end of this batch.
         var takenThrough: UInt64
         /// How many of its records were replaced by placeholders.
-        var nobodys = 0
+        var placeholders = 0
 
         var bytes: Int { self.content.records.readableBytes }
         package var last: UInt64 { self.first + UInt64(self.content.sequenced) - 1 }
@@ -140,7 +140,7 @@ package struct LinkSender: Sendable {
     /// - Throws: `malformed` if the bytes are not valid records. Nothing is queued from the first invalid one on.
     package mutating func enqueue(_ records: ByteBuffer, isBounded: Bool = false) throws(LinkError) {
         let span = records.readableBytesSpan
-        var cut = RecordCut()
+        var run = RecordRun()
         var offset = 0
         while offset < span.byteCount {
             let step = try RecordWalk.step(span, at: offset)
@@ -148,43 +148,43 @@ package struct LinkSender: Sendable {
             let isUnwanted = step.qos == 0 && self.isSequencedAboveHighWater
             let isTooLong = step.end - offset > self.limits.recordBytesMax
             // In a full queue, QoS 0 gets batches of its own, which can be dropped.
-            let isOtherKind = self.isCongested && cut.count > 0 && (step.qos > 0) != (cut.sequenced > 0)
-            if isUnwanted || isTooLong || isOtherKind || step.end - cut.start > self.limits.batchBytes {
-                self.append(cut, end: offset, of: records, isBounded: isBounded)
-                cut = RecordCut(start: offset)
+            let isOtherKind = self.isCongested && run.count > 0 && (step.qos > 0) != (run.sequenced > 0)
+            if isUnwanted || isTooLong || isOtherKind || step.end - run.start > self.limits.batchBytes {
+                self.append(run, end: offset, of: records, isBounded: isBounded)
+                run = RecordRun(start: offset)
             }
             if isUnwanted || isTooLong {
                 if isTooLong { self.counters.oversized += 1 } else { self.counters.droppedAtMostOnce += 1 }
                 if step.qos > 0 { self.taken += 1 }
-                cut = RecordCut(start: step.end)
+                run = RecordRun(start: step.end)
             } else {
-                cut.count += 1
-                if step.qos > 0 { cut.sequenced += 1 }
+                run.count += 1
+                if step.qos > 0 { run.sequenced += 1 }
             }
             offset = step.end
         }
-        self.append(cut, end: offset, of: records, isBounded: isBounded)
+        self.append(run, end: offset, of: records, isBounded: isBounded)
         if self.sequencedBatches == 0 { self.finished = self.taken }
     }
 
     /// A run of records within a buffer.
-    private struct RecordCut {
+    private struct RecordRun {
         var start = 0
         var count = 0
         var sequenced = 0
     }
 
-    private mutating func append(_ cut: RecordCut, end: Int, of records: ByteBuffer, isBounded: Bool) {
-        guard cut.count > 0 else { return }
-        let index = records.readerIndex + cut.start
-        guard let slice = records.getSlice(at: index, length: end - cut.start) else {
-            preconditionFailure("a batch from \(cut.start) to \(end) of \(records.readableBytes) bytes")
+    private mutating func append(_ run: RecordRun, end: Int, of records: ByteBuffer, isBounded: Bool) {
+        guard run.count > 0 else { return }
+        let index = records.readerIndex + run.start
+        guard let slice = records.getSlice(at: index, length: end - run.start) else {
+            preconditionFailure("a batch from \(run.start) to \(end) of \(records.readableBytes) bytes")
         }
-        let content = RecordBatch(count: cut.count, sequenced: cut.sequenced, records: slice)
-        self.taken += UInt64(cut.sequenced)
-        if !self.hasRoom(for: cut.count, bytes: end - cut.start), !isBounded || cut.sequenced == 0 {
-            self.counters.lost += UInt64(cut.sequenced)
-            self.counters.droppedAtMostOnce += UInt64(cut.count - cut.sequenced)
+        let content = RecordBatch(count: run.count, sequenced: run.sequenced, records: slice)
+        self.taken += UInt64(run.sequenced)
+        if !self.hasRoom(for: run.count, bytes: end - run.start), !isBounded || run.sequenced == 0 {
+            self.counters.lost += UInt64(run.sequenced)
+            self.counters.droppedAtMostOnce += UInt64(run.count - run.sequenced)
             return
         }
         self.append(content)
@@ -380,7 +380,7 @@ package struct LinkSender: Sendable {
     }
 
     /// The peer is absent and may return, restarted or not. Its unacknowledged QoS 1 and 2 messages are kept.
-    package mutating func onPeerAway() {
+    package mutating func onPeerAbsent() {
         self.onDisconnected()
         let batches: Deque<Batch> = self.unsent
         self.unsent.removeAll()
@@ -440,13 +440,13 @@ package struct LinkSender: Sendable {
         while offset < span.byteCount {
             let step = try RecordWalk.step(span, at: offset)
             let record = records.getSlice(at: records.readerIndex + offset, length: step.end - offset) ?? ByteBuffer()
-            let nobodys = RecordWalk.recordForNobody(qos: step.qos)
-            if step.namesGroups, !onlyQoS1 || step.qos == 1, !record.readableBytesView.elementsEqual(nobodys),
+            let placeholder = RecordWalk.placeholderRecord(qos: step.qos)
+            if step.namesGroups, !onlyQoS1 || step.qos == 1, !record.readableBytesView.elementsEqual(placeholder),
                 isWanted(record)
             {
                 shares.writeImmutableBuffer(record)
-                rest.writeBytes(nobodys)
-                if step.qos > 0 { batch.nobodys += 1 }
+                rest.writeBytes(placeholder)
+                if step.qos > 0 { batch.placeholders += 1 }
             } else {
                 rest.writeImmutableBuffer(record)
             }
@@ -462,7 +462,7 @@ package struct LinkSender: Sendable {
         self.onDisconnected()
         var lost = 0
         while let batch = self.unsent.popFirst(trackingPeak: &self.unsentPeak) {
-            lost += Int(batch.content.messages) - batch.nobodys
+            lost += Int(batch.content.messages) - batch.placeholders
             self.counters.droppedAtMostOnce += UInt64(batch.content.count - batch.content.sequenced)
             self.release(batch)
         }

@@ -10,7 +10,7 @@ package struct OffloadLimits: Sendable {
     /// A connection uses segments once its large writes add up to this many bytes within `SegmentPolicy.period`.
     package var busyBytes: Int = 512 << 10
     /// The link loop does a job itself if another loop has not finished it within one to two of these periods.
-    package var patience: TimeAmount = .milliseconds(100)
+    package var timeout: TimeAmount = .milliseconds(100)
 
     package init() {}
 }

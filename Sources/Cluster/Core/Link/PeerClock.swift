@@ -3,11 +3,11 @@ import DunlinClusterTypes
 /// A node's clocks at one moment, in milliseconds since the Unix epoch.
 package struct LinkClocks: Hashable, Sendable {
     /// The monotonic clock by which messages expire. It is never adjusted while the node runs.
-    package var steady: UInt64
+    package var monotonic: UInt64
     package var wall: UInt64
 
-    package init(steady: UInt64, wall: UInt64) {
-        self.steady = steady
+    package init(monotonic: UInt64, wall: UInt64) {
+        self.monotonic = monotonic
         self.wall = wall
     }
 }
@@ -34,14 +34,14 @@ package struct PeerClock: Hashable, Sendable {
 
     package init() {}
 
-    package mutating func onTold(_ peer: LinkClocks, own: LinkClocks) {
+    package mutating func onReported(_ peer: LinkClocks, own: LinkClocks) {
         if self.samples == Self.samplesMax {
             self.leastBefore = self.least
             self.least = .max
             self.samples = 0
         }
         self.samples += 1
-        self.least = min(self.least, Int64(clamping: own.steady) - Int64(clamping: peer.steady))
+        self.least = min(self.least, Int64(clamping: own.monotonic) - Int64(clamping: peer.monotonic))
         self.wallLead = Int64(clamping: peer.wall) - Int64(clamping: own.wall)
     }
 

@@ -10,7 +10,7 @@ package struct RelayChoice: Hashable, Sendable {
     package init() {}
 
     /// A direct attempt has failed: the next few members are asked.
-    package mutating func onUnreached() {
+    package mutating func onDirectFailure() {
         self.queried = []
     }
 

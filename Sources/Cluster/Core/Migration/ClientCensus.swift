@@ -52,7 +52,8 @@ extension MigrationCore {
     /// - Parameter clients: the hashes of all clients that the broker has or is creating sessions for.
     package mutating func takeCensus(of clients: [UInt64]) -> [Action] {
         self.lastCensus = self.lastNumber
-        let migrating: [String] = self.claims.values.map(\.message.clientID) + self.outgoing.values.map(\.claim.clientID)
+        let migrating: [String] =
+            self.claims.values.map(\.message.clientID) + self.outgoing.values.map(\.claim.clientID)
         let census = ClientCensus(of: clients + migrating.map(StableHash.hash(_:)), seed: self.lastNumber)
         return self.peers.linked.sorted().map { .send(.census(census), to: $0) }
     }

@@ -48,13 +48,13 @@ struct LaggingPeerTracker: Sendable {
 
     struct LaggingPeer: Sendable {
         /// The session rejects messages that come directly from this node.
-        var isLeftOut: Bool
+        var isRejected: Bool
         /// The source is linked to this node.
         var isReady: Bool = false
         /// The node's marker has arrived, and its later messages wait for the backlog.
         var isMarked: Bool = false
         /// The backlog has arrived or is lost.
-        var isGiven: Bool = false
+        var isBacklogEnded: Bool = false
         /// When the session stops waiting and accepts the node's messages.
         var deadline: NIODeadline?
     }
@@ -89,7 +89,7 @@ struct LaggingPeerTracker: Sendable {
     /// The lagging peers of a migration whose backlogs have not arrived.
     func unsettled(ofMigration number: UInt64?) -> Set<NodeID> {
         guard let number, let key = self.rejecting[number], let migration = self.migrations[key] else { return [] }
-        return Set(migration.nodes.filter { !$0.value.isGiven }.keys)
+        return Set(migration.nodes.filter { !$0.value.isBacklogEnded }.keys)
     }
 
     // MARK: Migrations and their lagging peers
@@ -121,7 +121,7 @@ struct LaggingPeerTracker: Sendable {
     }
 
     mutating func onBacklogEnded(of node: NodeID, _ key: Key) {
-        self.migrations[key]?.nodes[node]?.isGiven = true
+        self.migrations[key]?.nodes[node]?.isBacklogEnded = true
     }
 
     /// The node's marker has arrived, and its messages are paused until `accept`.
@@ -135,8 +135,8 @@ struct LaggingPeerTracker: Sendable {
     ///
     /// - Returns: whether this was the last session for which the node's messages were paused.
     mutating func accept(_ node: NodeID, _ key: Key) -> Bool {
-        guard let laggingPeer = self.migrations[key]?.nodes[node], laggingPeer.isLeftOut else { return false }
-        self.migrations[key]?.nodes[node]?.isLeftOut = false
+        guard let laggingPeer = self.migrations[key]?.nodes[node], laggingPeer.isRejected else { return false }
+        self.migrations[key]?.nodes[node]?.isRejected = false
         self.migrations[key]?.nodes[node]?.deadline = nil
         self.migrations[key]?.held.removeAll { $0.from == node.name }
         guard laggingPeer.isMarked else { return false }
@@ -152,7 +152,7 @@ struct LaggingPeerTracker: Sendable {
     /// - Returns: whether the claim is held.
     mutating func hold(_ claim: MigrationMessage.Claim, from node: NodeID) -> Bool {
         guard let keys = self.keysByClient[claim.clientID],
-            let key = keys.first(where: { self.migrations[$0]?.nodes[node]?.isLeftOut == true })
+            let key = keys.first(where: { self.migrations[$0]?.nodes[node]?.isRejected == true })
         else { return false }
         self.migrations[key]?.held.append((node.name, claim))
         return true
@@ -177,7 +177,7 @@ struct LaggingPeerTracker: Sendable {
 
     /// Has no effect if the session already accepts the node's messages.
     mutating func setDeadline(_ deadline: NIODeadline, of node: NodeID, _ key: Key) {
-        guard self.migrations[key]?.nodes[node]?.isLeftOut == true else { return }
+        guard self.migrations[key]?.nodes[node]?.isRejected == true else { return }
         self.migrations[key]?.nodes[node]?.deadline = deadline
         self.timed.insert(key)
     }
@@ -209,8 +209,10 @@ struct LaggingPeerTracker: Sendable {
             if self.keysByClient[migration.clientID]?.contains(key) != true { return "a migration is not indexed" }
             for (node, laggingPeer) in migration.nodes {
                 counts[node, default: 0] += 1
-                if laggingPeer.isMarked, laggingPeer.isLeftOut { pauses[node.name, default: 0] += 1 }
-                if laggingPeer.deadline != nil, !self.timed.contains(key) { return "a straggler's deadline has no timer" }
+                if laggingPeer.isMarked, laggingPeer.isRejected { pauses[node.name, default: 0] += 1 }
+                if laggingPeer.deadline != nil, !self.timed.contains(key) {
+                    return "a straggler's deadline has no timer"
+                }
             }
         }
         return counts == self.migrationCounts && pauses == self.pauseCounts

@@ -4,7 +4,7 @@ package import NIOCore
 extension MigrationCore {
     /// Whether the answer to a claim for this client depends only on the broker.
     func isUninvolved(with clientID: String) -> Bool {
-        self.offers == nil && self.givenAway[clientID] == nil && !self.claims.contains(client: clientID)
+        self.offers == nil && self.handedOff[clientID] == nil && !self.claims.contains(client: clientID)
             && !self.outgoing.contains(client: clientID) && !self.late.hasBypass(for: clientID)
             && !self.laggingPeerTracker.hasMigration(of: clientID)
     }
@@ -15,7 +15,7 @@ extension MigrationCore {
     ///   core.
     package mutating func takeUnrelatedClaim(_ claim: MigrationMessage.Claim, from peer: NodeID) -> Bool {
         guard self.isUninvolved(with: claim.clientID) else { return false }
-        self.endings.onClaimRepeated(ClaimKey(destination: peer.name, number: claim.number))
+        self.outcomes.onClaimRepeated(ClaimKey(destination: peer.name, number: claim.number))
         self.directory.note(claim.clientID, at: peer.name, epoch: claim.epoch)
         self.recentMigrations.forget(claim.clientID, from: peer)
         return true
@@ -26,7 +26,10 @@ extension MigrationCore {
         self.onHeard(peer)
         let node: NodeID = self.peers.presumedID(of: peer)
         var actions: [Action] = []
-        var response: EarlyResponse = EarlyResponse(node: node, sharesSets: numbers.count >= EarlyResponse.sharingClaimsMin)
+        var response: EarlyResponse = EarlyResponse(
+            node: node,
+            sharesSets: numbers.count >= EarlyResponse.sharingClaimsMin
+        )
         for number in numbers {
             if self.claims[number]?.record(&response) == true { continue }
             actions += self.onResponse(number, .none, epoch: 0, from: peer, now: now)
@@ -52,9 +55,11 @@ private struct EarlyResponse {
 extension MigrationCore.Claim {
     /// Records the answer if several others are outstanding, so that it cannot decide anything.
     fileprivate mutating func record(_ response: inout EarlyResponse) -> Bool {
-        guard self.awaited.count > 2, !self.isOverdue, self.incoming.isEmpty, self.replicas.isEmpty, !self.paging.isActive
+        guard self.awaited.count > 2, !self.isOverdue, self.incoming.isEmpty, self.replicas.isEmpty,
+            !self.paging.isActive
         else { return false }
-        if let change = response.lastChange, self.awaited == change.old.awaited, self.responded == change.old.responded {
+        if let change = response.lastChange, self.awaited == change.old.awaited, self.responded == change.old.responded
+        {
             (self.awaited, self.responded) = change.new
             return true
         }

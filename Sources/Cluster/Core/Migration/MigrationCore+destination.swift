@@ -166,9 +166,9 @@ extension MigrationCore {
         // The peer was declared dead while it was sending the session, and is starting again. It has also received the
         // messages that arrived here meanwhile. Its first response may have arrived after the claim was repeated.
         var incoming = self.claims[number]?.incoming[peer]
-        let isAgain = incoming.map { isFirst || $0.awaitsState } ?? false
-        let dropped = isAgain ? self.drop(number, peer) : []
-        if isFirst || isAgain { incoming = IncomingMigration(epoch: epoch, deadline: now) }
+        let isRepeated = incoming.map { isFirst || $0.awaitsState } ?? false
+        let dropped = isRepeated ? self.drop(number, peer) : []
+        if isFirst || isRepeated { incoming = IncomingMigration(epoch: epoch, deadline: now) }
         let subscriptions: ByteBuffer? = incoming?.onSubscriptions(
             part.bytes,
             isLast: part.isLast,
@@ -210,8 +210,12 @@ extension MigrationCore {
             queried: Set(peers.compactMap(self.id))
         )
         self.claims[number]?.incoming[source] = incoming
-        let cut: MigrationMessage = .cut(claim: number, source: source, tableSequence: tableSequence)
-        return peers.sorted().map { .send(cut, to: $0) } + [.quiesce(key, source: source, tableSequence: 0)]
+        let markerRequest: MigrationMessage = .markerRequest(
+            claim: number,
+            source: source,
+            tableSequence: tableSequence
+        )
+        return peers.sorted().map { .send(markerRequest, to: $0) } + [.quiesce(key, source: source, tableSequence: 0)]
     }
 
     /// The last part of an arriving session's state has been received.
@@ -235,14 +239,15 @@ extension MigrationCore {
 
     /// The sessions that a finished claim has brought are stored.
     package mutating func onStored(_ number: UInt64, now: NIODeadline) -> [Action] {
-        self.endings.onStored(number).map { source in
-            let laggingPeers = self.laggingPeerTracker[MigrationKey(number: number, source: source)]?.nodes.keys.sorted() ?? []
+        self.outcomes.onStored(number).map { source in
+            let laggingPeers =
+                self.laggingPeerTracker[MigrationKey(number: number, source: source)]?.nodes.keys.sorted() ?? []
             return self.end(.taken(claim: number, laggingPeers: laggingPeers), to: source, now: now)
         }
     }
 
     mutating func end(_ message: MigrationMessage, to source: String, now: NIODeadline) -> Action {
-        self.endings.note(message, to: source, until: now + self.settings.confirmationTimeout, now: now)
+        self.outcomes.note(message, to: source, until: now + self.settings.confirmationTimeout, now: now)
         return .send(message, to: source)
     }
 
@@ -263,7 +268,7 @@ extension MigrationCore {
     mutating func onTime(_ number: UInt64, _ now: NIODeadline) -> [Action] {
         self.onReplicaTime(number, now: now)
         guard let claim = self.claims[number] else { return [] }
-        var actions = self.onSilence(number, claim, now)
+        var actions = self.onUnresponsive(number, claim, now)
         for source in claim.incoming.keys.sorted() {
             guard let incoming = claim.incoming[source], !incoming.isDone, incoming.deadline <= now else { continue }
             if incoming.isReceived {
@@ -305,7 +310,7 @@ extension MigrationCore {
         self.late.onFinished(claim)
         let sources = claim.incoming.sorted { $0.value.isNewer($0.key, than: $1.value, $1.key) }.map(\.key)
         self.noteMigrations(of: claim, now: now)
-        self.endings.awaitStorage(of: number, sources: sources)
+        self.outcomes.awaitStorage(of: number, sources: sources)
         if claim.refusal == nil { self.directory.forget(claim.message.clientID, upTo: claim.message.epoch) }
         var actions = replaced.map { Action.abandon(number, source: $0) }
         actions += sources.flatMap { self.noteLaggingPeers(number, $0, claim, now: now) }

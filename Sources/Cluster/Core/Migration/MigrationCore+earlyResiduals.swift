@@ -35,7 +35,12 @@ extension MigrationCore {
         self.claims[number]?.incoming[source]?.awaitBacklogs(of: awaited, until: deadline)
     }
 
-    mutating func onEarlyResidual(_ key: MigrationKey, _ node: NodeID, _ residual: Residual, now: NIODeadline) -> [Action] {
+    mutating func onEarlyResidual(
+        _ key: MigrationKey,
+        _ node: NodeID,
+        _ residual: Residual,
+        now: NIODeadline
+    ) -> [Action] {
         // In any other case, the source takes the session back together with these messages.
         guard let claim = self.claims[key.number], let incoming = claim.incoming[key.source], incoming.isReceived,
             !incoming.isPartial

@@ -42,17 +42,17 @@ extension MigrationCore {
     }
 
     /// Some nodes have not answered in time. From now on the claim waits only for those that may have the session.
-    mutating func onSilence(_ number: UInt64, _ claim: Claim, _ now: NIODeadline) -> [Action] {
+    mutating func onUnresponsive(_ number: UInt64, _ claim: Claim, _ now: NIODeadline) -> [Action] {
         guard claim.awaitedUntil.map({ $0 <= now }) == true else { return [] }
         self.claims[number]?.isOverdue = true
-        let silent = claim.awaited.filter { claim.holders[$0] != nil }.sorted()
+        let unresponsive = claim.awaited.filter { claim.holders[$0] != nil }.sorted()
         var actions: [Action] = []
-        for node in silent {
+        for node in unresponsive {
             let isOver = claim.holders[node].map { $0 <= now } == true
             if isOver { self.claims[number]?.holders[node] = nil }
             if claim.paging.wasHeld, !isOver { continue }
             if self.peers.setLoggedUnresponsive(!isOver, node) {
-                actions.append(.noteSilence(of: node, isOver: isOver))
+                actions.append(.noteUnresponsive(of: node, isOver: isOver))
             }
         }
         return actions
@@ -67,7 +67,7 @@ extension MigrationCore {
         }
         self.noteOvertaken(sessions, by: peer)
         // Handle this even if this node's link to the peer is not up yet, because the peer sends its list only once.
-        let taken = self.onOwnedAgain(sessions, by: peer, now: now)
+        let taken = self.onListedByDestination(sessions, by: peer, now: now)
         guard self.peers.isReachable(peer, now: now) else {
             for session in sessions { self.peers.compareLater(session.clientID, epoch: session.epoch, at: peer) }
             return taken

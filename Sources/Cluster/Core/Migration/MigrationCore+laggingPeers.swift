@@ -37,7 +37,7 @@ extension MigrationCore {
         let isNew = !self.isKnown(node)
         var actions = isNew ? self.onLost(peer, now: now) : []
         self.peers.onJoined(node)
-        actions += isNew ? self.takeFromOthers(than: node, now: now) : self.awaitWord(of: peer, now: now)
+        actions += isNew ? self.acceptFromOthers(than: node, now: now) : self.awaitSessionList(of: peer, now: now)
         // The broker has given the node a new slot, so tell it again which sessions have the node's marker. A session
         // that has already left needs no marker from a restarted node: that node learns the subscriptions of both ends
         // before it publishes anything, and the destination queues its messages.
@@ -60,11 +60,12 @@ extension MigrationCore {
     }
 
     /// Sessions reject lagging peers by name. Ends the rejections that were meant for another process with this name.
-    private mutating func takeFromOthers(than node: NodeID, now: NIODeadline) -> [Action] {
+    private mutating func acceptFromOthers(than node: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.laggingPeerTracker.sortedKeys {
-            let leftOut = self.laggingPeerTracker[key]?.nodes.filter { $0.key.name == node.name && $0.value.isLeftOut } ?? [:]
-            for other in leftOut.keys.sorted() where other != node { actions += self.takeFrom(key, other, now: now) }
+            let leftOut =
+                self.laggingPeerTracker[key]?.nodes.filter { $0.key.name == node.name && $0.value.isRejected } ?? [:]
+            for other in leftOut.keys.sorted() where other != node { actions += self.acceptFrom(key, other, now: now) }
         }
         return actions
     }
@@ -73,7 +74,9 @@ extension MigrationCore {
     package mutating func onLost(_ peer: String, now: NIODeadline) -> [Action] {
         guard let node = self.id(of: peer) else { return [] }
         self.peers.onLost(peer)
-        for key in self.outgoing.sortedKeys where key.destination == peer { self.outgoing[key]?.isDestinationLost = true }
+        for key in self.outgoing.sortedKeys where key.destination == peer {
+            self.outgoing[key]?.isDestinationLost = true
+        }
         var actions: [Action] = []
         for key in self.residualRoutes.sortedKeys {
             if key.destination == peer { self.orphanRoutes(of: key, now: now) }
@@ -86,7 +89,7 @@ extension MigrationCore {
                 RecoveryBranch.sourceFailsWithBacklog.mark()
                 continue
             }
-            actions += self.takeFrom(key, node, now: now)
+            actions += self.acceptFrom(key, node, now: now)
         }
         return actions
     }
@@ -105,20 +108,20 @@ extension MigrationCore {
         else { return [] }
         // A source that was declared dead may have returned, or may still return. It still receives the session's
         // messages.
-        let isThere = !incoming.isSourceDead || self.peers.isMember(source)
-        guard isThere || self.id(of: source) != nil else { return [] }
+        let isPresent = !incoming.isSourceDead || self.peers.isMember(source)
+        guard isPresent || self.id(of: source) != nil else { return [] }
         let missing = self.peers.known.subtracting(incoming.marked).union(transfer.laggingPeers)
             .subtracting(receipt.receivedBacklogs.intersection(incoming.marked)).filter { $0.name != source }
-        let isLeftOut = claim.isNew && claim.incoming.count == 1 && isThere
+        let isRejected = claim.isNew && claim.incoming.count == 1 && isPresent
         var nodes: [NodeID: LaggingPeerTracker.LaggingPeer] = [:]
         for node in missing {
             // A process that has ended sends no further marker. One that this node has not met yet may.
             let hasEnded = !self.isKnown(node) && (self.id(of: node.name) != nil || incoming.marked.contains(node))
             let state = LaggingPeerTracker.LaggingPeer(
-                isLeftOut: isLeftOut && !hasEnded && node.name != self.name,
-                isGiven: receipt.receivedBacklogs.contains(node)
+                isRejected: isRejected && !hasEnded && node.name != self.name,
+                isBacklogEnded: receipt.receivedBacklogs.contains(node)
             )
-            if state.isLeftOut || !state.isGiven { nodes[node] = state }
+            if state.isRejected || !state.isBacklogEnded { nodes[node] = state }
         }
         guard !nodes.isEmpty else { return [] }
         let key = MigrationKey(number: number, source: source)
@@ -127,25 +130,25 @@ extension MigrationCore {
             tableSequence: transfer.tableSequence,
             nodes: nodes
         )
-        self.laggingPeerTracker.insert(migration, for: key, rejectsMessages: isLeftOut)
-        if self.keepsResidualQueues, let source = self.id(of: source) {
-            self.recentMigrations.postpone(claim.message.clientID, from: source, migration: number)
+        self.laggingPeerTracker.insert(migration, for: key, rejectsMessages: isRejected)
+        if self.keepsResidualQueues, let sourceID = self.id(of: source) {
+            self.recentMigrations.postpone(claim.message.clientID, from: sourceID, migration: number)
         }
         for node in missing where self.peers.linked.contains(node.name) {
             self.laggingPeerTracker.setDeadline(now + self.settings.laggingPeerTimeout, of: node, key)
         }
-        guard isLeftOut else { return [] }
-        let names = Set(nodes.filter(\.value.isLeftOut).keys.map(\.name))
+        guard isRejected else { return [] }
+        let names = Set(nodes.filter(\.value.isRejected).keys.map(\.name))
         // The source's link may have broken after a marker arrived here. The messages behind that marker must wait too.
         // A restarted node has sent no marker; the source waits for one if it knew that node before the session left.
         let early = missing.intersection(incoming.marked).subtracting(receipt.restarted).sorted()
-        return [.leaveOut(number, source: source, names)]
+        return [.rejectFrom(number, source: source, names)]
             + early.flatMap { self.onLaggingPeerMarker(key, $0.name, now: now) }
     }
 
     /// Defers a lagging peer's own claim until the session accepts its messages. The peer would otherwise send its
     /// marker for the new migration too early.
-    mutating func holdsBack(_ claim: MigrationMessage.Claim, from peer: String) -> Bool {
+    mutating func defers(_ claim: MigrationMessage.Claim, from peer: String) -> Bool {
         guard let node = self.id(of: peer) else { return false }
         return self.laggingPeerTracker.hold(claim, from: node)
     }
@@ -163,28 +166,28 @@ extension MigrationCore {
         // A source that reports `ready` lacks the marker, even if the marker has arrived here. A source that is
         // declared dead reports nothing, and its promoted replica lacks this session's routes, so no other node may be
         // receiving the lagging peer's messages.
-        let isForsaken = state.isLeftOut && !state.isMarked && !self.peers.isMember(key.source)
+        let isAbandoned = state.isRejected && !state.isMarked && !self.peers.isMember(key.source)
         // If the backlog has arrived, only the marker is missing, and it may have been lost with an earlier link.
-        guard state.isReady || state.isGiven || isForsaken else { return [] }
+        guard state.isReady || state.isBacklogEnded || isAbandoned else { return [] }
         return [
             .send(
-                .cut(claim: key.number, source: key.source, tableSequence: migration.tableSequence),
+                .markerRequest(claim: key.number, source: key.source, tableSequence: migration.tableSequence),
                 to: node.name
             )
         ]
     }
 
     mutating func onLaggingPeerMarker(_ key: MigrationKey, _ origin: String, now: NIODeadline) -> [Action] {
-        guard let node = self.id(of: origin), let found = self.laggingPeerTracker[key]?.nodes[node], found.isLeftOut,
+        guard let node = self.id(of: origin), let found = self.laggingPeerTracker[key]?.nodes[node], found.isRejected,
             !found.isMarked
         else { return [] }
         // Do not wait for a backlog that will not arrive.
-        guard self.peers.isReachable(key.source, now: now) || found.isGiven else {
-            return self.takeFrom(key, node, now: now)
+        guard self.peers.isReachable(key.source, now: now) || found.isBacklogEnded else {
+            return self.acceptFrom(key, node, now: now)
         }
         self.laggingPeerTracker.onMarker(of: node, key, until: now + self.settings.holdTimeout)
         // Pause even if the backlog has arrived, because it may not have reached the session's shard yet.
-        return [.hold(origin)] + (found.isGiven ? self.takeFrom(key, node, now: now) : [])
+        return [.hold(origin)] + (found.isBacklogEnded ? self.acceptFrom(key, node, now: now) : [])
     }
 
     mutating func onResidual(
@@ -193,7 +196,9 @@ extension MigrationCore {
         _ residual: Residual,
         now: NIODeadline
     ) -> [Action] {
-        guard let migration = self.laggingPeerTracker[key] else { return self.onEarlyResidual(key, node, residual, now: now) }
+        guard let migration = self.laggingPeerTracker[key] else {
+            return self.onEarlyResidual(key, node, residual, now: now)
+        }
         guard let found = migration.nodes[node] else { return [] }
         let add = Action.addResidual(
             key.number,
@@ -204,24 +209,26 @@ extension MigrationCore {
         )
         guard residual.isLast else { return [add] }
         self.laggingPeerTracker.onBacklogEnded(of: node, key)
-        let isOver = found.isMarked || !found.isLeftOut || !residual.isMarked
-        return [add] + (isOver ? self.takeFrom(key, node, now: now) : [])
+        let isOver = found.isMarked || !found.isRejected || !residual.isMarked
+        return [add] + (isOver ? self.acceptFrom(key, node, now: now) : [])
     }
 
     /// Makes the session accept a node's messages from now on. The source may still forward earlier ones.
-    private mutating func takeFrom(_ key: MigrationKey, _ node: NodeID, now: NIODeadline) -> [Action] {
+    private mutating func acceptFrom(_ key: MigrationKey, _ node: NodeID, now: NIODeadline) -> [Action] {
         guard let found = self.laggingPeerTracker[key]?.nodes[node] else { return [] }
         var actions: [Action] = []
         let held = self.laggingPeerTracker[key]?.held.filter { $0.from == node.name } ?? []
-        if found.isLeftOut {
-            actions.append(.takeFrom(key.number, node: node.name))
+        if found.isRejected {
+            actions.append(.acceptFrom(key.number, node: node.name))
             if self.laggingPeerTracker.accept(node, key) { actions.append(.release(node.name)) }
         }
-        if found.isGiven, let clientID = self.laggingPeerTracker[key]?.clientID {
+        if found.isBacklogEnded, let clientID = self.laggingPeerTracker[key]?.clientID {
             let wasLast: Bool = self.laggingPeerTracker.remove(node, from: key)
             // A source that is no longer known has died without forwarding everything.
-            if wasLast, let session = self.recentMigrations.takePostponed(clientID, key), let source = self.id(of: key.source) {
-                self.recentMigrations.note(session, from: source, now: now)
+            if wasLast, let session = self.recentMigrations.takePostponed(clientID, key),
+                let sourceID = self.id(of: key.source)
+            {
+                self.recentMigrations.note(session, from: sourceID, now: now)
             }
             actions += self.onSettled(key.number, node)
             if wasLast { actions.append(.endMigration(key.number, source: key.source)) }
@@ -235,7 +242,7 @@ extension MigrationCore {
         var actions: [Action] = []
         for node in self.laggingPeerTracker[key]?.nodes.keys.sorted() ?? [] {
             self.laggingPeerTracker.onBacklogEnded(of: node, key)
-            actions += self.takeFrom(key, node, now: now)
+            actions += self.acceptFrom(key, node, now: now)
         }
         return actions
     }
@@ -246,8 +253,9 @@ extension MigrationCore {
         var actions: [Action] = []
         for key in self.residualRoutes.sortedKeys {
             let nodes =
-                key.destination == peer ? self.residualRoutes[key]?.nodes ?? [] : Set(self.id(of: peer).map { [$0] } ?? [])
-            for node in nodes.sorted() { actions += self.tellIfReady(key, node) }
+                key.destination == peer
+                ? self.residualRoutes[key]?.nodes ?? [] : Set(self.id(of: peer).map { [$0] } ?? [])
+            for node in nodes.sorted() { actions += self.notifyIfReady(key, node) }
         }
         for key in self.laggingPeerTracker.sortedKeys {
             guard let node = self.id(of: peer), self.laggingPeerTracker[key]?.nodes[node] != nil else { continue }
@@ -267,7 +275,7 @@ extension MigrationCore {
         var actions: [Action] = []
         for key in self.laggingPeerTracker.sortedKeys where key.source == peer {
             for (name, node) in self.laggingPeerTracker[key]?.nodes.sorted(by: { $0.key < $1.key }) ?? [] {
-                actions += node.isMarked ? self.takeFrom(key, name, now: now) : self.requestMarker(key, name)
+                actions += node.isMarked ? self.acceptFrom(key, name, now: now) : self.requestMarker(key, name)
             }
         }
         return actions
@@ -277,14 +285,14 @@ extension MigrationCore {
         let due: [(key: MigrationKey, node: NodeID)] = self.laggingPeerTracker.due(at: now)
         var actions: [Action] = []
         for (key, node) in due {
-            let wasHeld = self.laggingPeerTracker[key]?.nodes[node].map { $0.isMarked && $0.isLeftOut } == true
-            actions += self.takeFrom(key, node, now: now)
+            let wasHeld = self.laggingPeerTracker[key]?.nodes[node].map { $0.isMarked && $0.isRejected } == true
+            actions += self.acceptFrom(key, node, now: now)
             guard wasHeld else { continue }
             RecoveryBranch.forwardedBacklogTimesOut.mark()
             // The source is unresponsive. Do not pause the node's messages as long again for each of its other
             // sessions.
             for other in self.laggingPeerTracker.sortedTimedKeys where other.source == key.source {
-                actions += self.takeFrom(other, node, now: now)
+                actions += self.acceptFrom(other, node, now: now)
             }
         }
         return actions

@@ -16,7 +16,7 @@ extension MigrationCore {
         /// queues behind those of the offers.
         private static let unsentMaxBesideClients = 4
         /// How long after one client's claim another is expected.
-        private static let clientDistance = TimeAmount.milliseconds(20)
+        private static let clientInterval = TimeAmount.milliseconds(20)
 
         struct Offer: Sendable {
             var session: OfferedSession
@@ -65,7 +65,7 @@ extension MigrationCore {
         /// A client has claimed or discarded its session. If it were offered anyway, the peer would treat it as a
         /// second session.
         mutating func withdraw(_ client: String, now: NIODeadline) {
-            if self.unclaimed.remove(client) != nil { self.expectsClientsUntil = now + Self.clientDistance }
+            if self.unclaimed.remove(client) != nil { self.expectsClientsUntil = now + Self.clientInterval }
         }
 
         /// The sessions that have not been offered yet stay here.
@@ -138,9 +138,9 @@ extension MigrationCore {
 
     /// Tells a claimant which node has taken the session. That node's own announcement may arrive after this node's
     /// response.
-    mutating func tellWhereGiven(_ claim: MigrationMessage.Claim, to peer: String) -> [Action] {
-        guard let holder = self.givenAway.removeValue(forKey: claim.clientID), holder.name != peer else { return [] }
-        return [.send(.givenAway(claim: claim.number, holder: holder), to: peer)]
+    mutating func reportHolder(_ claim: MigrationMessage.Claim, to peer: String) -> [Action] {
+        guard let holder = self.handedOff.removeValue(forKey: claim.clientID), holder.name != peer else { return [] }
+        return [.send(.handedOff(claim: claim.number, holder: holder), to: peer)]
     }
 
     /// The sessions that were not claimed in time stay here.

@@ -7,10 +7,10 @@ extension MigrationCore {
         let previous: MigrationPeers.Link = self.peers.link(to: peer)
         guard previous != .up else { return [] }
         var actions: [Action] = []
-        if previous == .absent { actions += self.endings.of(peer, now: now).map { .send($0, to: peer) } }
+        if previous == .absent { actions += self.outcomes.of(peer, now: now).map { .send($0, to: peer) } }
         // No claims were sent to the peer while the link was down, so its clients may have started new sessions
         // elsewhere.
-        if !self.peers.isReachable(peer, now: now) { actions.append(.tell(peer)) }
+        if !self.peers.isReachable(peer, now: now) { actions.append(.listSessions(peer)) }
         for (clientID, epoch) in self.peers.onLinkUp(peer).sorted(by: { $0.key < $1.key }) {
             actions.append(.compare(HeldSession(clientID: clientID, epoch: epoch), peer: peer))
         }
@@ -31,12 +31,12 @@ extension MigrationCore {
                 else { continue }
                 let node: NodeID? = self.id(of: peer)
                 self.claims[number]?.incoming[source]?.onMarkerRequested(from: peer, node: node)
-                let cut: MigrationMessage = .cut(
+                let markerRequest: MigrationMessage = .markerRequest(
                     claim: number,
                     source: source,
                     tableSequence: transfer.tableSequence
                 )
-                actions.append(.send(cut, to: peer))
+                actions.append(.send(markerRequest, to: peer))
             }
         }
         return actions + self.onLaggingPeerLink(peer, now: now) + self.queryPrimary(peer, now: now)
@@ -61,7 +61,11 @@ extension MigrationCore {
         isStopping: Bool = false,
         now: NIODeadline
     ) -> [Action] {
-        self.peers.onAbsent(peer, replicaNodeDeadline: hasReplicas ? now + self.settings.promotedReplicaTimeout : nil, now: now)
+        self.peers.onAbsent(
+            peer,
+            replicaNodeDeadline: hasReplicas ? now + self.settings.promotedReplicaTimeout : nil,
+            now: now
+        )
         self.onLaggingPeerLinkDown(peer)
         self.bypass.onHeard(peer)
         self.bypass.onPeerAbsent(peer)
@@ -102,7 +106,12 @@ extension MigrationCore {
             self.claims[number]?.queried.remove(peer)
             if let incoming = self.claims[number]?.incoming[peer], !incoming.isReceived {
                 // If the peer is alive after all, it must keep the session and announce it.
-                self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
+                self.outcomes.note(
+                    .cancelled(claim: number),
+                    to: peer,
+                    until: now + self.settings.sourceTimeout,
+                    now: now
+                )
                 if hasReplicas { self.awaitPromotedReplica(of: peer, for: number, now: now) }
                 // If no client is waiting for the session, it arrives complete later, from the replica.
                 if incoming.transfer == nil || keepsSessions && self.claims[number]?.isForAnyNode == false {
@@ -123,7 +132,7 @@ extension MigrationCore {
 
     /// A peer that is declared dead gets no response. If it is alive after all, it is told to repeat its claim.
     mutating func noteNoResponse(_ number: UInt64, of peer: String, now: NIODeadline) {
-        self.endings.noteNoResponse(
+        self.outcomes.noteNoResponse(
             ClaimKey(destination: peer, number: number),
             until: now + self.settings.partTimeout
         )

@@ -9,7 +9,7 @@ package import NIOCore
 /// the replica.
 ///
 /// A session can also migrate to a node that has already responded. The node that handed it over says so in
-/// `givenAway`, or in `copy` if it is a promoted replica. The claim is then *overtaken*, and is repeated if no session
+/// `handedOff`, or in `copy` if it is a promoted replica. The claim is then *overtaken*, and is repeated if no session
 /// arrives.
 ///
 /// A failure can interrupt a migration at three points:
@@ -52,9 +52,14 @@ extension MigrationCore {
     }
 
     /// A peer is gone. If it was a promoted replica, another replica of its primary may be promoted next.
-    package mutating func awaitNextPromotedReplica(after peer: String, if hasSeveralReplicas: (String) -> Bool, now: NIODeadline)
-    {
-        guard let primary = self.promotedReplicas.first(where: { $0.value == peer })?.key, hasSeveralReplicas(primary.name) else {
+    package mutating func awaitNextPromotedReplica(
+        after peer: String,
+        if hasSeveralReplicas: (String) -> Bool,
+        now: NIODeadline
+    ) {
+        guard let primary = self.promotedReplicas.first(where: { $0.value == peer })?.key,
+            hasSeveralReplicas(primary.name)
+        else {
             return
         }
         for claim in self.claims.values where claim.isForAnyNode && claim.replicas[primary] == nil {
@@ -68,7 +73,8 @@ extension MigrationCore {
     /// them.
     package mutating func onSessionsMigrated(from primary: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for number in self.claims.sortedNumbers where self.claims[number]?.replicas.removeValue(forKey: primary) != nil {
+        for number in self.claims.sortedNumbers where self.claims[number]?.replicas.removeValue(forKey: primary) != nil
+        {
             self.claims[number]?.isOvertaken = true
             actions += self.finishIfDone(number, now: now)
         }
@@ -95,9 +101,11 @@ extension MigrationCore {
         if mayRespond, self.peers.linked.contains(primary.name), !claim.queried.contains(primary.name) {
             return self.query(primary.name, for: number, until: now + self.settings.holderTimeout)
         }
-        let patience = mayRespond ? self.settings.holderTimeout : self.settings.promotedReplicaTimeout
-        self.claims[number]?.replicas[primary] = now + patience
-        return self.promotedReplicas[primary].map { self.peers.linked.contains($0) ? self.queryPromotedReplica($0, now: now) : [] } ?? []
+        let timeout = mayRespond ? self.settings.holderTimeout : self.settings.promotedReplicaTimeout
+        self.claims[number]?.replicas[primary] = now + timeout
+        return self.promotedReplicas[primary].map {
+            self.peers.linked.contains($0) ? self.queryPromotedReplica($0, now: now) : []
+        } ?? []
     }
 
     /// Sends the pending claims to a promoted replica that is now linked.
@@ -110,7 +118,13 @@ extension MigrationCore {
         let migrated = self.recentMigrations.sessions(from: primary).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = MigrationMessage.migrated(all: migrated).map { .send($0, to: name) }
         for number in self.claims.sortedNumbers {
-            actions += self.query(name, replacing: primary, for: number, timeout: self.settings.promotedReplicaTimeout, now: now)
+            actions += self.query(
+                name,
+                replacing: primary,
+                for: number,
+                timeout: self.settings.promotedReplicaTimeout,
+                now: now
+            )
         }
         return actions
     }
@@ -139,7 +153,9 @@ extension MigrationCore {
         let request: [Action] = self.query(peer, for: number, until: now + timeout)
         guard awaitedReplica, request.isEmpty, let claim: Claim = self.claims[number] else { return request }
         // The peer was asked earlier, and the wait for the replica may have been the claim's last deadline.
-        if claim.awaited.contains(peer), claim.holders[peer] == nil { self.claims[number]?.holders[peer] = now + timeout }
+        if claim.awaited.contains(peer), claim.holders[peer] == nil {
+            self.claims[number]?.holders[peer] = now + timeout
+        }
         return self.finishIfDone(number, now: now)
     }
 
@@ -180,7 +196,8 @@ extension MigrationCore {
     /// brief network partition the node is back by then, and its replica node may have been unreachable too.
     mutating func awaitFailedHolder(of clientID: String, for number: UInt64, now: NIODeadline) {
         guard let peer = self.directory.holders(of: clientID)?.last else { return }
-        if let since = self.peers.failureTime(of: peer), let primary = self.id(of: peer), self.promotedReplicas[primary] == nil,
+        if let since = self.peers.failureTime(of: peer), let primary = self.id(of: peer),
+            self.promotedReplicas[primary] == nil,
             now < since + self.settings.promotedReplicaTimeout
         {
             self.claims[number]?.replicas[primary] = since + self.settings.promotedReplicaTimeout
@@ -201,7 +218,7 @@ extension MigrationCore {
             epoch: claim.message.epoch
         )
         for (source, incoming) in claim.incoming where !incoming.isPartial {
-            if let source = self.id(of: source) { self.recentMigrations.note(session, from: source, now: now) }
+            if let sourceID = self.id(of: source) { self.recentMigrations.note(session, from: sourceID, now: now) }
         }
     }
 
@@ -211,7 +228,7 @@ extension MigrationCore {
     /// The exception is a destination whose promoted replica lacked the session. Peers built their backlogs for it from
     /// that replica's routes, so some messages may exist only here. The session is then taken back, and the two are
     /// merged.
-    mutating func awaitWord(of peer: String, now: NIODeadline) -> [Action] {
+    mutating func awaitSessionList(of peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for key in self.outgoing.sortedKeys where key.destination == peer {
             guard let outgoing = self.outgoing[key], outgoing.awaitsPromotedReplica, !outgoing.isDestinationLost else {
@@ -219,7 +236,7 @@ extension MigrationCore {
             }
             self.outgoing[key]?.setAwaitsPromotedReplica(false)
             RecoveryBranch.destinationReturnsDuringMigration.mark()
-            self.outgoing[key]?.deadline = now + self.settings.giveTimeout
+            self.outgoing[key]?.deadline = now + self.settings.sourceTimeout
             if outgoing.sawPromotedReplica { actions += self.cancel(key, now: now) }
         }
         return actions
@@ -227,7 +244,7 @@ extension MigrationCore {
 
     /// A restarted node or a promoted replica has listed its sessions. This confirms those that were migrating there
     /// when the node died.
-    mutating func onOwnedAgain(_ sessions: [HeldSession], by peer: String, now: NIODeadline) -> [Action] {
+    mutating func onListedByDestination(_ sessions: [HeldSession], by peer: String, now: NIODeadline) -> [Action] {
         let primary: NodeID? = self.promotedReplicas.first { $0.value == peer }?.key
         var leaving: [String: ClaimKey] = [:]
         for outgoing in self.outgoing.values where outgoing.awaitsPromotedReplica {

@@ -25,12 +25,12 @@ extension MigrationCore {
         }
         let clientID = outgoing.claim.clientID
         let wasOffered = self.offers?.open[clientID] != nil
-        if wasOffered { self.givenAway[clientID] = self.id(of: key.destination) }
+        if wasOffered { self.handedOff[clientID] = self.id(of: key.destination) }
         if self.offers != nil { self.lastOfferTakenAt = now }
         // The nodes whose claims wait here may never have asked the destination. Tell them at once, because this node
         // may stop after its last offer, before it has responded to them.
         func hint(_ claim: UInt64, _ holder: NodeID) -> MigrationMessage {
-            wasOffered ? .givenAway(claim: claim, holder: holder) : .replica(claim: claim, primary: holder)
+            wasOffered ? .handedOff(claim: claim, holder: holder) : .replica(claim: claim, primary: holder)
         }
         var actions: [Action] =
             self.id(of: key.destination).map { destination in
@@ -39,9 +39,9 @@ extension MigrationCore {
                 }
             } ?? []
         let nodes = Set(laggingPeers).subtracting(wait.earlyBacklogs)
-        let isKept: Bool = !nodes.isEmpty && self.residualRoutes.hasRoom(for: clientID)
-        actions.append(.leave(key, keepsRoutes: isKept))
-        guard isKept else { return actions + self.emptyResiduals(key, nodes.sorted()) + self.end(key, now: now) }
+        let keepsRoutes: Bool = !nodes.isEmpty && self.residualRoutes.hasRoom(for: clientID)
+        actions.append(.leave(key, keepsRoutes: keepsRoutes))
+        guard keepsRoutes else { return actions + self.emptyResiduals(key, nodes.sorted()) + self.end(key, now: now) }
         self.residualRoutes.insert(key, clientID: clientID, session: session, laggingPeers: nodes)
         if outgoing.awaitsPromotedReplica {
             self.orphanRoutes(of: key, now: now)
@@ -51,7 +51,7 @@ extension MigrationCore {
         for node in nodes.sorted() {
             let isOver = outgoing.isPastMarker(of: node) || !self.isKnown(node)
             let isSettled = !session.unsettled.contains(node)
-            actions += isOver && isSettled ? self.takeResidual(key, node) : self.tellIfReady(key, node)
+            actions += isOver && isSettled ? self.takeResidual(key, node) : self.notifyIfReady(key, node)
         }
         return actions + self.end(key, now: now)
     }
@@ -67,7 +67,7 @@ extension MigrationCore {
 
     /// Tells the destination to request a lagging peer's marker, if this node is linked with both and has all of the
     /// peer's earlier messages.
-    func tellIfReady(_ key: ClaimKey, _ node: NodeID) -> [Action] {
+    func notifyIfReady(_ key: ClaimKey, _ node: NodeID) -> [Action] {
         guard let routes = self.residualRoutes[key], routes.nodes.contains(node), !routes.unsettled.contains(node),
             !routes.isOrphaned, self.isKnown(node), self.peers.linked.contains(node.name),
             self.peers.linked.contains(key.destination)
@@ -86,7 +86,10 @@ extension MigrationCore {
 
     mutating func takeResidual(_ key: ClaimKey, _ node: NodeID) -> [Action] {
         guard self.residualRoutes.requestBacklog(of: node, key) else { return [] }
-        return [self.residualRoutes[key]?.isOrphaned == true ? .redirectResidual(key, node: node) : .takeResidual(key, node: node)]
+        return [
+            self.residualRoutes[key]?.isOrphaned == true
+                ? .redirectResidual(key, node: node) : .takeResidual(key, node: node)
+        ]
     }
 
     /// The broker has encoded the messages that a lagging peer sent before its marker.
@@ -100,7 +103,13 @@ extension MigrationCore {
         let parts = MigrationMessage.parts(of: image)
         return parts.enumerated().map { index, part in
             .send(
-                .residual(claim: key.number, laggingPeer: node, isMarked: isMarked, isLast: index == parts.count - 1, part),
+                .residual(
+                    claim: key.number,
+                    laggingPeer: node,
+                    isMarked: isMarked,
+                    isLast: index == parts.count - 1,
+                    part
+                ),
                 to: key.destination
             )
         }
@@ -112,18 +121,20 @@ extension MigrationCore {
         guard let key = self.residualRoutes.onSettled(node, migration: number) else { return [] }
         RecoveryBranch.backlogFollowsSecondMigration.mark()
         let isOver = self.residualRoutes[key]?.marked.contains(node) == true || !self.isKnown(node)
-        return isOver ? self.takeResidual(key, node) : self.tellIfReady(key, node)
+        return isOver ? self.takeResidual(key, node) : self.notifyIfReady(key, node)
     }
 
     // MARK: Orphaned routes
 
     mutating func orphanRoutes(of key: ClaimKey, now: NIODeadline) {
-        if self.residualRoutes[key]?.isOrphaned == false { self.residualRoutes.orphan(key, number: self.nextNumber(), now: now) }
+        if self.residualRoutes[key]?.isOrphaned == false {
+            self.residualRoutes.orphan(key, number: self.nextNumber(), now: now)
+        }
     }
 
     mutating func onOrphanTime(_ now: NIODeadline) -> [Action] {
         self.residualRoutes.takeMarkerRequests(linked: self.peers.linked, now: now).filter { self.isKnown($0.node) }
-            .map { .send(.cut(claim: $0.number, source: self.name, tableSequence: 0), to: $0.node.name) }
+            .map { .send(.markerRequest(claim: $0.number, source: self.name, tableSequence: 0), to: $0.node.name) }
     }
 
     /// The broker has redirected a peer's backlog.

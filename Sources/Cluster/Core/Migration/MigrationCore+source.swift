@@ -44,8 +44,8 @@ extension MigrationCore {
             // A repeated claim means that the destination declared this node dead and dropped what it had received.
             return key == ClaimKey(destination: peer, number: claim.number) ? self.cancel(key, now: now) : []
         }
-        if self.holdsBack(claim, from: peer) { return [] }
-        let outgoing = OutgoingMigration(claim: claim, from: peer, deadline: now + self.settings.giveTimeout)
+        if self.defers(claim, from: peer) { return [] }
+        let outgoing = OutgoingMigration(claim: claim, from: peer, deadline: now + self.settings.sourceTimeout)
         self.outgoing.insert(outgoing)
         return [.fence(outgoing.key, claim)]
     }
@@ -73,7 +73,7 @@ extension MigrationCore {
         switch fenced {
         case .none:
             self.offers?.withdraw(outgoing.claim.clientID, now: now)
-            return self.tellWhereGiven(outgoing.claim, to: key.destination)
+            return self.reportHolder(outgoing.claim, to: key.destination)
                 + [.send(.response(claim: key.number, .none, epoch: 0), to: key.destination)] + self.end(key, now: now)
         case .claiming:
             // Retry instead of waiting, because the other claim may be waiting for this node's.
@@ -89,10 +89,14 @@ extension MigrationCore {
             let reachable = self.peers.reachable(now)
             let deferred = self.peers.known.filter { !reachable.contains($0.name) }.union(unsettled)
             let publishers = reachable.filter { !self.isAmong(deferred, $0) }.union([self.name, key.destination])
-            let session: OutgoingMigration.Session = OutgoingMigration.Session(epoch: epoch, earlier: earlier, unsettled: unsettled)
+            let session: OutgoingMigration.Session = OutgoingMigration.Session(
+                epoch: epoch,
+                earlier: earlier,
+                unsettled: unsettled
+            )
             self.outgoing.onFound(key, session, awaited: publishers, deferred: deferred)
             guard !outgoing.isCancelled else { return self.takeBack(key, now: now) }
-            self.outgoing[key]?.deadline = now + self.settings.giveTimeout
+            self.outgoing[key]?.deadline = now + self.settings.sourceTimeout
             let parts = MigrationMessage.parts(of: subscriptions)
             return parts.enumerated().map { index, part in
                 let isLast = index == parts.count - 1
@@ -132,7 +136,10 @@ extension MigrationCore {
         return parts.enumerated().map { index, part in
             let isLast = index == parts.count - 1
             let laggingPeers = isLast ? snapshot.laggingPeers.sorted() : []
-            return .send(.state(claim: key.number, isLast: isLast, laggingPeers: laggingPeers, part), to: key.destination)
+            return .send(
+                .state(claim: key.number, isLast: isLast, laggingPeers: laggingPeers, part),
+                to: key.destination
+            )
         } + self.takeEarlyResiduals(key) + self.offerMore(now: now)
     }
 
@@ -153,10 +160,10 @@ extension MigrationCore {
         let session = HeldSession(clientID: outgoing.claim.clientID, epoch: epoch)
         RecoveryBranch.migrationRolledBack.mark()
         // A node that is absent receives the list of all sessions when it returns.
-        let isThere = self.peers.link(to: key.destination) != .absent
-        let told = self.peers.linked.union(isThere ? [key.destination] : [])
-        let tell = told.sorted().map { Action.send(.owned([session]), to: $0) }
-        return [.takeBack(key)] + tell + self.end(key, now: now)
+        let isPresent = self.peers.link(to: key.destination) != .absent
+        let recipients = self.peers.linked.union(isPresent ? [key.destination] : [])
+        let lists = recipients.sorted().map { Action.send(.owned([session]), to: $0) }
+        return [.takeBack(key)] + lists + self.end(key, now: now)
     }
 
     /// Ends a migration, whether or not the session has left, and processes the claims that it has deferred.

@@ -47,7 +47,7 @@ package import NIOCore
 /// - The source stalls. The destination sends `cancelled` and refuses the client.
 /// - The source is declared dead. The destination continues with the subscriptions and the messages that it has
 ///   received, unless the source's promoted replica supplies the whole session.
-/// - Either end was wrongly declared dead. The source then tells the destination to claim again (`ClaimEndings`), or
+/// - Either end was wrongly declared dead. The source then tells the destination to claim again (`ClaimOutcomes`), or
 ///   the destination repeats its claim with the same number. The migration restarts.
 ///
 /// A deep queue is copied before the subscriptions (`PagePuller`). The same protocol also moves sessions without a
@@ -58,8 +58,8 @@ package struct MigrationCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long the destination waits for a peer's response, unless that peer may have the session.
         package var responseTimeout = TimeAmount.seconds(1)
-        /// The interval between calls of `onSilenceCheck`.
-        package var silenceCheckInterval: TimeAmount = .milliseconds(30)
+        /// The interval between calls of `onResponseCheck`.
+        package var responseCheckInterval: TimeAmount = .milliseconds(30)
         /// How long the destination waits for an unresponsive peer that may have the session. The wait counts from when
         /// the peer became unresponsive, and ends when it is declared dead.
         package var holderTimeout = TimeAmount.seconds(11)
@@ -70,7 +70,7 @@ package struct MigrationCore: Sendable {
         /// meanwhile.
         package var partTimeout = TimeAmount.seconds(10)
         /// How long the source waits for the next step of a migration before it takes the session back.
-        package var giveTimeout = TimeAmount.seconds(15)
+        package var sourceTimeout = TimeAmount.seconds(15)
         /// The same for the confirmation of a session that it has sent. A destination whose disk fails must have
         /// stopped by then, so that the client resumes the session in its replica instead of this older copy.
         package var confirmationTimeout: TimeAmount = .seconds(20)
@@ -148,11 +148,11 @@ package struct MigrationCore: Sendable {
         /// Add a part of the session state; `onComplete` follows the last part.
         case absorb(UInt64, source: String, ByteBuffer, isLast: Bool)
         case abandon(UInt64, source: String)
-        /// Precedes `finish`. The session rejects messages from these nodes until `takeFrom`.
-        case leaveOut(UInt64, source: String, Set<String>)
+        /// Precedes `finish`. The session rejects messages from these nodes until `acceptFrom`.
+        case rejectFrom(UInt64, source: String, Set<String>)
         /// Add the messages of a lagging peer that the source has forwarded.
         case addResidual(UInt64, source: String, clientID: String, ByteBuffer, isLast: Bool)
-        case takeFrom(UInt64, node: String)
+        case acceptFrom(UInt64, node: String)
         /// The source will forward nothing more.
         case endMigration(UInt64, source: String)
         /// Pause a node's messages from here on. `release` resumes them once the messages that were added earlier are
@@ -160,7 +160,7 @@ package struct MigrationCore: Sendable {
         case hold(String)
         case release(String)
         /// List this node's sessions to the peer, in `owned` messages.
-        case tell(String)
+        case listSessions(String)
         /// A client may have sessions on two nodes. Call `onMerge` if the one here is newer, and announce it to the
         /// peer if it is older.
         case compare(HeldSession, peer: String)
@@ -172,7 +172,7 @@ package struct MigrationCore: Sendable {
         /// No further offered session will be claimed.
         case offersOver
         /// Log that clients are waiting for an unresponsive node that may have their sessions, or have stopped waiting.
-        case noteSilence(of: String, isOver: Bool)
+        case noteUnresponsive(of: String, isOver: Bool)
         /// Accept or refuse the client; `onStored` follows when the sessions that have arrived are stored.
         case finish(UInt64, sources: [String], Refusal?)
     }
@@ -219,7 +219,7 @@ package struct MigrationCore: Sendable {
     /// The value of `lastNumber` at the latest census.
     var lastCensus: UInt64
     package internal(set) var outgoing = OutgoingMigrationTable()
-    var endings = ClaimEndings()
+    var outcomes = ClaimOutcomes()
     var laggingPeerTracker = LaggingPeerTracker()
     var residualRoutes = ResidualRouteTable()
     /// The names of the promoted replicas, by primary.
@@ -231,7 +231,7 @@ package struct MigrationCore: Sendable {
     /// The sessions that this node is offering to its peers; nil unless it is stopping.
     var offers: Offers?
     /// The nodes that have taken those sessions, by client. An entry lasts until the client's next claim.
-    var givenAway: [String: NodeID] = [:]
+    var handedOff: [String: NodeID] = [:]
     /// When a peer last took a session while this node was offering its sessions.
     package internal(set) var lastOfferTakenAt: NIODeadline?
     var puller: PagePuller
@@ -268,7 +268,7 @@ package struct MigrationCore: Sendable {
     ) -> [Action] {
         switch message {
         case .claim(let claim):
-            self.endings.onClaimRepeated(ClaimKey(destination: peer, number: claim.number))
+            self.outcomes.onClaimRepeated(ClaimKey(destination: peer, number: claim.number))
             self.directory.note(claim.clientID, at: peer, epoch: claim.epoch)
             self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
             let actions: [Action] = [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
@@ -282,7 +282,7 @@ package struct MigrationCore: Sendable {
         case .subscriptions(let number, let epoch, let isLast, let laggingPeers, let part):
             let part = Part(bytes: part, isLast: isLast, laggingPeers: Set(laggingPeers))
             return [.observe(epoch: epoch)] + self.onSubscriptions(number, epoch: epoch, part, from: peer, now: now)
-        case .cut(let number, let source, let tableSequence):
+        case .markerRequest(let number, let source, let tableSequence):
             let key = ClaimKey(destination: peer, number: number)
             let deadline: NIODeadline = now + self.settings.markerTimeout
             if source == self.name { self.outgoing[key]?.onMarkersRequested(until: deadline) }
@@ -313,7 +313,7 @@ package struct MigrationCore: Sendable {
             // responded.
             if self.promotedReplicas.values.contains(peer) { self.claims[number]?.isOvertaken = true }
             return self.onReplica(number, of: primary, now: now)
-        case .givenAway(let number, let holder):
+        case .handedOff(let number, let holder):
             // That node may have responded before it took the session.
             self.claims[number]?.isOvertaken = true
             return self.onReplica(number, of: holder, now: now)
@@ -332,7 +332,8 @@ package struct MigrationCore: Sendable {
         case .barrier(let number):
             self.onBarrier(number, from: peer)
             return []
-        case .promotedReplica, .promotionEnded, .replicatedElsewhere, .failoverRecords, .replicaNodes, .noReplica, .barrierPassed, .heldReplicas,
+        case .promotedReplica, .promotionEnded, .replicatedElsewhere, .failoverRecords, .replicaNodes, .noReplica,
+            .barrierPassed, .heldReplicas,
             .absences, .claims, .ended:
             // `MigrationShell` has already handled these.
             return []
@@ -408,10 +409,10 @@ package struct MigrationCore: Sendable {
             if let deadline = outgoing.markerWait?.deadline, deadline <= now {
                 self.outgoing[key]?.stopAwaitingMarkers()
                 // After a long stall both deadlines have passed, and the capture needs time to finish.
-                if outgoing.deadline <= now { self.outgoing[key]?.deadline = now + self.settings.giveTimeout }
+                if outgoing.deadline <= now { self.outgoing[key]?.deadline = now + self.settings.sourceTimeout }
                 actions += self.captureIfMarked(key)
             } else if outgoing.deadline <= now {
-                self.outgoing[key]?.deadline = now + self.settings.giveTimeout
+                self.outgoing[key]?.deadline = now + self.settings.sourceTimeout
                 // A destination that has restarted is linked, but will never respond for its previous process.
                 let mayTakeBack = self.settings.takesBack || !outgoing.isSent || outgoing.awaitsPromotedReplica
                 if mayTakeBack || !self.peers.linked.contains(key.destination) { actions += self.cancel(key, now: now) }

@@ -69,7 +69,7 @@ package enum MigrationMessage: Hashable, Sendable {
     case subscriptions(claim: UInt64, epoch: UInt64, isLast: Bool, laggingPeers: [NodeID], ByteBuffer)
     /// Requests the receiver's marker. This change of the destination's table contains the session's routes, so the
     /// receiver must apply it first.
-    case cut(claim: UInt64, source: String, tableSequence: UInt64)
+    case markerRequest(claim: UInt64, source: String, tableSequence: UInt64)
     /// The source queues the sender's messages before this point, and the destination those after it.
     case marker(ClaimKey, source: String)
     /// The session state, in parts, with the lagging peers whose markers the source lacks.
@@ -116,7 +116,7 @@ package enum MigrationMessage: Hashable, Sendable {
     /// - Parameter wasLaggingPeer: a session had to wait for its source to forward the promoted replica's messages.
     case barrierPassed(UInt64, wasLaggingPeer: Bool)
     /// Precedes the response to a claim: the sender has offered the session, and `owner` has taken it.
-    case givenAway(claim: UInt64, holder: NodeID)
+    case handedOff(claim: UInt64, holder: NodeID)
     /// Several claims, in order.
     case claims([Claim])
     /// The answer `none`, with epoch 0, to each of these claims.
@@ -160,7 +160,7 @@ extension MigrationMessage {
         case claim = 1
         case response = 2
         case subscriptions = 3
-        case cut = 4
+        case markerRequest = 4
         case marker = 5
         case state = 6
         case taken = 7
@@ -179,7 +179,7 @@ extension MigrationMessage {
         case noReplica = 20
         case barrier = 21
         case barrierPassed = 22
-        case givenAway = 23
+        case handedOff = 23
         case heldReplicas = 24
         case ended = 25
         case absences = 26
@@ -221,8 +221,8 @@ extension MigrationMessage {
             body.writeInteger(isLast ? 1 : 0 as UInt8)
             body.writeNodes(laggingPeers)
             body.writeImmutableBuffer(part)
-        case .cut(let claim, let source, let tableSequence):
-            body.write(Kind.cut.rawValue, claim)
+        case .markerRequest(let claim, let source, let tableSequence):
+            body.write(Kind.markerRequest.rawValue, claim)
             body.writeLinkInteger(tableSequence)
             body.writeText(source)
         case .marker(let key, let source):
@@ -262,8 +262,8 @@ extension MigrationMessage {
         case .replica(let claim, let primary):
             body.write(Kind.replica.rawValue, claim)
             body.writeNode(primary)
-        case .givenAway(let claim, let holder):
-            body.write(Kind.givenAway.rawValue, claim)
+        case .handedOff(let claim, let holder):
+            body.write(Kind.handedOff.rawValue, claim)
             body.writeNode(holder)
         case .promotedReplica(let notice):
             body.write(Kind.promotedReplica.rawValue, 0)
@@ -271,7 +271,7 @@ extension MigrationMessage {
             body.writeNode(notice.node)
             body.writeInteger(notice.port)
             body.writeLinkInteger(notice.batch)
-            body.writeInteger(notice.isOld ? 1 : 0 as UInt8)
+            body.writeInteger(notice.mayBeStale ? 1 : 0 as UInt8)
             body.writeInteger(notice.isPrimaryDead ? 1 : 0 as UInt8)
         case .promotionEnded(let node, let isDone):
             body.write(Kind.promotionEnded.rawValue, 0)
@@ -324,7 +324,7 @@ extension MigrationMessage {
             for (name, failoverRecord) in failoverRecords.sorted(by: { $0.key < $1.key }) {
                 body.writeNode(NodeID(name: name, epoch: failoverRecord.epoch))
                 body.writeLinkInteger(failoverRecord.batch)
-                body.writeInteger(failoverRecord.isOld ? 1 : 0 as UInt8)
+                body.writeInteger(failoverRecord.mayBeStale ? 1 : 0 as UInt8)
             }
         }
         return body
@@ -402,9 +402,9 @@ extension MigrationMessage {
                 laggingPeers: try reader.nodes(),
                 reader.rest()
             )
-        case .cut:
+        case .markerRequest:
             let tableSequence = try reader.linkInteger()
-            return .cut(claim: claim, source: try reader.text(), tableSequence: tableSequence)
+            return .markerRequest(claim: claim, source: try reader.text(), tableSequence: tableSequence)
         case .marker:
             return .marker(ClaimKey(destination: try reader.text(), number: claim), source: try reader.text())
         case .state:
@@ -449,8 +449,8 @@ extension MigrationMessage {
             return kind == .offer ? .offer(sessions) : .migrated(sessions)
         case .replica:
             return .replica(claim: claim, primary: try reader.node())
-        case .givenAway:
-            return .givenAway(claim: claim, holder: try reader.node())
+        case .handedOff:
+            return .handedOff(claim: claim, holder: try reader.node())
         case .promotedReplica:
             return .promotedReplica(
                 PromotionNotice(
@@ -458,7 +458,7 @@ extension MigrationMessage {
                     node: try reader.node(),
                     port: try reader.integer(),
                     batch: try reader.linkInteger(),
-                    isOld: try reader.flag(),
+                    mayBeStale: try reader.flag(),
                     isPrimaryDead: try reader.flag()
                 )
             )
@@ -508,7 +508,7 @@ extension MigrationMessage {
                 failoverRecords[primary.name] = LinkHello.FailoverRecord(
                     epoch: primary.epoch,
                     batch: try reader.linkInteger(),
-                    isOld: try reader.flag()
+                    mayBeStale: try reader.flag()
                 )
             }
             return .failoverRecords(failoverRecords)

@@ -18,7 +18,9 @@ package struct OutgoingMigrationTable: Sendable {
         _modify { yield &self.migrations[key] }
     }
 
-    func migration(of clientID: String) -> OutgoingMigration? { self.keysByClient[clientID].flatMap { self.migrations[$0] } }
+    func migration(of clientID: String) -> OutgoingMigration? {
+        self.keysByClient[clientID].flatMap { self.migrations[$0] }
+    }
 
     func contains(client clientID: String) -> Bool { self.keysByClient[clientID] != nil }
 
@@ -34,7 +36,12 @@ package struct OutgoingMigrationTable: Sendable {
         return migration
     }
 
-    mutating func onFound(_ key: ClaimKey, _ session: OutgoingMigration.Session, awaited: Set<String>, deferred: Set<NodeID>) {
+    mutating func onFound(
+        _ key: ClaimKey,
+        _ session: OutgoingMigration.Session,
+        awaited: Set<String>,
+        deferred: Set<NodeID>
+    ) {
         self.migrations[key]?.onFound(session, awaitedMarkers: awaited, deferred: deferred)
         if let earlier = session.earlier { self.keysByMigration[earlier] = key }
     }
@@ -50,7 +57,9 @@ package struct OutgoingMigrationTable: Sendable {
         self.retries.filter { $0.value.clientID == clientID }.keys.sorted(by: ClaimKey.order)
     }
 
-    mutating func addRetry(of migration: OutgoingMigration) { self.retries[migration.key] = (migration.claim.clientID, 0) }
+    mutating func addRetry(of migration: OutgoingMigration) {
+        self.retries[migration.key] = (migration.claim.clientID, 0)
+    }
 
     /// - Returns: the epoch that the claim must exceed.
     mutating func removeRetry(_ key: ClaimKey) -> UInt64 { self.retries.removeValue(forKey: key)?.localEpoch ?? 0 }

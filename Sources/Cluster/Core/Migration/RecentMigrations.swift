@@ -45,7 +45,9 @@ struct RecentMigrations: Sendable {
     mutating func postpone(_ clientID: String, from source: NodeID, migration: UInt64) {
         let session: OfferedSession? = self.recent[source]?[clientID]
         self.forget(clientID, from: source)
-        if let session { self.postponed[source.name, default: [:]][clientID] = (migration: migration, session: session) }
+        if let session {
+            self.postponed[source.name, default: [:]][clientID] = (migration: migration, session: session)
+        }
     }
 
     mutating func takePostponed(_ clientID: String, _ key: MigrationCore.MigrationKey) -> OfferedSession? {
@@ -56,6 +58,8 @@ struct RecentMigrations: Sendable {
     }
 
     func sessions(from source: NodeID) -> [OfferedSession] {
-        (self.older[source] ?? [:]).merging(self.recent[source] ?? [:]) { $1 }.values.sorted { $0.clientID < $1.clientID }
+        (self.older[source] ?? [:]).merging(self.recent[source] ?? [:]) { $1 }.values.sorted {
+            $0.clientID < $1.clientID
+        }
     }
 }

@@ -49,7 +49,12 @@ struct ResidualRouteTable: Sendable {
         !self.isFull && self.countsByClient[clientID, default: 0] < Self.countPerClientMax
     }
 
-    mutating func insert(_ key: ClaimKey, clientID: String, session: OutgoingMigration.Session, laggingPeers: Set<NodeID>) {
+    mutating func insert(
+        _ key: ClaimKey,
+        clientID: String,
+        session: OutgoingMigration.Session,
+        laggingPeers: Set<NodeID>
+    ) {
         self.residualRoutes[key] = ResidualRoutes(
             clientID: clientID,
             nodes: laggingPeers,

@@ -80,7 +80,7 @@ extension StorageKey {
     }
 
     /// For the log.
-    package var words: String {
+    package var logText: String {
         switch self {
         case .setting(let name): name
         case .session(let number): "session \(number)"

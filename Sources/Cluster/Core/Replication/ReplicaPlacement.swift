@@ -59,7 +59,7 @@ package struct ReplicaPlacement: Sendable {
     package private(set) var chosen: [String] = []
     private var members: [Member] = []
     private var better: (names: [String], since: NIODeadline)?
-    private var silent: [String: NIODeadline] = [:]
+    private var unresponsive: [String: NIODeadline] = [:]
     private var refusing: [String: Refusal] = [:]
 
     /// - Parameter count: the configured number of replicas.
@@ -69,7 +69,7 @@ package struct ReplicaPlacement: Sendable {
     }
 
     /// Whether a member can still have the replicas that it had at the last call of `onMembers`.
-    func hasKeptReplicas(_ member: Member) -> Bool {
+    func retainsReplicas(_ member: Member) -> Bool {
         self.members.contains { $0.name == member.name && [member.epoch, member.previousEpoch].contains($0.epoch) }
     }
 
@@ -78,9 +78,9 @@ package struct ReplicaPlacement: Sendable {
         // A new process may accept replicas, even if it has restarted before it was missed.
         let epochs = Dictionary(self.members.map { ($0.name, $0.epoch) }) { $1 }
         let unchanged = Set(members.filter { epochs[$0.name] == $0.epoch }.map(\.name))
-        self.members = self.ring(members)
+        self.members = self.ranked(members)
         self.refusing = self.refusing.filter { unchanged.contains($0.key) }
-        self.silent = self.silent.filter { unchanged.contains($0.key) }
+        self.unresponsive = self.unresponsive.filter { unchanged.contains($0.key) }
         self.choose(now)
     }
 
@@ -94,7 +94,7 @@ package struct ReplicaPlacement: Sendable {
         now: NIODeadline
     ) {
         switch ending {
-        case .silent: self.silent[name] = now
+        case .unresponsive: self.unresponsive[name] = now
         case .refused(.unwilling): self.refusing[name] = Refusal(until: now + Self.avoidTime)
         case .refused(let reason) where !reason.canBeFilled:
             var refusal: Refusal = self.refusing[name] ?? Refusal(until: now)
@@ -104,7 +104,7 @@ package struct ReplicaPlacement: Sendable {
             refusal.until = now + pause
             if hadData { refusal.backoff = min(pause * 2, Self.avoidTime) }
             self.refusing[name] = refusal
-            self.silent[name] = now
+            self.unresponsive[name] = now
         case .refused, .missingBatch, .dismissed: break
         }
         self.chosen.removeAll { $0 == name }
@@ -117,7 +117,7 @@ package struct ReplicaPlacement: Sendable {
     }
 
     private mutating func choose(_ now: NIODeadline) {
-        self.silent = self.silent.filter { now - $0.value < Self.avoidTime }
+        self.unresponsive = self.unresponsive.filter { now - $0.value < Self.avoidTime }
         self.refusing = self.refusing.filter { now - $0.value.until < Self.repetitionTime }
         let fitting = self.members.filter(self.fits)
         // A replica node stays chosen while its link is briefly down. If that lasts, its sender gives it up.
@@ -127,7 +127,8 @@ package struct ReplicaPlacement: Sendable {
             return !isRefusing && (member.isLinked || self.chosen.contains(member.name))
         }
         let ordered =
-            self.spread(ready.filter { self.silent[$0.name] == nil }) + ready.filter { self.silent[$0.name] != nil }
+            self.spread(ready.filter { self.unresponsive[$0.name] == nil })
+            + ready.filter { self.unresponsive[$0.name] != nil }
         let best = ordered.prefix(self.count).map(\.name)
         for name in best where self.chosen.count < self.count && !self.chosen.contains(name) {
             self.chosen.append(name)
@@ -176,14 +177,14 @@ package struct ReplicaPlacement: Sendable {
     }
 
     /// The members in the order in which they are preferred.
-    private func ring(_ members: [Member]) -> [Member] {
-        let own = Self.place(self.primary)
+    private func ranked(_ members: [Member]) -> [Member] {
+        let own = Self.rankKey(self.primary)
         // Draining members keep their ranks, so that the other replicas stay in place.
-        let sorted = members.filter(self.canHold).sorted { Self.place($0) < Self.place($1) }
+        let sorted = members.filter(self.canHold).sorted { Self.rankKey($0) < Self.rankKey($1) }
         var zones = Dictionary(grouping: sorted) { $0.zone ?? "" }
         let ownZone = self.primary.zone ?? ""
         let neighbors = zones.removeValue(forKey: ownZone) ?? []
-        let rank = neighbors.count { Self.place($0) < own }
+        let rank = neighbors.count { Self.rankKey($0) < own }
         let others = zones.sorted { $0.key < $1.key }.map { $0.value.rotated(by: rank) }
             .rotated(by: zones.keys.count { $0 < ownZone } + rank)
         let rounds = (0..<(others.map(\.count).max() ?? 0)).map { round in
@@ -192,7 +193,7 @@ package struct ReplicaPlacement: Sendable {
         return rounds.flatMap(\.self) + neighbors.rotated(by: rank)
     }
 
-    private static func place(_ member: Member) -> (UInt64, String) {
+    private static func rankKey(_ member: Member) -> (UInt64, String) {
         (Array(member.name.utf8).withUnsafeBytes { StableHash.hash($0) }, member.name)
     }
 }

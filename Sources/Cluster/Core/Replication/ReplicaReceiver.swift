@@ -68,7 +68,10 @@ package struct ReplicaReceiver: Sendable {
     ///
     /// - Parameter shortage: set if disk or memory runs short.
     /// - Throws: `LinkError` if the connection must be closed. The replica is then no longer updated.
-    package mutating func onMessage(_ message: ReplicationMessage, shortage: ReplicaRefusal? = nil) throws(LinkError) -> Instruction {
+    package mutating func onMessage(
+        _ message: ReplicationMessage,
+        shortage: ReplicaRefusal? = nil
+    ) throws(LinkError) -> Instruction {
         guard message.generation > 0 else {
             self.forget()
             return .delete(nil)
@@ -123,7 +126,8 @@ package struct ReplicaReceiver: Sendable {
     /// The replica differs from the primary's storage, or could not be read.
     ///
     /// - Returns: the response to send if the primary is connected.
-    package mutating func onCompared(_ comparison: ReplicaComparison, _ refusal: ReplicaRefusal) -> ReplicationResponse? {
+    package mutating func onCompared(_ comparison: ReplicaComparison, _ refusal: ReplicaRefusal) -> ReplicationResponse?
+    {
         // The primary may have started a new generation since.
         guard self.received?.generation == comparison.position.generation else { return nil }
         return self.onFailed(refusal)

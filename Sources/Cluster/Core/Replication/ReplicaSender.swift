@@ -26,7 +26,7 @@ package struct ReplicaSender: Sendable {
         package var pageCountMax = 1_000
         /// How long the replica node may be unresponsive. Publishers' nodes wait 5 s for an acknowledgement, so this
         /// must be less.
-        package var silenceMax = TimeAmount.seconds(2)
+        package var responseTimeout = TimeAmount.seconds(2)
         /// How long a batch may stay unconfirmed if the replica node responds, but too slowly.
         package var lagMax = TimeAmount.seconds(4)
         /// The same while a replica is filled and no client waits for it. Creating its database takes about 20 syncs.
@@ -36,7 +36,7 @@ package struct ReplicaSender: Sendable {
         /// After this time without a batch, the replica node is sent a keep-alive.
         package var idleMax = TimeAmount.seconds(1)
         /// The time between two pages that are compared.
-        package var comparisonDistance = TimeAmount.seconds(1)
+        package var comparisonInterval = TimeAmount.seconds(1)
         /// The time between the last page of one pass and the first of the next. Each page wakes several threads on
         /// both nodes, and a small database has only a few.
         package var comparisonPause: TimeAmount = .seconds(30)
@@ -57,7 +57,7 @@ package struct ReplicaSender: Sendable {
         case refused(ReplicaRefusal)
         /// The replica lacks a batch that the primary no longer has.
         case missingBatch
-        case silent
+        case unresponsive
         /// The member is gone, or another one has replaced it.
         case dismissed
     }
@@ -113,7 +113,7 @@ package struct ReplicaSender: Sendable {
         self.limits = limits
         self.cursor = ReplicaCursor(limitMax: limits.pageCountMax)
         self.compared = ReplicaCursor(ReplicaComparison.tables, limitMax: limits.pageCountMax)
-        self.nextComparison = now + limits.comparisonDistance
+        self.nextComparison = now + limits.comparisonInterval
         self.confirmed = ReplicaPosition(generation: generation, batch: 0, page: 0)
         self.last = ReplicaPosition(generation: generation, batch: stored, page: 0)
         self.waitingSince = now
@@ -151,10 +151,19 @@ package struct ReplicaSender: Sendable {
         return self.send(page: number, page.changes, now)
     }
 
-    private mutating func send(page: ReplicationMessage.Page, _ changes: ByteBuffer, _ now: NIODeadline) -> [Instruction] {
+    private mutating func send(
+        page: ReplicationMessage.Page,
+        _ changes: ByteBuffer,
+        _ now: NIODeadline
+    ) -> [Instruction] {
         self.phase = .filling
         self.last.page = page.number
-        let message = ReplicationMessage(generation: self.generation, batch: self.last.batch, page: page, changes: changes)
+        let message = ReplicationMessage(
+            generation: self.generation,
+            batch: self.last.batch,
+            page: page,
+            changes: changes
+        )
         return self.send(message, now)
     }
 
@@ -207,7 +216,10 @@ package struct ReplicaSender: Sendable {
     /// before that.
     ///
     /// - Throws: `sequence` if it confirms something that was not sent.
-    package mutating func onResponse(_ response: ReplicationResponse, now: NIODeadline) throws(LinkError) -> [Instruction] {
+    package mutating func onResponse(
+        _ response: ReplicationResponse,
+        now: NIODeadline
+    ) throws(LinkError) -> [Instruction] {
         guard !self.hasGivenUp else { return [] }
         guard self.isConnected else { return self.onConnected(response, now) }
         switch response {
@@ -220,7 +232,7 @@ package struct ReplicaSender: Sendable {
             }
             self.confirm(position, now)
             self.waitingSince = self.unconfirmed.isEmpty ? nil : now
-            return self.goOn()
+            return self.readNextPage()
         }
     }
 
@@ -229,7 +241,7 @@ package struct ReplicaSender: Sendable {
         if case .none(let refusal) = response, !refusal.canBeFilled { return self.giveUp(.refused(refusal)) }
         guard self.phase != .none else {
             self.waitingSince = nil
-            return self.goOn()
+            return self.readNextPage()
         }
         var held = ReplicaPosition(generation: self.generation, batch: 0, page: 0)
         if case .replicated(let position) = response, position.generation == self.generation { held = position }
@@ -239,7 +251,7 @@ package struct ReplicaSender: Sendable {
         self.confirm(held, now)
         if self.unconfirmed.isEmpty { self.waitingSince = nil }
         self.lastSent = now
-        return self.unconfirmed.flatMap { self.frames(of: $0.message) } + self.goOn()
+        return self.unconfirmed.flatMap { self.frames(of: $0.message) } + self.readNextPage()
     }
 
     private mutating func confirm(_ position: ReplicaPosition, _ now: NIODeadline) {
@@ -249,14 +261,14 @@ package struct ReplicaSender: Sendable {
             if first.message.page != nil { self.pace.onConfirmed(bytes: first.bytes, after: now - first.since) }
             if first.message.page?.isLast == true {
                 self.phase = .inSync
-                self.nextComparison = now + self.limits.comparisonDistance
+                self.nextComparison = now + self.limits.comparisonInterval
             }
         }
         self.confirmed = max(self.confirmed, position)
     }
 
     /// Reads the next page once the previous one is confirmed.
-    private mutating func goOn() -> [Instruction] {
+    private mutating func readNextPage() -> [Instruction] {
         guard self.phase != .inSync, !self.isReading, self.confirmed.page == self.last.page, let next = self.cursor.next
         else { return [] }
         self.isReading = true
@@ -272,11 +284,11 @@ package struct ReplicaSender: Sendable {
     /// Must be called a few times a second.
     package mutating func onTime(_ now: NIODeadline) -> [Instruction] {
         guard !self.hasGivenUp else { return [] }
-        let patience = self.phase == .none ? self.limits.connectMax : self.limits.silenceMax
-        if let since = self.waitingSince, now - since >= patience { return self.giveUp(.silent) }
+        let timeout = self.phase == .none ? self.limits.connectMax : self.limits.responseTimeout
+        if let since = self.waitingSince, now - since >= timeout { return self.giveUp(.unresponsive) }
         let isAwaited = self.phase == .inSync || self.isFull
         let lagMax: TimeAmount = isAwaited ? self.limits.lagMax : self.limits.fillLagMax
-        if let first = self.unconfirmed.first, now - first.since >= lagMax { return self.giveUp(.silent) }
+        if let first = self.unconfirmed.first, now - first.since >= lagMax { return self.giveUp(.unresponsive) }
         return self.sendKeepAliveIfIdle(now) + self.compareNext(now)
     }
 
@@ -294,7 +306,7 @@ package struct ReplicaSender: Sendable {
         guard self.phase == .inSync, self.isConnected, !self.isReading,
             now >= self.nextComparison, let next = self.compared.next
         else { return [] }
-        self.nextComparison = now + self.limits.comparisonDistance
+        self.nextComparison = now + self.limits.comparisonInterval
         self.isReading = true
         return [.read(next)]
     }

@@ -34,7 +34,7 @@ package import NIOCore
 ///   gives it up and chooses again.
 /// - The replica lacks a batch, or differs from the primary's storage. A new generation rebuilds it. The replica node
 ///   keeps its previous complete replica until then.
-/// - No replica is in sync (`isAlone`). Depending on `--without-replica`, batches are released at once or wait for the
+/// - No replica is in sync (`lacksInSyncReplica`). Depending on `--without-replica`, batches are released at once or wait for the
 ///   next replica.
 /// - A better replica node appears. The one that it replaces stays in use until the new one is in sync.
 ///
@@ -67,9 +67,9 @@ package struct ReplicaSet: Sendable {
 
     private let count: Int
     /// Acknowledgements go out even while no replica is in sync.
-    private let mayBeAlone: Bool
+    private let allowsNoReplica: Bool
     private let limits: ReplicaSender.Limits
-    private var choice: ReplicaPlacement
+    private var placement: ReplicaPlacement
     private var replicaNodes: [ReplicaNode] = []
     private var generation: UInt64 = 0
     /// The last batch that the storage has written, and the last one that has been released.
@@ -78,28 +78,30 @@ package struct ReplicaSet: Sendable {
 
     /// - Parameters:
     ///   - count: the configured number of replicas.
-    ///   - mayBeAlone: whether acknowledgements go out while no replica is in sync.
+    ///   - allowsNoReplica: whether acknowledgements go out while no replica is in sync.
     ///   - stored: the last batch that the storage has written.
     package init(
         primary: ReplicaPlacement.Member,
         count: Int,
-        mayBeAlone: Bool = true,
+        allowsNoReplica: Bool = true,
         stored: UInt64,
         limits: ReplicaSender.Limits = ReplicaSender.Limits()
     ) {
         self.count = count
-        self.mayBeAlone = mayBeAlone
+        self.allowsNoReplica = allowsNoReplica
         self.limits = limits
-        self.choice = ReplicaPlacement(primary: primary, count: count)
+        self.placement = ReplicaPlacement(primary: primary, count: count)
         self.stored = stored
         self.released = stored
     }
 
     /// No replica is in sync, so a message that is acknowledged now exists only on this node.
-    package var isAlone: Bool { !self.replicaNodes.contains(where: \.isInSync) }
+    package var lacksInSyncReplica: Bool { !self.replicaNodes.contains(where: \.isInSync) }
 
     /// Whether the in-sync replicas span fewer zones than they could.
-    package var lacksZones: Bool { self.choice.couldSpanMoreZones(than: self.replicaNodes.filter(\.isInSync).map(\.name)) }
+    package var lacksZones: Bool {
+        self.placement.couldSpanMoreZones(than: self.replicaNodes.filter(\.isInSync).map(\.name))
+    }
 
     /// Whether the storage may write the next batch. If not, it must wait for the replicas to catch up.
     package var mayStore: Bool { !self.replicaNodes.contains(where: \.sender.isFull) }
@@ -119,11 +121,11 @@ package struct ReplicaSet: Sendable {
     /// All other members that are alive.
     package mutating func onMembers(_ members: [ReplicaPlacement.Member], now: NIODeadline) -> [Instruction] {
         // The connection to a replaced machine can stay open and silent, so it does not show that the replica is gone.
-        let kept = members.filter(self.choice.hasKeptReplicas).map(\.name)
-        self.choice.onMembers(members, now: now)
+        let retained = members.filter(self.placement.retainsReplicas).map(\.name)
+        self.placement.onMembers(members, now: now)
         var instructions: [Instruction] = []
-        for node in self.replicaNodes where !kept.contains(node.name) {
-            instructions += self.carryOut([.givenUp(.dismissed)], of: node.name, now)
+        for node in self.replicaNodes where !retained.contains(node.name) {
+            instructions += self.execute([.givenUp(.dismissed)], of: node.name, now)
         }
         return instructions + self.update(now)
     }
@@ -152,7 +154,7 @@ package struct ReplicaSet: Sendable {
         let wasInSync = self.replicaNodes[index].isInSync
         let instructions = try self.replicaNodes[index].sender.onResponse(response, now: now)
         let isNew = !wasInSync && self.replicaNodes[index].isInSync
-        return (isNew ? [.inSync(name)] : []) + self.carryOut(instructions, of: name, now) + self.update(now)
+        return (isNew ? [.inSync(name)] : []) + self.execute(instructions, of: name, now) + self.update(now)
     }
 
     package mutating func onDisconnected(_ name: String, now: NIODeadline) {
@@ -162,7 +164,7 @@ package struct ReplicaSet: Sendable {
 
     /// Must be called a few times a second.
     package mutating func onTime(_ now: NIODeadline) -> [Instruction] {
-        self.choice.onTime(now)
+        self.placement.onTime(now)
         return self.forEach(now) { $0.onTime(now) }
     }
 
@@ -176,10 +178,10 @@ package struct ReplicaSet: Sendable {
         for index in self.replicaNodes.indices {
             all.append((self.replicaNodes[index].name, body(&self.replicaNodes[index].sender)))
         }
-        return all.flatMap { self.carryOut($0.instructions, of: $0.name, now) } + self.update(now)
+        return all.flatMap { self.execute($0.instructions, of: $0.name, now) } + self.update(now)
     }
 
-    private mutating func carryOut(
+    private mutating func execute(
         _ instructions: [ReplicaSender.Instruction],
         of name: String,
         _ now: NIODeadline
@@ -193,16 +195,16 @@ package struct ReplicaSet: Sendable {
             case .read(let read): return [.read(read, generation: generation)]
             case .givenUp(let ending):
                 self.replicaNodes.removeAll { $0.name == name }
-                self.choice.onGivenUp(name, ending, hadData: hadData, now: now)
+                self.placement.onGivenUp(name, ending, hadData: hadData, now: now)
                 return [.givenUp(name, ending), .disconnect(name)]
             }
         }
     }
 
-    /// Starts and ends replicas to match `choice`, and releases the batches that need not wait any longer.
+    /// Starts and ends replicas to match `placement`, and releases the batches that need not wait any longer.
     private mutating func update(_ now: NIODeadline) -> [Instruction] {
         var instructions: [Instruction] = []
-        let chosen = self.choice.chosen
+        let chosen = self.placement.chosen
         let areAllInSync =
             chosen.count == self.count
             && chosen.allSatisfy { name in self.replicaNodes.contains { $0.name == name && $0.isInSync } }
@@ -218,7 +220,7 @@ package struct ReplicaSet: Sendable {
         }
         let through =
             self.replicaNodes.filter(\.isInSync).map(\.sender.confirmed.batch).min()
-            ?? (self.mayBeAlone ? self.stored : self.released)
+            ?? (self.allowsNoReplica ? self.stored : self.released)
         if through > self.released {
             self.released = through
             instructions.append(.replicated(through: through))

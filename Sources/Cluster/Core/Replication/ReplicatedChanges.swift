@@ -23,7 +23,7 @@ package enum ReplicatedChanges {
     }
 
     package static func decode(_ bytes: ByteBuffer) throws(LinkError) -> [StorageChange] {
-        var reader = ChangeReader(bytes)
+        var reader = ReplicatedChangeReader(bytes)
         var changes: [StorageChange] = []
         while let change = try reader.next() { changes.append(change) }
         return changes

@@ -33,7 +33,7 @@
 /// A value without I/O or clock. `LinkFeed` reads it for each link.
 package struct OwnTable: Sendable {
     /// What a peer needs in order to catch up from some change.
-    package enum Catching: Hashable, Sendable {
+    package enum CatchUp: Hashable, Sendable {
         case upToDate
         case changes(firstSequence: UInt64, [TableChange])
         case snapshot
@@ -78,14 +78,14 @@ package struct OwnTable: Sendable {
             self.logBytes += change.filter.count
             self.sequence += 1
         }
-        self.cutLog()
+        self.truncateLog()
         self.states.append(TableState(sequence: self.sequence, count: UInt64(self.count), digest: self.digest))
         let statesMax = CheckReport.statesMax
         if self.states.count > 2 * statesMax { self.states.removeFirst(self.states.count - statesMax) }
     }
 
     /// Truncates the log in large steps, because each truncation moves the whole array.
-    private mutating func cutLog() {
+    private mutating func truncateLog() {
         // A snapshot is cheaper than a log that is longer than the table.
         let kept: Int = min(self.logMax, max(Self.logMin, self.count))
         guard self.log.count > 2 * kept || self.logBytes > 2 * self.logBytesMax else { return }
@@ -100,7 +100,7 @@ package struct OwnTable: Sendable {
     }
 
     /// What to send next to a peer that has the table up to `sequence`, about `bytesMax` at a time.
-    package func catching(after sequence: UInt64, bytesMax: Int) -> Catching {
+    package func catchUp(after sequence: UInt64, bytesMax: Int) -> CatchUp {
         if sequence == self.sequence { return .upToDate }
         guard sequence < self.sequence, self.sequence - sequence <= UInt64(self.log.count) else { return .snapshot }
         let start = self.log.count - Int(self.sequence - sequence)

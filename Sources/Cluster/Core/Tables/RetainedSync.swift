@@ -4,7 +4,7 @@
 /// this by comparing digests. A peer's heartbeat carries the XOR of the digests of its 256 buckets. If that differs
 /// from this node's, this node sends its own 256 digests, and the peer returns the buckets that differ.
 ///
-/// The first heartbeat of a connection triggers a request at once if it differs. Later requests wait for `patience`
+/// The first heartbeat of a connection triggers a request at once if it differs. Later requests wait for `mismatchLimit`
 /// mismatches, and that number doubles with each request. `RetainedFetchQueue` asks one peer at a time.
 ///
 /// Every message carries a stamp and the highest wins, so it does no harm to send too much or twice. The two directions
@@ -12,12 +12,12 @@
 package struct RetainedSync: Hashable, Sendable {
     /// How many consecutive heartbeats must differ before this node sends a request. A message in flight also makes the
     /// digests differ briefly.
-    package static let patience = 3
-    private static let patienceMax = 60
+    package static let mismatchLimit = 3
+    private static let mismatchLimitMax = 60
 
     private var isFirst = true
     private var differing = 0
-    private var patienceNow = Self.patience
+    private var currentLimit = Self.mismatchLimit
     private var isWaiting = false
 
     package init() {}
@@ -35,14 +35,14 @@ package struct RetainedSync: Hashable, Sendable {
         self.isFirst = false
         guard peerDigest != ownDigest else {
             self.differing = 0
-            self.patienceNow = Self.patience
+            self.currentLimit = Self.mismatchLimit
             return false
         }
         guard isFirst || !isSending else { return false }
         self.differing += 1
-        guard !self.isWaiting, isFirst || self.differing >= self.patienceNow else { return false }
+        guard !self.isWaiting, isFirst || self.differing >= self.currentLimit else { return false }
         // Under steady publishing the digests may never be equal at the same moment, so ask less and less often.
-        if !isFirst { self.patienceNow = min(self.patienceNow * 2, Self.patienceMax) }
+        if !isFirst { self.currentLimit = min(self.currentLimit * 2, Self.mismatchLimitMax) }
         self.differing = 0
         self.isWaiting = true
         return true

@@ -48,8 +48,8 @@ final class ClusterHost: LinkHost {
         self.outbox?.onDetached(peer)
     }
 
-    func setAway(_ peer: PeerOutlet, _ isAway: Bool) {
-        self.broker.setAway(peer, isAway)
+    func setAbsent(_ peer: PeerOutlet, _ isAbsent: Bool) {
+        self.broker.setAbsent(peer, isAbsent)
     }
 
     func setLinked(_ peer: PeerOutlet, _ isLinked: Bool) {
@@ -103,7 +103,7 @@ final class ClusterHost: LinkHost {
     func replaceRoutes(_ all: [TableChange], of peer: PeerOutlet) {
         let routes = all.map { entry in
             var route = RouteChange(entry)
-            if peer.isAway, entry.isShared {
+            if peer.isAbsent, entry.isShared {
                 // Other members of the group come first.
                 route.interest?.online = 0
                 route.interest?.offline = .unreachable
@@ -205,7 +205,7 @@ final class ClusterHost: LinkHost {
     // MARK: Time
 
     var clocks: LinkClocks {
-        LinkClocks(steady: self.broker.nowMilliseconds, wall: self.broker.wallMilliseconds)
+        LinkClocks(monotonic: self.broker.nowMilliseconds, wall: self.broker.wallMilliseconds)
     }
 }
 

@@ -6,7 +6,7 @@ extension TableChange {
     init(_ change: RouteChange) {
         self.init(
             filter: change.filter,
-            interest: change.interest.map { $0.qos | ($0.isKept ? Self.keptBit : 0) },
+            interest: change.interest.map { $0.qos | ($0.isPersistent ? Self.persistentBit : 0) },
             members: change.interest.map { min($0.online, 1 << 26) << 1 | ($0.offline == .none ? 0 : 1) } ?? 0
         )
     }
@@ -20,8 +20,8 @@ extension RouteChange {
             filter: change.filter,
             interest: change.interest.map { byte in
                 RouteInterest(
-                    qos: byte & ~TableChange.keptBit,
-                    isKept: byte & TableChange.keptBit != 0,
+                    qos: byte & ~TableChange.persistentBit,
+                    isPersistent: byte & TableChange.persistentBit != 0,
                     online: change.members >> 1,
                     offline: change.members & 1 == 0 ? absent : .waiting
                 )

@@ -7,11 +7,11 @@ package enum CheckFinding: Hashable, Sendable {
     /// A member has failed and has not been forgotten.
     case dead(String)
     /// A member did not respond.
-    case silent(String)
+    case unresponsive(String)
     /// A member could not be asked, as the asking node has no link to it.
     case unlinked(String, reason: String?)
     /// A node has a member in its cluster that the asking node does not know.
-    case stranger(String, knownBy: String)
+    case unknownMember(String, knownBy: String)
     /// A node does not know of a member that answered.
     case unknown(String, at: String)
     /// A node has a member's table, but from a different boot epoch of that member.

@@ -6,7 +6,7 @@ package struct CheckResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case report(CheckReport)
         /// It did not answer in time.
-        case silent
+        case unresponsive
         /// There is no link to it; with the reason if one is known.
         case unlinked(reason: String?)
     }
@@ -67,9 +67,11 @@ final class CheckGathering {
 
     /// Ends the wait. Peers that have not responded count as unresponsive.
     func finish() {
-        let silent = self.waiting.map { CheckResponse(name: $0.key, epoch: $0.value.epoch, outcome: .silent) }
+        let unresponsive = self.waiting.map {
+            CheckResponse(name: $0.key, epoch: $0.value.epoch, outcome: .unresponsive)
+        }
         self.waiting = [:]
-        self.promise.succeed(self.responses + silent)
+        self.promise.succeed(self.responses + unresponsive)
     }
 }
 

@@ -140,9 +140,9 @@ package struct ClusterCheck: Sendable {
             switch response.outcome {
             case .report:
                 tally.count(true)
-            case .silent:
+            case .unresponsive:
                 tally.count(false)
-                findings.append(.silent(response.name))
+                findings.append(.unresponsive(response.name))
             case .unlinked(let reason):
                 tally.count(false)
                 findings.append(.unlinked(response.name, reason: reason))
@@ -151,7 +151,7 @@ package struct ClusterCheck: Sendable {
         let known = Set(self.responses.map(\.name))
         for (node, report) in self.reports {
             for peer in report.peers where !known.contains(peer.name) {
-                findings.append(.stranger(peer.name, knownBy: node.name))
+                findings.append(.unknownMember(peer.name, knownBy: node.name))
             }
         }
     }
@@ -201,9 +201,9 @@ package struct ClusterCheck: Sendable {
             (name: node.name, time: Int64(clamping: report.wallMilliseconds))
         }
         let sorted = clocks.sorted { ($0.time, $0.name) < ($1.time, $1.name) }
-        guard let right = clocks.count > 2 ? sorted[(sorted.count - 1) / 2] : clocks.first else { return }
-        for clock in clocks where (clock.time - right.time).magnitude > ClockReading.differenceMax {
-            findings.append(.clock(of: clock.name, lead: clock.time - right.time, other: right.name))
+        guard let reference = clocks.count > 2 ? sorted[(sorted.count - 1) / 2] : clocks.first else { return }
+        for clock in clocks where (clock.time - reference.time).magnitude > ClockReading.differenceMax {
+            findings.append(.clock(of: clock.name, lead: clock.time - reference.time, other: reference.name))
         }
     }
 

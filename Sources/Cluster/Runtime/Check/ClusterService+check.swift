@@ -2,14 +2,14 @@ import NIOCore
 
 extension ClusterService {
     /// How long a difference must last to count, and how long a member may take to answer.
-    private static let patience = TimeAmount.seconds(2)
+    private static let gracePeriod = TimeAmount.seconds(2)
     private static let responseTimeout = TimeAmount.seconds(1)
     private static let pause = Duration.milliseconds(100)
 
     /// Compares the state that all members share, repeatedly, until nothing differs or two seconds have passed. Changes
     /// in flight make members differ briefly.
     package func check() async -> ClusterCheck {
-        let deadline = NIODeadline.now() + Self.patience
+        let deadline = NIODeadline.now() + Self.gracePeriod
         var check = ClusterCheck()
         while true {
             // Fails only if the loop is gone, and the links with it.

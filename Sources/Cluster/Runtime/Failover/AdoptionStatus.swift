@@ -17,9 +17,15 @@ package struct AdoptionStatus: Sendable, Equatable {
 
 extension PromotionShell {
     func adoptions(receivedBytes: Int) -> [AdoptionStatus] {
-        self.opened.filter { !$1.isClosing && ($1.isAdopting || $1.promotedReplica == nil) && $1.promotedReplica?.sessionCount != 0 }
-            .map {
-                AdoptionStatus(primary: $0.name, sessionsLeft: $1.promotedReplica?.sessionCount, receivedBytes: receivedBytes)
-            }
+        self.promoted.filter {
+            !$1.isClosing && ($1.isAdopting || $1.promotedReplica == nil) && $1.promotedReplica?.sessionCount != 0
+        }
+        .map {
+            AdoptionStatus(
+                primary: $0.name,
+                sessionsLeft: $1.promotedReplica?.sessionCount,
+                receivedBytes: receivedBytes
+            )
+        }
     }
 }

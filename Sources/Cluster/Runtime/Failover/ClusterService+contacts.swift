@@ -36,7 +36,7 @@ extension ClusterService {
                     times[NodeID(name: peer.name, epoch: peer.epoch)] = time
                 }
                 contacts.peers.insert(process)
-                if peer.outgoing.isLively { contacts.responsive.insert(process) }
+                if peer.outgoing.isResponsive { contacts.responsive.insert(process) }
             }
             for (node, time) in times {
                 contacts.times[ReplaySubscriber.Process(name: node.name, epoch: node.epoch)] =

@@ -25,10 +25,10 @@ import NIOCore
 /// - This node missed a completed failover. The backlog is redirected, its shares are reassigned, and it becomes
 ///   redundant.
 /// - A failover may have been forgotten, because a node without a data directory, or of release 0.4.0, loses that
-///   record when it restarts. After meeting a new or restarted member, this node waits `returnPatience` and then
+///   record when it restarts. After meeting a new or restarted member, this node waits `returnGracePeriod` and then
 ///   redirects the backlogs of the members that are still unreachable. It keeps them too, with their shares, in case
 ///   the members return.
-/// - A peer reports that an unreachable member had left gracefully. Unless the member returns within `returnPatience`,
+/// - A peer reports that an unreachable member had left gracefully. Unless the member returns within `returnGracePeriod`,
 ///   its shares are reassigned. This includes unconfirmed QoS 2 messages, which a group member may already have
 ///   received.
 /// - A member has restarted without its sessions, and its *orphaned* backlog has found no promoted replica. The shares
@@ -40,7 +40,7 @@ import NIOCore
 /// Owned by the link loop.
 final class FailoverBacklogs {
     /// How long the other members get to reappear after a partition, and so to receive their backlogs in order.
-    private static let returnPatience: TimeAmount = .seconds(2)
+    private static let returnGracePeriod: TimeAmount = .seconds(2)
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
@@ -65,9 +65,12 @@ final class FailoverBacklogs {
         self.countUnsafe()
         self.limitRedundantBacklogs()
         guard self.hub.isInSync else { return }
-        for (name, absent) in self.hub.absentPeers where absent.primary == nil && !absent.state.isHandedOver && absent.outlet != nil {
+        for (name, absent) in self.hub.absentPeers
+        where absent.primary == nil && !absent.state.isAdopted && absent.outlet != nil {
             let primary: NodeID = NodeID(name: name, epoch: absent.epoch)
-            guard self.failover.hasFailedOver(primary), !self.failover.core.expectsPromotion(of: primary) else { continue }
+            guard self.failover.hasFailedOver(primary), !self.failover.core.expectsPromotion(of: primary) else {
+                continue
+            }
             self.hub.collect(forAbsent: name)
             self.redirect(self.hub.absentPeers[name]?.sender, of: primary)
             RecoveryBranch.missedFailoverRedirected.mark()
@@ -85,11 +88,13 @@ final class FailoverBacklogs {
     /// Redirects the backlogs of promoted replicas that ended without completing their failover and will not return.
     private func retireDeadPromotedReplicas() {
         // Otherwise their sessions may be at a node to which this one has no routes.
-        guard !self.failover.hasSilentMembers, self.failover.core.promotedReplicaRecords.isEmpty, self.failover.routesToAllSessions
+        guard !self.failover.hasUnresponsiveMembers, self.failover.core.promotedReplicaRecords.isEmpty,
+            self.failover.routesToAllSessions
         else { return }
         for (name, absent) in self.hub.absentPeers where absent.state.isDead {
             guard let outlet = absent.outlet, outlet.awaitedUntil == nil,
-                let primary = absent.primary ?? self.failover.promotedReplicas.first(where: { $1.notice.node.name == name })?.key,
+                let primary = absent.primary
+                    ?? self.failover.promotedReplicas.first(where: { $1.notice.node.name == name })?.key,
                 !self.mayBePromotedAgain(name, of: primary)
             else { continue }
             self.hub.collect(forAbsent: name)
@@ -110,7 +115,9 @@ final class FailoverBacklogs {
     private func mayBePromotedAgain(_ promotedReplica: String, of primary: NodeID) -> Bool {
         let peers: [String] = self.hub.peers.values.filter(\.hasAnnouncedState).map(\.name)
         let present: [String] = peers + [self.hub.configuration.name]
-        guard present.contains(primary.name), present.contains(where: { PromotedReplica.isHosted(promotedReplica, by: $0) }) else {
+        guard present.contains(primary.name),
+            present.contains(where: { PromotedReplica.isHosted(promotedReplica, by: $0) })
+        else {
             return true
         }
         return self.failover.core.expectsPromotion(of: primary)
@@ -131,7 +138,7 @@ final class FailoverBacklogs {
         // The sender validated these records when it queued them.
         let shares: ByteBuffer? = try? absent.sender?.takeShares(all: true) { MessageRecord.names(anyOf: groups, $0) }
         // An old replica may have lacked a group's only member, whose messages must then wait here or in the outbox.
-        if self.failover.core.failoverRecords[name]?.isOld != true || self.failover.outbox?.isDurable == true {
+        if self.failover.core.failoverRecords[name]?.mayBeStale != true || self.failover.outbox?.isDurable == true {
             absent.routes = absent.routes.filter { !$0.isShared } + unreplicated
         }
         absent.state.onAdopted()
@@ -140,7 +147,7 @@ final class FailoverBacklogs {
             outlet.awaitedUntil = nil
             outlet.isRedundant = true
             outlet.onPending = { [weak hub] in hub?.collect(forAbsent: name) }
-            self.hub.host.setAway(outlet, true)
+            self.hub.host.setAbsent(outlet, true)
             self.hub.host.replaceRoutes(absent.routes, of: outlet)
         }
         return shares ?? ByteBuffer()
@@ -153,7 +160,7 @@ final class FailoverBacklogs {
             $0.value.until > $1.value.until
         }) {
             bytes += absent.sender?.bytes ?? 0
-            if bytes > self.hub.configuration.sender.bytesMax { self.hub.forgetForGood(name, absent) }
+            if bytes > self.hub.configuration.sender.bytesMax { self.hub.forgetPermanently(name, absent) }
         }
     }
 
@@ -171,8 +178,8 @@ final class FailoverBacklogs {
     /// sessions of unreachable members without being able to report that.
     func onUnknownProcess() {
         guard self.failover.broker?.isReconciling == true else { return }
-        for (name, absent) in self.hub.absentPeers where absent.isSilent && !absent.state.isHandedOver {
-            self.possibleFailovers[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnPatience
+        for (name, absent) in self.hub.absentPeers where absent.isUnresponsive && !absent.state.isAdopted {
+            self.possibleFailovers[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnGracePeriod
         }
     }
 
@@ -182,7 +189,9 @@ final class FailoverBacklogs {
         let due: [NodeID] = self.possibleFailovers.filter { $0.value <= now }.keys.sorted()
         for primary in due where !self.failover.core.expectsPromotion(of: primary) {
             self.possibleFailovers[primary] = nil
-            guard let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch, !absent.state.isHandedOver else {
+            guard let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch,
+                !absent.state.isAdopted
+            else {
                 continue
             }
             self.hub.collect(forAbsent: primary.name)
@@ -193,15 +202,17 @@ final class FailoverBacklogs {
 
     /// A peer saw the member leave, and has restarted since.
     func onMissedDeparture(of name: String) {
-        guard let absent = self.hub.absentPeers[name], absent.isSilent, !absent.state.isHandedOver else { return }
-        self.missedDepartures[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnPatience
+        guard let absent = self.hub.absentPeers[name], absent.isUnresponsive, !absent.state.isAdopted else { return }
+        self.missedDepartures[NodeID(name: name, epoch: absent.epoch)] = self.hub.loop.now + Self.returnGracePeriod
     }
 
     /// Includes transmitted QoS 2 records, which stay in the backlog of a member that is merely unreachable.
     private func reassignSharesOfDeparted() {
         let now: NIODeadline = self.hub.loop.now
         for (primary, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
-            guard let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch, !absent.state.isHandedOver else {
+            guard let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch,
+                !absent.state.isAdopted
+            else {
                 self.missedDepartures[primary] = nil
                 continue
             }
@@ -222,7 +233,7 @@ final class FailoverBacklogs {
         let core: FailoverCore = self.failover.core
         for (primary, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {
             let age: TimeAmount = FailoverCoordinator.orphanTime - (orphan.until - self.hub.loop.now)
-            guard core.isRecovered(primary) || age >= Self.returnPatience && self.failover.untoldMembers.isEmpty,
+            guard core.isRecovered(primary) || age >= Self.returnGracePeriod && self.failover.unreportedMembers.isEmpty,
                 !core.expectsPromotion(of: primary), core.promotedReplicaRecords[primary] == nil,
                 let outlet: PeerOutlet = orphan.outlet, var sender: LinkSender = orphan.sender,
                 orphan.routes.contains(where: \.isShared)
@@ -276,7 +287,7 @@ extension AbsentPeer {
     }
 
     fileprivate var unsafeMessages: UInt64 {
-        guard !self.state.isHandedOver, let outlet, outlet.awaitedUntil == nil, let sender else { return 0 }
+        guard !self.state.isAdopted, let outlet, outlet.awaitedUntil == nil, let sender else { return 0 }
         return sender.taken - sender.finished
     }
 }

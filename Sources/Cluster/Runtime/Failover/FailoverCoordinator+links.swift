@@ -6,14 +6,14 @@ import Support
 extension FailoverCoordinator: PeerRoutePolicy {}
 
 extension FailoverCoordinator: LinkAdmission {
-    var defersLinks: Bool { self.firstWords != nil }
+    var defersLinks: Bool { self.startupCheck != nil }
 
     /// A replica may contain sessions that had left its primary. They must not be handed out again.
-    var delaysFirstSync: Bool { self.replacedPrimary != nil && !self.untoldPeers.isEmpty }
+    var delaysFirstSync: Bool { self.replacedPrimary != nil && !self.unreportedPeers.isEmpty }
 
     func helloDeferred(_ hello: LinkHello) {
-        self.firstWords?.onHello(hello)
-        self.finishFirstWordsIfHeard()
+        self.startupCheck?.onHello(hello)
+        self.finishStartupCheckIfAllHeard()
     }
 
     func hasRetiredData(_ node: NodeID) -> Bool { self.records.isRefused(node) }
@@ -33,7 +33,7 @@ extension FailoverCoordinator: PeerLifecycle {
     func peerRestarted(_ former: LinkPeer) {
         self.endPromotedReplicas(at: former.name, hasLeft: true)
         // A node that restarts with its sessions needs no failover.
-        guard self.beginsAnew(former.name) else { return }
+        guard self.startedEmpty(former.name) else { return }
         let process: NodeID = NodeID(name: former.name, epoch: former.epoch)
         self.promotions?.onPeerLost(process, isDead: true, address: former.outgoing.address)
     }
@@ -57,14 +57,14 @@ extension FailoverCoordinator: PeerLifecycle {
         let process: NodeID = NodeID(name: node.name, epoch: earlier.epoch)
         self.onProvenDead(process)
         // Sessions may have left it without this node's knowledge.
-        let isOutOfTouch: Bool =
+        let mayBePartitioned: Bool =
             self.outbox?.isDurable == true
-            && (self.hasSilentMembers || self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat))
-        if !earlier.state.isHandedOver, wasUnreachable || isOutOfTouch || self.isReplaced(process) {
-            self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.beginsAnew(node.name))
+            && (self.hasUnresponsiveMembers || self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat))
+        if !earlier.state.isAdopted, wasUnreachable || mayBePartitioned || self.isReplaced(process) {
+            self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.startedEmpty(node.name))
         }
-        guard self.beginsAnew(node.name) || self.inheritsBacklog(of: process) else {
-            if isOutOfTouch, self.hasReplicas(node.name), !self.isReplaced(process) {
+        guard self.startedEmpty(node.name) || self.inheritsBacklog(of: process) else {
+            if mayBePartitioned, self.hasReplicas(node.name), !self.isReplaced(process) {
                 self.outbox?.onRestarted(process, routes: earlier.routes)
             }
             return true
@@ -75,7 +75,9 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func didAddPeer(_ node: NodeID) {
         if let peer: LinkPeer = self.hub.peers[node.name] { self.outbox?.onAdded(peer) }
-        for primary in self.core.promotedReplicas.keys.sorted() where primary.name == node.name { self.connectPromotedReplica(of: primary) }
+        for primary in self.core.promotedReplicas.keys.sorted() where primary.name == node.name {
+            self.connectPromotedReplica(of: primary)
+        }
         self.promotions?.onAlive(node)
     }
 
@@ -123,7 +125,7 @@ extension FailoverCoordinator: PeerLifecycle {
         if let primary = peer.primary { self.core.promotedReplicas[primary] = nil }
     }
 
-    func isReplaced(_ node: NodeID) -> Bool { self.isStoodInFor(node) || self.hasFailedOver(node) }
+    func isReplaced(_ node: NodeID) -> Bool { self.hasPromotedReplica(node) || self.hasFailedOver(node) }
 
     var hasOutbox: Bool { self.outbox?.isDurable == true }
 }

@@ -15,7 +15,8 @@ extension FailoverCoordinator {
 
     /// A member, or this node itself, has promoted its replica of a failed node.
     func onPromotion(_ notice: PromotionNotice, at host: String) {
-        guard !self.hub.isStopping, notice.node.name != self.hub.configuration.name, notice.primary != self.replacedPrimary
+        guard !self.hub.isStopping, notice.node.name != self.hub.configuration.name,
+            notice.primary != self.replacedPrimary
         else {
             return
         }
@@ -31,7 +32,7 @@ extension FailoverCoordinator {
         }
         // It was promoted while its host was unreachable from here, and may have handed over sessions already.
         if self.hub.peers[host]?.hasAnnouncedState == false,
-            self.hub.absentPeers[notice.primary.name]?.state.isHandedOver == false
+            self.hub.absentPeers[notice.primary.name]?.state.isAdopted == false
         {
             RecoveryBranch.promotionMissedInPartition.mark()
             self.hub.collect(forAbsent: notice.primary.name)
@@ -45,7 +46,9 @@ extension FailoverCoordinator {
     /// Tells a member which of its promoted replicas are outdated, as soon as this node's link to it is up. The
     /// member's own link may have been up earlier.
     func dismissPromotedReplicas(at host: String) {
-        guard self.isLinked(host), let nodes = self.core.outdatedPromotedReplicas.removeValue(forKey: host) else { return }
+        guard self.isLinked(host), let nodes = self.core.outdatedPromotedReplicas.removeValue(forKey: host) else {
+            return
+        }
         for node in nodes.sorted() {
             self.hub.send(control: MigrationMessage.promotionEnded(node, isDone: false).encode(), to: host)
         }
@@ -61,7 +64,7 @@ extension FailoverCoordinator {
         RecoveryBranch.promotionReplaced.mark()
         let node = promotedReplica.notice.node
         if self.hub.absentPeers[promotedReplica.notice.primary.name]?.epoch == promotedReplica.notice.primary.epoch {
-            self.takeBack(from: node.name, for: promotedReplica.notice.primary)
+            self.reclaimOutlet(from: node.name, for: promotedReplica.notice.primary)
         } else if !promotedReplica.isOver {
             self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
         } else {
@@ -74,8 +77,8 @@ extension FailoverCoordinator {
     ///
     /// - Parameter isDone: all its sessions are on other nodes. Otherwise its primary has them.
     func onPromotionEnded(_ node: NodeID, isDone: Bool) {
-        for (primary, known) in self.core.promotedReplicas where known.rival?.notice.node == node {
-            self.core.promotedReplicas[primary]?.rival = nil
+        for (primary, known) in self.core.promotedReplicas where known.standby?.notice.node == node {
+            self.core.promotedReplicas[primary]?.standby = nil
         }
         guard let known = self.core.promotedReplicas.values.first(where: { $0.notice.node == node }) else { return }
         let primary = known.notice.primary
@@ -94,7 +97,9 @@ extension FailoverCoordinator {
         }
         // The host may learn of the primary's return before this node does. No client may then resume a partial
         // session.
-        if !isDone, let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch, absent.isSilent {
+        if !isDone, let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch,
+            absent.isUnresponsive
+        {
             self.observer?.promotedReplicaDismissed(node.name)
         }
         self.hub.memberDeparted(name: node.name, epoch: node.epoch, hasLeft: true)
@@ -102,7 +107,7 @@ extension FailoverCoordinator {
         self.losePromotedReplica(node.name)
         if isDone { self.finish(node.name, of: primary, wasLinked: wasLinked) }
         if self.hub.absentPeers[node.name] == nil { self.core.promotedReplicas[primary] = nil }
-        if isDone { self.observer?.sessionsMigrated(from: primary) } else { self.turnToRival(of: known) }
+        if isDone { self.observer?.sessionsMigrated(from: primary) } else { self.switchToStandby(of: known) }
     }
 
     /// A promoted replica has handed over all sessions. The last changes of its table may not have arrived, and
@@ -115,9 +120,9 @@ extension FailoverCoordinator {
         self.hub.absentPeers[name]?.sender = sender
         self.hub.absentPeers[name]?.routes = []
         if self.hub.absentPeers[name]?.primary == primary, self.hub.absentPeers[primary.name]?.epoch == primary.epoch,
-            self.hub.absentPeers[primary.name]?.isSilent == true
+            self.hub.absentPeers[primary.name]?.isUnresponsive == true
         {
-            self.takeBack(from: name, for: primary)
+            self.reclaimOutlet(from: name, for: primary)
             self.hub.past.sender.add(sender.counters)
             self.backlogs.makeRedundant(primary.name)
         } else {
@@ -149,14 +154,19 @@ extension FailoverCoordinator {
             $0.notice.node < $1.notice.node
         }) {
             self.core.promotedReplicas[promotedReplica.notice.primary]?.isOver = true
-            self.hub.memberDeparted(name: promotedReplica.notice.node.name, epoch: promotedReplica.notice.node.epoch, hasLeft: hasLeft)
-            self.turnToRival(of: promotedReplica)
+            self.hub.memberDeparted(
+                name: promotedReplica.notice.node.name,
+                epoch: promotedReplica.notice.node.epoch,
+                hasLeft: hasLeft
+            )
+            self.switchToStandby(of: promotedReplica)
         }
     }
 
     /// A host that was declared dead is now proven dead.
     func losePromotedReplicas(at host: String) {
-        for promotedReplica in self.core.promotedReplicas.values where promotedReplica.host == host && promotedReplica.isOver {
+        for promotedReplica in self.core.promotedReplicas.values
+        where promotedReplica.host == host && promotedReplica.isOver {
             self.losePromotedReplica(promotedReplica.notice.node.name)
         }
     }
@@ -167,16 +177,16 @@ extension FailoverCoordinator {
         self.hub.observer?.memberLost(name)
     }
 
-    func turnToRival(of promotedReplica: KnownPromotion) {
-        self.core.promotedReplicas[promotedReplica.notice.primary]?.rival = nil
-        guard let (notice, host) = promotedReplica.rival, self.hub.peers[host] != nil else { return }
+    func switchToStandby(of promotedReplica: KnownPromotion) {
+        self.core.promotedReplicas[promotedReplica.notice.primary]?.standby = nil
+        guard let (notice, host) = promotedReplica.standby, self.hub.peers[host] != nil else { return }
         self.onPromotion(notice, at: host)
     }
 
     /// A peer has reported its completed failovers, which this node may have missed.
     func onFailoverRecords(_ failoverRecords: [String: LinkHello.FailoverRecord], from peer: String) {
         for (name, var failoverRecord) in failoverRecords where self.hub.peers[name]?.epoch != failoverRecord.epoch {
-            if self.absentAtReunion.contains(name) { failoverRecord.isOld = true }
+            if self.absentAtPartitionEnd.contains(name) { failoverRecord.mayBeStale = true }
             let primary: NodeID = NodeID(name: name, epoch: failoverRecord.epoch)
             if name == self.hub.configuration.name {
                 self.broker?.onAdopted(
@@ -185,7 +195,9 @@ extension FailoverCoordinator {
                     isOnlyPartner: self.records.isPair
                 )
             }
-            if let member: LinkPeer = self.hub.peers[name], member.outgoing.isLively, member.epoch < failoverRecord.epoch {
+            if let member: LinkPeer = self.hub.peers[name], member.outgoing.isResponsive,
+                member.epoch < failoverRecord.epoch
+            {
                 self.core.processOrders[name, default: ProcessOrder()].onEarlierProcess(failoverRecord.epoch)
             }
             guard self.core.note(failoverRecord, of: name), self.core.promotedReplicas[primary] == nil else { continue }
@@ -194,15 +206,15 @@ extension FailoverCoordinator {
             if let link = self.hub.peers[name]?.outgoing, link.connects == 0 {
                 self.backlogs.redirect(link.sender, of: primary)
             }
-            self.lend(self.orphaned[primary]?.routes ?? self.hub.peers[name]?.oldRoutes ?? [], of: name)
+            self.lendRoutes(self.orphaned[primary]?.routes ?? self.hub.peers[name]?.oldRoutes ?? [], of: name)
         }
         self.hub.peers[peer]?.hasAnnouncedState = true
     }
 
     /// Any peer may have adopted the member's sessions, so each gets their messages until its own table has arrived.
-    private func lend(_ routes: [TableChange], of member: String) {
+    private func lendRoutes(_ routes: [TableChange], of member: String) {
         for peer in self.hub.peers.values where peer.name != member && peer.incoming?.isTableCurrent != true {
-            let known = Set(peer.keptRoutes.map(\.filter))
+            let known = Set(peer.persistentRoutes.map(\.filter))
             let added: [TableChange] = routes.filter { !$0.isShared && !known.contains($0.filter) }
             guard !added.isEmpty else { continue }
             peer.oldRoutes += added
@@ -213,20 +225,24 @@ extension FailoverCoordinator {
     /// Whether another member has promoted a replica of the primary that is at least as recent as this node's.
     ///
     /// - Parameter batch: the last batch in this node's replica.
-    func isOpenElsewhere(_ primary: NodeID, since batch: UInt64) -> Bool {
+    func isPromotedElsewhere(_ primary: NodeID, since batch: UInt64) -> Bool {
         guard let known = self.core.promotedReplicas[primary], !known.isOver else { return false }
         return known.host != self.hub.configuration.name && known.notice.batch >= batch
     }
 
-    func isPromotedReplica(_ name: String) -> Bool { self.core.promotedReplicas.values.contains { $0.notice.node.name == name } }
+    func isPromotedReplica(_ name: String) -> Bool {
+        self.core.promotedReplicas.values.contains { $0.notice.node.name == name }
+    }
 
     /// Whether this process has a running promoted replica.
-    func isStoodInFor(_ primary: NodeID) -> Bool { self.core.promotedReplicas[primary].map { !$0.isOver } ?? false }
+    func hasPromotedReplica(_ primary: NodeID) -> Bool {
+        self.core.promotedReplicas[primary].map { !$0.isOver } ?? false
+    }
 
     /// Whether a promoted replica takes over the messages for this process. An old one may lack sessions that are on
     /// the member's disk, so the member keeps its backlog, and the replica is merely another peer.
     func inheritsBacklog(of process: NodeID) -> Bool {
-        self.core.promotedReplicas[process].map { !$0.isOver && !$0.notice.isOld } ?? false
+        self.core.promotedReplicas[process].map { !$0.isOver && !$0.notice.mayBeStale } ?? false
     }
 
     /// Whether a member that has returned has not accepted this node's link yet. Its former sessions may be in a
@@ -238,8 +254,10 @@ extension FailoverCoordinator {
     /// The member restarted before this node learned of its promoted replica. The backlog of its previous process
     /// belongs to that replica.
     private func reclaim(for primary: NodeID) {
-        guard let known = self.core.promotedReplicas[primary], let peer = self.hub.peers[primary.name], peer.epoch > primary.epoch,
-            self.inheritsBacklog(of: primary), peer.outgoing.connects == 0, self.hub.peers[known.notice.node.name] == nil,
+        guard let known = self.core.promotedReplicas[primary], let peer = self.hub.peers[primary.name],
+            peer.epoch > primary.epoch,
+            self.inheritsBacklog(of: primary), peer.outgoing.connects == 0,
+            self.hub.peers[known.notice.node.name] == nil,
             self.hub.absentPeers[known.notice.node.name]?.primary != primary, self.orphaned[primary] == nil
         else { return }
         self.hub.forget(peer)
@@ -277,16 +295,17 @@ extension FailoverCoordinator {
     }
 
     /// Whether an unreachable member may be alive, and so may have messages for the sessions of dead nodes.
-    var hasSilentMembers: Bool { self.hub.absentPeers.values.contains(where: \.isSilent) }
+    var hasUnresponsiveMembers: Bool { self.hub.absentPeers.values.contains(where: \.isUnresponsive) }
 
     /// The members that may have a promoted or newer replica and have not reported it, because they are unreachable or
     /// have only just returned.
-    var untoldMembers: [NodeID] {
-        self.hub.absentPeers.filter(\.value.isSilent).map { NodeID(name: $0, epoch: $1.epoch) } + self.untoldPeers
+    var unreportedMembers: [NodeID] {
+        self.hub.absentPeers.filter(\.value.isUnresponsive).map { NodeID(name: $0, epoch: $1.epoch) }
+            + self.unreportedPeers
     }
 
     /// Those of them that are peers.
-    var untoldPeers: [NodeID] {
+    var unreportedPeers: [NodeID] {
         self.hub.peers.values.filter { peer in
             !peer.hasAnnouncedState && !self.isPromotedReplica(peer.name)
         }.map { NodeID(name: $0.name, epoch: $0.epoch) }
@@ -295,13 +314,18 @@ extension FailoverCoordinator {
     /// Makes the promoted replica a peer, unless its primary is one.
     func connectPromotedReplica(of primary: NodeID) {
         self.reclaim(for: primary)
-        guard let known = self.core.promotedReplicas[primary], !known.isOver, self.hub.peers[primary.name]?.epoch != primary.epoch,
+        guard let known = self.core.promotedReplicas[primary], !known.isOver,
+            self.hub.peers[primary.name]?.epoch != primary.epoch,
             let address = self.address(of: known)
         else { return }
         let node = known.notice.node
         // The promoted replica is already known if its host has restarted.
         if self.hub.peers[node.name] == nil, self.hub.absentPeers[node.name]?.primary != primary {
-            self.hub.absentPeers[node.name] = self.inherit(from: primary, as: node, isPrimaryDead: known.notice.isPrimaryDead)
+            self.hub.absentPeers[node.name] = self.inherit(
+                from: primary,
+                as: node,
+                isPrimaryDead: known.notice.isPrimaryDead
+            )
         }
         self.hub.memberAlive(name: node.name, epoch: node.epoch, address: address)
         for route in self.hub.absentPeers[primary.name]?.routes ?? [] {
@@ -321,7 +345,9 @@ extension FailoverCoordinator {
     /// Returns the state that a promoted replica inherits from its absent primary.
     private func inherit(from primary: NodeID, as node: NodeID, isPrimaryDead: Bool) -> AbsentPeer? {
         self.collect(forOrphan: primary)
-        if let orphan = self.orphaned.removeValue(forKey: primary) { return self.passOn(orphan, of: primary, to: node) }
+        if let orphan = self.orphaned.removeValue(forKey: primary) {
+            return self.transfer(orphan, of: primary, to: node)
+        }
         // A later process may have died before it had the sessions.
         guard let epoch = self.hub.absentPeers[primary.name]?.epoch, epoch >= primary.epoch else { return nil }
         self.hub.collect(forAbsent: primary.name)
@@ -334,15 +360,19 @@ extension FailoverCoordinator {
             return nil
         }
         // The primary needs the backlog too if it is alive, and so does the next replica if this one fails.
-        let isKept = !isPrimaryDead || self.hasSeveralReplicas(primary.name)
-        if isKept { self.hub.expect(primary.name) }
+        let isRetained = !isPrimaryDead || self.hasSeveralReplicas(primary.name)
+        if isRetained { self.hub.expect(primary.name) }
         guard let absent = self.hub.absentPeers[primary.name] else { return nil }
-        if isKept { self.hub.absentPeers[primary.name]?.outlet = nil } else { self.hub.absentPeers[primary.name] = nil }
+        if isRetained {
+            self.hub.absentPeers[primary.name]?.outlet = nil
+        } else {
+            self.hub.absentPeers[primary.name] = nil
+        }
         self.hub.absentPeers[primary.name]?.state.onInherited()
-        return self.passOn(absent, of: primary, to: node)
+        return self.transfer(absent, of: primary, to: node)
     }
 
-    private func passOn(_ absent: AbsentPeer, of primary: NodeID, to node: NodeID) -> AbsentPeer {
+    private func transfer(_ absent: AbsentPeer, of primary: NodeID, to node: NodeID) -> AbsentPeer {
         absent.outlet?.name = node.name
         return AbsentPeer(
             epoch: 0,
@@ -363,11 +393,14 @@ extension FailoverCoordinator {
     ///
     /// - Parameter known: the promoted replica's own routes.
     func additionalRoutes(of promotedReplica: LinkPeer, besides known: [TableChange]) -> [TableChange] {
-        guard let primary = promotedReplica.outgoing.primary, let absent = self.hub.absentPeers[primary.name], absent.epoch == primary.epoch,
+        guard let primary = promotedReplica.outgoing.primary, let absent = self.hub.absentPeers[primary.name],
+            absent.epoch == primary.epoch,
             !absent.state.isDead
         else { return [] }
         let filters = Set(known.map(\.filter))
-        return (absent.routes.filter { !$0.isShared } + absent.unreplicatedShares).filter { !filters.contains($0.filter) }
+        return (absent.routes.filter { !$0.isShared } + absent.unreplicatedShares).filter {
+            !filters.contains($0.filter)
+        }
     }
 
     /// Keeps the routes of sessions that leave a promoted replica, so that its primary's backlog has no gaps.
@@ -377,7 +410,9 @@ extension FailoverCoordinator {
             self.hub.absentPeers[primary.name]?.state.isDead == false
         else { return changes }
         let groups: Set<[UInt8]> = self.hub.absentPeers[primary.name]?.replicatedGroups ?? []
-        self.hub.absentPeers[primary.name]?.replicatedGroups = groups.union(changes.lazy.filter(\.isShared).map(\.filter))
+        self.hub.absentPeers[primary.name]?.replicatedGroups = groups.union(
+            changes.lazy.filter(\.isShared).map(\.filter)
+        )
         return changes.filter { change in
             change.isShared || (change.interest ?? 0) >= (promotedReplica.primaryInterests[change.filter] ?? 0)
         }
@@ -389,15 +424,17 @@ extension FailoverCoordinator {
         if self.core.failoverRecords[primary.name]?.epoch == primary.epoch {
             self.outbox?.returningMember = primary
             self.core.failoverRecords[primary.name] = nil
-            self.absentAtReunion = Set(
+            self.absentAtPartitionEnd = Set(
                 self.records.absent.filter { !self.hasFailedOver(NodeID(name: $0, epoch: $1.epoch)) }.keys
             )
         }
-        self.absentAtReunion.remove(primary.name)
+        self.absentAtPartitionEnd.remove(primary.name)
         guard let node = self.core.promotedReplicas[primary]?.notice.node else { return }
         self.observer?.promotedReplicaDismissed(node.name)
-        if self.hub.absentPeers[primary.name]?.epoch == primary.epoch, self.hub.absentPeers[primary.name]?.routes.isEmpty == false {
-            self.takeBack(from: node.name, for: primary)
+        if self.hub.absentPeers[primary.name]?.epoch == primary.epoch,
+            self.hub.absentPeers[primary.name]?.routes.isEmpty == false
+        {
+            self.reclaimOutlet(from: node.name, for: primary)
             self.withdrawShares(from: node.name)
         } else {
             self.inheritRoutes(from: node.name, for: primary)
@@ -407,7 +444,8 @@ extension FailoverCoordinator {
     /// An old replica has a backlog of its own. It will not return, so jobs must not wait there.
     private func withdrawShares(from promotedReplica: String) {
         self.hub.collect(forAbsent: promotedReplica)
-        guard let absent: AbsentPeer = self.hub.absentPeers[promotedReplica], var sender: LinkSender = absent.sender else { return }
+        guard let absent: AbsentPeer = self.hub.absentPeers[promotedReplica], var sender: LinkSender = absent.sender
+        else { return }
         let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
         let routes: [TableChange] = absent.routes.filter { !$0.isShared }
         self.hub.absentPeers[promotedReplica]?.sender = sender
@@ -425,7 +463,9 @@ extension FailoverCoordinator {
         if former.primary == nil {
             RecoveryBranch.primaryInheritsReplicaRoutes.mark()
             self.hub.absentPeers[promotedReplica]?.primary = primary
-            if self.hub.absentPeers[primary.name]?.epoch != primary.epoch { self.hub.absentPeers[primary.name]?.receiver = LinkReceiver() }
+            if self.hub.absentPeers[primary.name]?.epoch != primary.epoch {
+                self.hub.absentPeers[primary.name]?.receiver = LinkReceiver()
+            }
             self.hub.expect(primary.name)
             self.hub.absentPeers[primary.name]?.epoch = primary.epoch
             for records in former.sender?.heldRecords ?? [] { self.hub.keep(records, for: primary) }
@@ -438,14 +478,14 @@ extension FailoverCoordinator {
                 former.outlet?.renumber(unconfirmed: taken)
             }
         }
-        self.takeBack(from: promotedReplica, for: primary)
+        self.reclaimOutlet(from: promotedReplica, for: primary)
         guard former.outlet != nil else { return }
         self.hub.absentPeers[primary.name]?.routes = former.routes
         self.hub.absentPeers[primary.name]?.hasOldRoutes = true
     }
 
     /// Collects messages for the primary again, instead of its promoted replica.
-    private func takeBack(from promotedReplica: String, for primary: NodeID) {
+    private func reclaimOutlet(from promotedReplica: String, for primary: NodeID) {
         var outlet: PeerOutlet?
         if let peer = self.hub.peers[promotedReplica] {
             guard self.hub.absentPeers[primary.name]?.outlet == nil else {
@@ -460,7 +500,8 @@ extension FailoverCoordinator {
         }
         guard let outlet else { return }
         outlet.name = primary.name
-        guard let taken = self.hub.absentPeers[primary.name]?.sender?.taken, self.hub.absentPeers[primary.name]?.epoch == primary.epoch
+        guard let taken = self.hub.absentPeers[primary.name]?.sender?.taken,
+            self.hub.absentPeers[primary.name]?.epoch == primary.epoch
         else {
             return self.hub.detach(outlet)
         }
@@ -469,6 +510,6 @@ extension FailoverCoordinator {
         // The outlet and the sender have counted the same messages since the outlet was created.
         self.hub.absentPeers[primary.name]?.takenBefore = taken - min(taken, outlet.appended)
         // Drop the QoS 0 messages that were collected for the promoted replica, because they are not delivered late.
-        self.hub.absentPeers[primary.name]?.sender?.onPeerAway()
+        self.hub.absentPeers[primary.name]?.sender?.onPeerAbsent()
     }
 }

@@ -9,8 +9,8 @@ import NIOCore
 /// Owned by the link loop.
 final class FailoverCoordinator {
     /// How long publishers wait for a promotion that a reachable member is expected to make.
-    private static let promotionPatience: TimeAmount = .seconds(5)
-    private static let mergePatience: TimeAmount = .seconds(5)
+    private static let promotionTimeout: TimeAmount = .seconds(5)
+    private static let mergeTimeout: TimeAmount = .seconds(5)
     /// How long publishers wait for the promoted replica of a member with several replicas.
     static let promotedReplicaTimeout = TimeAmount.seconds(2)
 
@@ -32,11 +32,11 @@ final class FailoverCoordinator {
     /// The backlogs of dead processes whose nodes have restarted without their sessions.
     var orphaned: [NodeID: AbsentPeer] = [:]
     /// Set while a restarted node waits to learn whether its sessions were adopted.
-    var firstWords: FirstWords?
+    var startupCheck: StartupFailoverCheck?
     /// Set if they were.
-    var takenOver: TakenOver?
+    var adoptionNotice: AdoptionNotice?
     /// Whether a replicating member has started without stored sessions.
-    var beginsAnew: (String) -> Bool = { _ in false }
+    var startedEmpty: (String) -> Bool = { _ in false }
     /// How many replicas a member wants.
     var replicaCount: (String) -> Int = { _ in 0 }
     /// Whether this node, or the host of this promoted replica, wants more than one replica.
@@ -53,9 +53,9 @@ final class FailoverCoordinator {
     private var provenDeaths: [UInt64: NIODeadline] = [:]
     /// The members that were absent when a peer returned from a network partition. That peer may have adopted their
     /// sessions while they were still running on this side, so its replicas count as old.
-    var absentAtReunion: Set<String> = []
+    var absentAtPartitionEnd: Set<String> = []
     /// When the sessions that the latest link has brought together must have been merged.
-    private var reunionSettlesAt: NIODeadline = .distantFuture
+    private var mergeDeadline: NIODeadline = .distantFuture
     /// Set in a promoted replica that has been without routes to some sessions of other members.
     var hasLackedRoutes: Bool = false
 
@@ -75,7 +75,9 @@ final class FailoverCoordinator {
     /// Whether this node should have a replica and none is in sync.
     func lacksReplicaNode() -> Bool { self.replication()?.replicaNodes.contains(where: \.isInSync) == false }
 
-    var missingReplicas: Int { self.replication().map { max(0, $0.wanted - $0.replicaNodes.count(where: \.isInSync)) } ?? 0 }
+    var missingReplicas: Int {
+        self.replication().map { max(0, $0.wanted - $0.replicaNodes.count(where: \.isInSync)) } ?? 0
+    }
 
     var unsafeBacklogMessages: Int { self.backlogs.unsafeMessages }
 
@@ -83,17 +85,17 @@ final class FailoverCoordinator {
 
     /// Members from before a restart count as absent until they are linked.
     func onStart(of broker: Broker) {
-        self.records.restore(broker.storedMemberRecords, known: broker.keptMembers)
+        self.records.restore(broker.storedMemberRecords, known: broker.storedMembers)
         let outbox = OutboxCoordinator(self, broker: broker)
         outbox.restore()
         self.outbox = outbox
         self.backlogs.onRedirect = { outbox.redirect(OutboxRecords.redirectable($0), of: $1, isOrphaned: $2) }
         self.core.hasHadReplica = broker.hadReplicas
-        let kept: [AbsentMember] = broker.keptMembers.map {
+        let stored: [AbsentMember] = broker.storedMembers.map {
             AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft)
         }
-        if kept.contains(where: { $0.name != self.hub.configuration.name }) { broker.notePreviousPeers() }
-        self.onAbsences(kept, isPresumed: true)
+        if stored.contains(where: { $0.name != self.hub.configuration.name }) { broker.notePreviousPeers() }
+        self.onAbsences(stored, isPresumed: true)
     }
 
     func onAbsences(_ members: [AbsentMember], isPresumed: Bool = false) {
@@ -113,7 +115,7 @@ final class FailoverCoordinator {
     func onLinkUp(_ name: String) {
         guard !self.isPromotedReplica(name) else { return }
         self.core.onLinked(name)
-        self.reunionSettlesAt = self.hub.loop.now + Self.mergePatience
+        self.mergeDeadline = self.hub.loop.now + Self.mergeTimeout
         self.records.onLinkUp(name)
         self.outbox?.onLinkUp(name)
         self.members.onLinkUp(name)
@@ -138,9 +140,10 @@ final class FailoverCoordinator {
             absent.outlet?.awaitedUntil = now
         }
         if self.core.expectsPromotion(of: NodeID(name: peer.name, epoch: peer.epoch)) {
-            return now + Self.promotionPatience
+            return now + Self.promotionTimeout
         }
-        return self.hasSeveralReplicas(peer.outgoing.primary?.name ?? peer.name) ? now + Self.promotedReplicaTimeout : nil
+        return self.hasSeveralReplicas(peer.outgoing.primary?.name ?? peer.name)
+            ? now + Self.promotedReplicaTimeout : nil
     }
 
     /// The process may have ended long ago behind a partition, and its clients may be connected again. Their
@@ -148,12 +151,14 @@ final class FailoverCoordinator {
     func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
         guard !self.isPromotedReplica(node.name) else { return }
         if hasLeft { self.core.onLeft(node.name, now: self.hub.loop.now) }
-        self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergePatience
+        self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergeTimeout
     }
 
     /// A member was declared dead before this node had proof of it.
     func confirmDeath(of node: NodeID) {
-        guard let absent = self.hub.absentPeers[node.name], absent.epoch == node.epoch, !absent.state.isDead else { return }
+        guard let absent = self.hub.absentPeers[node.name], absent.epoch == node.epoch, !absent.state.isDead else {
+            return
+        }
         self.hub.absentPeers[node.name]?.state.onProvenDead()
         self.onProvenDead(node)
         self.hub.observer?.memberLost(node.name)
@@ -179,7 +184,7 @@ final class FailoverCoordinator {
         let lacksMembers: Bool = self.outbox?.members.missing.contains { !self.core.isRecovered($0) } == true
         self.broker?.setClusterCondition(
             isHealthy: self.core.isHealthy(at: self.hub.loop.now),
-            hasUnreachableMembers: self.hasSilentMembers || lacksMembers,
+            hasUnreachableMembers: self.hasUnresponsiveMembers || lacksMembers,
             retainsHistory: self.core.retainsHistory || !self.records.absent.isEmpty
         )
         self.records.update()
@@ -200,10 +205,10 @@ final class FailoverCoordinator {
             self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
-        if self.reunionSettlesAt <= now, self.replacedPrimary == nil, !self.core.retainsHistory,
+        if self.mergeDeadline <= now, self.replacedPrimary == nil, !self.core.retainsHistory,
             self.records.absent.isEmpty, !self.isMerging()
         {
-            self.reunionSettlesAt = .distantFuture
+            self.mergeDeadline = .distantFuture
             let epochs: [UInt64] = self.hub.peers.values.map(\.epoch) + [self.hub.configuration.epoch]
             self.broker?.onAllMembersPresent(bootEpochs: Set(epochs))
         }
@@ -218,7 +223,9 @@ final class FailoverCoordinator {
         self.nextSweep = now + FailoverCore.recoveryTime
         self.broker?.sweepLedgers(isHealthy: isHealthy)
         guard isHealthy else { return }
-        self.core.promotedReplicas = self.core.promotedReplicas.filter { !$1.isOver || self.hub.absentPeers[$1.notice.node.name] != nil }
+        self.core.promotedReplicas = self.core.promotedReplicas.filter {
+            !$1.isOver || self.hub.absentPeers[$1.notice.node.name] != nil
+        }
     }
 
     // MARK: Operator actions
@@ -230,18 +237,20 @@ final class FailoverCoordinator {
         self.records.onForgotten(name)
         self.promotions?.onForgotten(name)
         self.outbox?.forget(name)
-        if let failoverRecord = self.core.failoverRecords[name] { self.broker?.onProvenDead(bootEpoch: failoverRecord.epoch) }
+        if let failoverRecord = self.core.failoverRecords[name] {
+            self.broker?.onProvenDead(bootEpoch: failoverRecord.epoch)
+        }
         guard let absent = self.hub.absentPeers[name] else { return }
         self.confirmDeath(of: NodeID(name: name, epoch: absent.epoch))
         // A replica that is being promoted right now still needs the backlog.
-        let isNeeded: Bool = !absent.state.isHandedOver && self.hasReplicas(name)
-        self.hub.absentPeers[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionPatience : .zero)
+        let isNeeded: Bool = !absent.state.isAdopted && self.hasReplicas(name)
+        self.hub.absentPeers[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionTimeout : .zero)
     }
 
     /// Whether messages published here reach the sessions of nodes that have just failed.
     var routesToAllSessions: Bool {
         let hub: LinkHub = self.hub
-        let hasHeardAll: Bool = self.untoldPeers.allSatisfy { peer in
+        let hasHeardAll: Bool = self.unreportedPeers.allSatisfy { peer in
             hub.peers[peer.name]?.outgoing.phase != .up || !self.hasReplicas(peer.name)
         }
         let reachesOwnSessions: Bool = self.promotedReplicas.allSatisfy {

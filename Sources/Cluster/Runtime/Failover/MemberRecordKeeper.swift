@@ -106,9 +106,10 @@ final class MemberRecordKeeper {
     /// Call it before anything is decided about a new peer.
     func onProcess(_ node: NodeID) {
         let core: FailoverCore = self.failover.core
-        let replicas: [NodeID] = (self.failover.hostedReplicas?.replicatedPrimaries ?? []) + core.promotedReplicaRecords.keys
-        let recorded: [UInt64] = [self.records.members[node.name]?.epoch, core.failoverRecords[node.name]?.epoch].compactMap
-        { $0 }
+        let replicas: [NodeID] =
+            (self.failover.hostedReplicas?.replicatedPrimaries ?? []) + core.promotedReplicaRecords.keys
+        let recorded: [UInt64] = [self.records.members[node.name]?.epoch, core.failoverRecords[node.name]?.epoch]
+            .compactMap { $0 }
         var order: ProcessOrder = core.processOrders[node.name] ?? ProcessOrder()
         order.onProcess(
             node.epoch,

@@ -24,10 +24,10 @@ final class PromotedReplica: Sendable {
     struct View: Sendable {
         var members: Set<Member>
         /// The absent members that may be alive. All other absent members are dead.
-        var silent: Set<String>
+        var unresponsive: Set<String>
         /// The completed failovers, and those in progress.
         var failoverRecords: [String: LinkHello.FailoverRecord]
-        var open: [NodeID: LinkHello.FailoverRecord]
+        var activePromotions: [NodeID: LinkHello.FailoverRecord]
         var wantsSeveralReplicas: Bool = false
         var processOrders: [String: ProcessOrder]
         /// The host's current ones, which may have been rotated or renewed since it started.
@@ -67,11 +67,11 @@ final class PromotedReplica: Sendable {
         self.clients = replica.clients
         self.directory = replica.directory
         self.notice = PromotionNotice(
-            primary: replica.head.process,
+            primary: replica.header.process,
             node: NodeID(name: broker.identity.name, epoch: broker.identity.bootEpoch),
             port: UInt16(clamping: cluster.linkPort),
-            batch: replica.head.isUnverified ? 0 : replica.head.position.batch,
-            isOld: replica.head.isOld,
+            batch: replica.header.isUnverified ? 0 : replica.header.position.batch,
+            mayBeStale: replica.header.mayBeStale,
             isPrimaryDead: isPrimaryDead
         )
     }
@@ -125,7 +125,7 @@ final class PromotedReplica: Sendable {
             within: hasWills ? Self.syncTimeMaxForWills : Self.syncTimeMax
         )
         // An old replica may lack subscribers that are only on its primary's disk.
-        if !isInSync || self.notice.isOld {
+        if !isInSync || self.notice.mayBeStale {
             await self.cluster.run { [cluster] in cluster.state.value.failover.hasLackedRoutes = true }
         }
         // It is stopping, and without links the wills would reach no subscriber.
@@ -146,10 +146,10 @@ final class PromotedReplica: Sendable {
     }
 
     /// Hands all sessions and the outbox to its host. Returns when nothing is left, or the task is cancelled.
-    func giveAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {
+    func handOffAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {
         if !self.notice.isPrimaryDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInSync } }
         while !Task.isCancelled {
-            let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
+            let (_, left) = await self.cluster.handOffSessions(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
             // Lagging peers may still send backlogs that it must forward.
             let isIdle: Bool = await self.cluster.isIdle
@@ -186,11 +186,12 @@ extension ClusterService {
             let failover: FailoverCoordinator = self.state.value.failover
             failover.replacedPrimary = primary
             failover.core.failoverRecords = view.failoverRecords
-            failover.core.opening = view.open
+            failover.core.promoting = view.activePromotions
             failover.core.processOrders = view.processOrders
             hub.credentials = view.credentials
             let ownGaps: Set<SegmentProgress.Gap> = [
-                .promotion(primary), .member(primary.name), .recoveredMember(primary.name), .member(hub.configuration.name),
+                .promotion(primary), .member(primary.name), .recoveredMember(primary.name),
+                .member(hub.configuration.name),
             ]
             if !view.gaps.isSubset(of: ownGaps) { failover.hasLackedRoutes = true }
             failover.wantsSeveralReplicas = view.wantsSeveralReplicas
@@ -199,7 +200,9 @@ extension ClusterService {
                 hub.memberDeparted(name: peer.name, epoch: peer.epoch)
             }
             for (name, absent) in hub.absentPeers
-            where absent.isSilent && !names.contains(name) && !view.silent.contains(name) && !failover.isPromotedReplica(name) {
+            where absent.isUnresponsive && !names.contains(name) && !view.unresponsive.contains(name)
+                && !failover.isPromotedReplica(name)
+            {
                 failover.confirmDeath(of: NodeID(name: name, epoch: absent.epoch))
             }
             for member in view.members.sorted(by: { $0.node < $1.node }) {

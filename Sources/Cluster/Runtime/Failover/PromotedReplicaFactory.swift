@@ -27,14 +27,14 @@ struct LocalPromotedReplicaFactory: PromotedReplicaFactory {
         let host = self.host
         let now = try await host.linkLoop.submit { host.nowMilliseconds }.get()
         let broker = try await host.makePromotedReplica(
-            name: PromotedReplica.name(of: replica.head.process, at: self.configuration.name),
+            name: PromotedReplica.name(of: replica.header.process, at: self.configuration.name),
             storage: replica.storage,
-            nowMilliseconds: now.shifted(by: -replica.head.shift),
+            nowMilliseconds: now.shifted(by: -replica.header.shift),
             willsHeldSeconds: willsHeldSeconds,
-            epoch: replica.head.epoch,
+            epoch: replica.header.epoch,
             freed: replica.freed,
-            batch: replica.head.position.batch,
-            turn: replica.turn,
+            batch: replica.header.position.batch,
+            rank: replica.rank,
             lastContact: replica.lastContact
         )
         var configuration = PromotedReplica.configuration(of: broker.identity, from: self.configuration)

@@ -10,37 +10,37 @@ extension PromotionShell {
     /// The write may be waiting for an absent replica node, or for the disk space that the promoted replica occupies.
     private static let recordTimeMax: TimeAmount = .seconds(2)
 
-    func open(_ primary: NodeID, isPrimaryDead: Bool) {
-        let opened = Opened(clients: self.hostedReplicas.clients(of: primary.name), isPrimaryDead: isPrimaryDead)
-        self.opened[primary] = opened
+    func beginPromotion(_ primary: NodeID, isPrimaryDead: Bool) {
+        let promoted = Promotion(clients: self.hostedReplicas.clients(of: primary.name), isPrimaryDead: isPrimaryDead)
+        self.promoted[primary] = promoted
         // A primary that returns before the promotion has finished must keep its sessions, because nothing else has
         // their routes. No batch is claimed until then, so the two copies are merged.
-        self.failover.core.opening[primary] = LinkHello.FailoverRecord(
+        self.failover.core.promoting[primary] = LinkHello.FailoverRecord(
             epoch: primary.epoch,
             batch: 0,
-            isOld: self.hostedReplicas.isOld(primary.name)
+            mayBeStale: self.hostedReplicas.mayBeStale(primary.name)
         )
         let held = isPrimaryDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.hostedReplicas.takeOut(primary.name) { replica in
+        self.hostedReplicas.detach(primary.name) { replica in
             guard var replica else { return bound.value.onClosed(primary) }
-            replica.turn = bound.value.order.predecessors(for: primary).count
+            replica.rank = bound.value.order.predecessors(for: primary).count
             bound.value.promote(replica, willsHeldSeconds: held, failures: 0)
         }
     }
 
     private func promote(_ replica: StoredReplica, willsHeldSeconds held: UInt32, failures: Int) {
-        let primary: NodeID = replica.head.process
+        let primary: NodeID = replica.header.process
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.opened[primary]?.replica = replica
-        Task(executorPreference: self.maker.executor) { [maker, logger = self.hub.logger] in
+        self.promoted[primary]?.replica = replica
+        Task(executorPreference: self.factory.executor) { [factory, logger = self.hub.logger] in
             var replica: StoredReplica = replica
             do {
                 if failures > 0 { try await replica.reopen() }
-                let promotedReplica = try await maker.make(replica, willsHeldSeconds: held)
+                let promotedReplica = try await factory.make(replica, willsHeldSeconds: held)
                 bound.eventLoop.execute { [replica] in
-                    bound.value.opened[primary]?.replica = replica
-                    bound.value.onOpened(promotedReplica)
+                    bound.value.promoted[primary]?.replica = replica
+                    bound.value.onPromoted(promotedReplica)
                 }
             } catch {
                 await replica.close()
@@ -57,69 +57,73 @@ extension PromotionShell {
     }
 
     private func retry(_ replica: StoredReplica, willsHeldSeconds held: UInt32, failures: Int) {
-        let primary: NodeID = replica.head.process
+        let primary: NodeID = replica.header.process
         guard !self.isStopping else { return }
         // The next replica node gets its turn once this one has given up.
         let yields: Bool = failures >= 3 && self.failover.hasSeveralReplicas(primary.name)
-        guard self.opened[primary]?.isClosing == false, !yields else { return self.onClosed(primary) }
+        guard self.promoted[primary]?.isClosing == false, !yields else { return self.onClosed(primary) }
         RecoveryBranch.promotionRetried.mark()
         self.promote(replica, willsHeldSeconds: held, failures: failures)
     }
 
-    private func onOpened(_ promotedReplica: PromotedReplica) {
+    private func onPromoted(_ promotedReplica: PromotedReplica) {
         let notice = promotedReplica.notice
-        guard let opened = self.opened[notice.primary], !opened.isClosing, !self.isStopping else {
+        guard let promoted = self.promoted[notice.primary], !promoted.isClosing, !self.isStopping else {
             return self.end(promotedReplica, isDone: false)
         }
-        opened.promotedReplica = promotedReplica
+        promoted.promotedReplica = promotedReplica
         self.hub.logger.notice(
             "replica promoted; this node now serves the sessions of an unavailable node",
-            metadata: ["owner": "\(notice.primary.name)", "dead": "\(opened.isPrimaryDead)"]
+            metadata: ["owner": "\(notice.primary.name)", "dead": "\(promoted.isPrimaryDead)"]
         )
-        if self.failover.hasSeveralReplicas(notice.primary.name) { self.failover.awaitReplication(of: notice.node.name) }
+        if self.failover.hasSeveralReplicas(notice.primary.name) {
+            self.failover.awaitReplication(of: notice.node.name)
+        }
         promotedReplica.begin(with: self.view)
         self.sendToAll(.promotedReplica(notice))
         self.failover.onPromotion(notice, at: self.hub.configuration.name)
-        self.failover.core.opening[notice.primary] = nil
+        self.failover.core.promoting[notice.primary] = nil
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        promotedReplica.start(on: self.maker.executor) {
+        promotedReplica.start(on: self.factory.executor) {
             await promotedReplica.serve()
             bound.eventLoop.execute { bound.value.onServing(notice.primary) }
         }
     }
 
     private func onServing(_ primary: NodeID) {
-        self.noteOpen(primary)
-        self.opened[primary]?.isServing = true
+        self.notePromoted(primary)
+        self.promoted[primary]?.isServing = true
         self.closeOutdated()
-        if self.opened[primary]?.isPrimaryDead == true { self.settle(primary) }
-        if self.opened[primary]?.isAdopting == true { self.adopt(primary) }
+        if self.promoted[primary]?.isPrimaryDead == true { self.settle(primary) }
+        if self.promoted[primary]?.isAdopting == true { self.adopt(primary) }
     }
 
     /// The primary counts as dead, so this node adopts its sessions permanently.
     func settle(_ primary: NodeID) {
-        guard let opened = self.opened[primary] else { return }
-        opened.isPrimaryDead = true
-        if let promotedReplica = opened.promotedReplica, opened.isServing, !opened.isClosing {
-            promotedReplica.start(on: self.maker.executor) { await promotedReplica.confirmDeath() }
+        guard let promoted = self.promoted[primary] else { return }
+        promoted.isPrimaryDead = true
+        if let promotedReplica = promoted.promotedReplica, promoted.isServing, !promoted.isClosing {
+            promotedReplica.start(on: self.factory.executor) { await promotedReplica.confirmDeath() }
         }
         self.adopt(primary)
     }
 
     func adopt(_ primary: NodeID) {
-        guard let opened = self.opened[primary] else { return }
-        opened.isAdopting = true
+        guard let promoted = self.promoted[primary] else { return }
+        promoted.isAdopting = true
         // Until it is serving, the promoted replica knows neither the subscribers of its wills nor which sessions have
         // already migrated.
-        guard let promotedReplica = opened.promotedReplica, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
+        guard let promotedReplica = promoted.promotedReplica, promoted.isServing, promoted.handoff == nil,
+            !promoted.isClosing
+        else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let failover = NIOLoopBound(self.failover, eventLoop: self.hub.loop)
-        opened.giving = promotedReplica.start(on: self.maker.executor) {
-            await promotedReplica.giveAll(to: name, failover)
+        promoted.handoff = promotedReplica.start(on: self.factory.executor) {
+            await promotedReplica.handOffAll(to: name, failover)
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
-                bound.value.opened[primary]?.isGiven = true
+                bound.value.promoted[primary]?.isHandedOff = true
                 bound.value.failover.onReplicated(promotedReplica.notice.node.name)
             }
         }
@@ -127,11 +131,11 @@ extension PromotionShell {
 
     /// - Parameter isDone: all sessions have migrated. Otherwise the primary has them.
     func close(_ primary: NodeID, isDone: Bool) {
-        guard let opened = self.opened[primary], !opened.isClosing, !self.isStopping else { return }
-        opened.isClosing = true
-        opened.giving?.cancel()
-        // If the promotion is still running, `onOpened` ends it.
-        guard let promotedReplica = opened.promotedReplica else { return }
+        guard let promoted = self.promoted[primary], !promoted.isClosing, !self.isStopping else { return }
+        promoted.isClosing = true
+        promoted.handoff?.cancel()
+        // If the promotion is still running, `onPromoted` ends it.
+        guard let promotedReplica = promoted.promotedReplica else { return }
         self.end(promotedReplica, isDone: isDone)
     }
 
@@ -141,13 +145,15 @@ extension PromotionShell {
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes: Bool = !self.isStopping && !isDone
-        let replica: StoredReplica? = isDone ? nil : self.opened[notice.primary]?.replica
+        let replica: StoredReplica? = isDone ? nil : self.promoted[notice.primary]?.replica
         // The failover of the member's next data directory outranks this one, but has recovered none of its sessions.
         let isAwaited =
-            self.failover.hasFailedOver(notice.primary) && self.failover.members.register.awaitsSessions(of: notice.primary)
-        self.opened[notice.primary]?.ending = Task(executorPreference: self.maker.executor) {
+            self.failover.hasFailedOver(notice.primary)
+            && self.failover.members.register.awaitsSessions(of: notice.primary)
+        self.promoted[notice.primary]?.ending = Task(executorPreference: self.factory.executor) {
             let stored: UInt64 = await promotedReplica.stop()
-            let isNeeded: Bool = isAwaited || stored > 0 || replica?.head.wasPromoted == true || replica?.needsRepair == true
+            let isNeeded: Bool =
+                isAwaited || stored > 0 || replica?.header.wasPromoted == true || replica?.needsRepair == true
             let unfinished: StoredReplica? = isNeeded ? replica : nil
             if deletes, unfinished == nil { promotedReplica.deleteStorage() }
             bound.eventLoop.execute {
@@ -167,7 +173,7 @@ extension PromotionShell {
         let delete: () -> Void = { [weak self] in
             guard let self, !self.isStopping, !exchange(&isDeleting, with: true) else { return }
             let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-            self.opened[primary]?.ending = Task(executorPreference: self.maker.executor) {
+            self.promoted[primary]?.ending = Task(executorPreference: self.factory.executor) {
                 promotedReplica.deleteStorage()
                 bound.eventLoop.execute { bound.value.onClosed(primary) }
             }
@@ -180,21 +186,21 @@ extension PromotionShell {
     /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere
     /// now.
     func salvage(_ primary: NodeID) {
-        guard self.opened[primary] == nil else { return }
+        guard self.promoted[primary] == nil else { return }
         RecoveryBranch.promotedReplicaSalvaged.mark()
-        self.opened[primary] = Opened(clients: ClientIndex(), isPrimaryDead: false)
-        self.hostedReplicas.takeOut(primary.name) { [weak self] in self?.promoteDetached($0, of: primary, isOpen: true) }
+        self.promoted[primary] = Promotion(clients: ClientIndex(), isPrimaryDead: false)
+        self.hostedReplicas.detach(primary.name) { [weak self] in self?.promoteDetached($0, of: primary, isOpen: true) }
     }
 
     /// Closes a failover. If there is a replica with messages of its own, its sessions are then adopted and merged.
     private func promoteDetached(_ replica: StoredReplica?, of primary: NodeID, isOpen: Bool = false) {
         guard let replica else { return self.onClosed(primary) }
-        self.opened[primary]?.replica = replica
+        self.promoted[primary]?.replica = replica
         guard !self.isStopping else { return }
         let bound: NIOLoopBound<PromotionShell> = NIOLoopBound(self, eventLoop: self.hub.loop)
         let hasRestarted: Bool = self.hub.peers[primary.name].map { $0.epoch != primary.epoch } ?? false
         let keepsWills: Bool = hasRestarted && !replica.needsRepair && !self.failover.hasFailedOver(primary)
-        self.opened[primary]?.ending = Task(executorPreference: self.maker.executor) {
+        self.promoted[primary]?.ending = Task(executorPreference: self.factory.executor) {
             [root = self.hostedReplicas.directory, logger = self.hub.logger] in
             if isOpen { await replica.close() }
             let detached: [StoredReplica] =
@@ -203,7 +209,9 @@ extension PromotionShell {
             bound.eventLoop.execute {
                 bound.value.hostedReplicas.add(found)
                 bound.value.onClosed(primary)
-                for replica in detached { bound.value.core.onClient(of: replica.head.process, now: bound.eventLoop.now) }
+                for replica in detached {
+                    bound.value.core.onClient(of: replica.header.process, now: bound.eventLoop.now)
+                }
             }
         }
     }
@@ -216,10 +224,10 @@ extension PromotionShell {
     }
 
     private func onClosed(_ primary: NodeID) {
-        self.opened[primary] = nil
-        self.failover.core.opening[primary] = nil
+        self.promoted[primary] = nil
+        self.failover.core.promoting[primary] = nil
         self.hostedReplicas.onDeleted(primary.name)
         self.core.onClosed(primary)
-        self.noteOpen(primary)
+        self.notePromoted(primary)
     }
 }

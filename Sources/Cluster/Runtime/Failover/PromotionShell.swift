@@ -23,7 +23,7 @@ import Support
 ///
 /// The invariant: each acknowledged message is either in the replica or still in its sender's backlog. The replica
 /// includes the primary's position in each peer's stream, so peers treat the promoted replica as the restarted primary
-/// and continue those streams. This does not hold for a replica that may be stale (`isOld`). Peers then open new
+/// and continue those streams. This does not hold for a replica that may be stale (`mayBeStale`). Peers then open new
 /// streams to it, and redirect the primary's backlog (`FailoverBacklogs`).
 ///
 /// A primary is *proven dead* if its link port refuses connections or it has left gracefully. Without proof, it may
@@ -38,7 +38,7 @@ import Support
 /// - The primary reappears with the same boot epoch. The promoted replica stops. If it has stored messages, it may hold
 ///   their only copy, so it is *detached* and promoted again under a derived primary name. Its sessions are then
 ///   adopted and merged. Its wills are deleted, unless the primary has restarted.
-/// - The primary restarts. It learns from its peers' hellos whether to discard its sessions (`FirstWords`). If it has
+/// - The primary restarts. It learns from its peers' hellos whether to discard its sessions (`StartupFailoverCheck`). If it has
 ///   less data than the replica, as after a restore from a backup, the replica is promoted instead of replaced.
 /// - The host restarts. The replica is still on its disk, and is promoted again, or detached if the sessions are
 ///   already elsewhere.
@@ -50,7 +50,7 @@ import Support
 /// Owned by the link loop.
 final class PromotionShell {
     /// A replica that is promoted, or about to be.
-    final class Opened {
+    final class Promotion {
         /// The clients that had sessions in it.
         let clients: ClientIndex
         var isPrimaryDead: Bool
@@ -60,9 +60,9 @@ final class PromotionShell {
         var isAdopting: Bool = false
         /// It has the other nodes' subscription tables, or has waited long enough for them.
         var isServing = false
-        var giving: Task<Void, Never>?
+        var handoff: Task<Void, Never>?
         /// All its sessions have migrated to this node or others.
-        var isGiven = false
+        var isHandedOff = false
         var isClosing = false
         var ending: Task<Void, Never>?
 
@@ -72,18 +72,18 @@ final class PromotionShell {
         }
     }
 
-    private static let timerDistance = TimeAmount.milliseconds(200)
+    private static let timerInterval = TimeAmount.milliseconds(200)
     /// How many ended promoted replicas are remembered.
     static let endedMax = 100
 
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
     let hostedReplicas: HostedReplicas
-    let maker: any PromotedReplicaFactory
+    let factory: any PromotedReplicaFactory
     let settings: PromotionCore.Settings
     var core: PromotionCore
     var order: PromotionOrder
-    var opened: [NodeID: Opened] = [:]
+    var promoted: [NodeID: Promotion] = [:]
     /// The promoted replicas that have ended here. A node that was declared dead at the time has not been told.
     var ended = Deque<(node: NodeID, isDone: Bool)>()
     private var timer: AlignedTimer?
@@ -91,7 +91,7 @@ final class PromotionShell {
     /// The replicas from an earlier process that must be promoted before this node serves clients.
     private var awaited: (primaries: Set<NodeID>, promise: EventLoopPromise<Void>)?
     /// Whether a member has started with the sessions of its previous process.
-    var goesOn: (String) -> Bool = { _ in true }
+    var resumesSessions: (String) -> Bool = { _ in true }
     /// Whether a member has started with less data than a replica of its earlier process contains.
     var lacks: (_ batch: UInt64, _ process: NodeID) -> Bool = { _, _ in false }
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
@@ -105,47 +105,55 @@ final class PromotionShell {
         hub: LinkHub,
         failover: FailoverCoordinator,
         hostedReplicas: HostedReplicas,
-        maker: any PromotedReplicaFactory,
+        factory: any PromotedReplicaFactory,
         settings: PromotionCore.Settings = PromotionCore.Settings()
     ) {
         self.hub = hub
         self.failover = failover
         self.hostedReplicas = hostedReplicas
-        self.maker = maker
+        self.factory = factory
         self.settings = settings
         self.core = PromotionCore(settings: settings)
         self.order = PromotionOrder(own: hub.configuration.name)
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
-        self.timer = hub.timer(every: Self.timerDistance) { bound.value.onTime() }
+        self.timer = hub.timer(every: Self.timerInterval) { bound.value.onTime() }
     }
 
     /// Sorted by primary.
     var status: [ReplicaStatus.PromotedReplica] {
-        self.opened.compactMap { primary, opened in
-            opened.promotedReplica.map { ReplicaStatus.PromotedReplica(primary: primary.name, sessions: $0.sessionCount) }
+        self.promoted.compactMap { primary, promoted in
+            promoted.promotedReplica.map {
+                ReplicaStatus.PromotedReplica(primary: primary.name, sessions: $0.sessionCount)
+            }
         }.sorted { $0.primary < $1.primary }
     }
 
     /// The replicas whose promotion has begun, but which serve no sessions yet.
     var loadingReplicas: [ReplicaStatus.HostedReplica] {
-        self.opened.values.filter { $0.promotedReplica == nil }.compactMap { $0.replica?.status() }.sorted { $0.primary < $1.primary }
+        self.promoted.values.filter { $0.promotedReplica == nil }.compactMap { $0.replica?.status() }.sorted {
+            $0.primary < $1.primary
+        }
     }
 
     /// For the simulator, which carries them over to the next process.
-    var promotedStorages: [any Storage] { self.opened.values.compactMap(\.replica?.storage) }
+    var promotedStorages: [any Storage] { self.promoted.values.compactMap(\.replica?.storage) }
 
     /// The primaries whose replicas this node would promote, or has promoted.
-    private var heldReplicas: [NodeID] { (self.hostedReplicas.replicatedPrimaries.filter(self.isNewest) + self.opened.keys).sorted() }
+    private var heldReplicas: [NodeID] {
+        (self.hostedReplicas.replicatedPrimaries.filter(self.isNewest) + self.promoted.keys).sorted()
+    }
 
-    var hasSessionsToAdopt: Bool { !self.opened.isEmpty || self.heldReplicas.contains(where: self.core.isAbsent) }
+    var hasSessionsToAdopt: Bool { !self.promoted.isEmpty || self.heldReplicas.contains(where: self.core.isAbsent) }
 
     // MARK: Members
 
     func onAlive(_ node: NodeID) {
         guard !self.failover.isPromotedReplica(node.name) else { return }
         // An adoption has used up that replica, and the member may fail again before it sends a new list.
-        if let adopter: String = self.failover.core.adopters[node.name] { self.order.onNoReplica(of: node, at: adopter) }
-        var goesOn: Bool = self.goesOn(node.name)
+        if let adopter: String = self.failover.core.adopters[node.name] {
+            self.order.onNoReplica(of: node, at: adopter)
+        }
+        var resumesSessions: Bool = self.resumesSessions(node.name)
         // The member is about to replace its replica, which may have data that the member lacks.
         if let primary = self.hostedReplicas.replicatedPrimaries.first(where: { $0.name == node.name }) {
             if self.hostedReplicas.wasPromoted(node.name) {
@@ -153,13 +161,13 @@ final class PromotionShell {
             } else if self.failover.core.isSuperseded(primary)
                 || primary.epoch < node.epoch && self.lacks(self.hostedReplicas.batch(of: node.name), primary)
             {
-                goesOn = false
+                resumesSessions = false
                 RecoveryBranch.replicaNewerThanPrimary.mark()
                 self.core.onPeerLost(primary, isDead: true, now: self.hub.loop.now)
                 self.core.onClient(of: primary, now: self.hub.loop.now)
             }
         }
-        self.core.onAlive(node, goesOn: goesOn)
+        self.core.onAlive(node, resumesSessions: resumesSessions)
         self.decide()
     }
 
@@ -175,14 +183,14 @@ final class PromotionShell {
     /// - Parameter address: where the node accepted links.
     func onPeerLost(_ node: NodeID, isDead: Bool, address: SocketAddress) {
         guard !self.failover.isPromotedReplica(node.name), !self.isStopping else { return }
-        if !isDead { self.seekProof(of: node, at: address) }
+        if !isDead { self.probeForDeath(of: node, at: address) }
         self.core.onPeerLost(node, isDead: isDead, now: self.hub.loop.now)
         self.decide()
     }
 
     /// Another node may have proven the death before this one could. If the address refuses connections, the process is
     /// dead and not merely unreachable.
-    private func seekProof(of node: NodeID, at address: SocketAddress) {
+    private func probeForDeath(of node: NodeID, at address: SocketAddress) {
         guard self.hub.mayConnect(to: address) else { return }
         self.hub.open(to: address) { [] }.whenComplete { [weak self] result in
             switch result {
@@ -200,8 +208,10 @@ final class PromotionShell {
     /// Tells a newly linked peer about this node's replicas, its current and ended promotions, and all known failovers.
     func onLinkUp(_ peer: String) {
         for (node, isDone) in self.ended { self.send(.promotionEnded(node, isDone: isDone), to: peer) }
-        for opened in self.opened.values {
-            if let notice = opened.promotedReplica?.notice, !opened.isClosing { self.send(.promotedReplica(notice), to: peer) }
+        for promoted in self.promoted.values {
+            if let notice = promoted.promotedReplica?.notice, !promoted.isClosing {
+                self.send(.promotedReplica(notice), to: peer)
+            }
         }
         self.announceReplicaNodes(peer)
         self.announceReplicas(to: peer)
@@ -211,9 +221,9 @@ final class PromotionShell {
         if !departed.isEmpty { self.send(.absences(departed), to: peer) }
         // The peer will never learn of a promoted replica that is just ending, so report its failover as complete.
         var failoverRecords = self.failover.core.failoverRecords
-        for (primary, opened) in self.opened
-        where opened.isClosing && opened.isGiven && self.failover.isStoodInFor(primary) {
-            failoverRecords[primary.name] = opened.promotedReplica?.notice.failoverRecord
+        for (primary, promoted) in self.promoted
+        where promoted.isClosing && promoted.isHandedOff && self.failover.hasPromotedReplica(primary) {
+            failoverRecords[primary.name] = promoted.promotedReplica?.notice.failoverRecord
         }
         self.send(.failoverRecords(failoverRecords), to: peer)
     }
@@ -253,8 +263,8 @@ final class PromotionShell {
     /// Passes the turn to the next replica node if the replica here is lost or could not be promoted.
     private func declineLost() {
         let complete = self.hostedReplicas.replicatedPrimaries
-        for primary in self.order.duties
-        where self.core.isAbsent(primary) && self.opened[primary] == nil && !complete.contains(primary) {
+        for primary in self.order.dependentPrimaries
+        where self.core.isAbsent(primary) && self.promoted[primary] == nil && !complete.contains(primary) {
             self.order.onNoReplica(of: primary, at: self.hub.configuration.name)
             if !self.failover.hasFailedOver(primary) { self.sendToAll(.noReplica(primary: primary)) }
         }
@@ -271,15 +281,21 @@ final class PromotionShell {
     /// Stops promotions and deletes replicas if another node has promoted a newer replica of the same primary, now or
     /// while this node was absent.
     func closeOutdated() {
-        for (primary, opened) in self.opened {
-            guard let notice = opened.promotedReplica?.notice else { continue }
+        for (primary, promoted) in self.promoted {
+            guard let notice = promoted.promotedReplica?.notice else { continue }
             let counted = self.failover.core.promotedReplicas[primary]
             if counted?.notice.node != notice.node || counted?.isOver == true { self.close(primary, isDone: false) }
         }
         for primary in self.hostedReplicas.replicatedPrimaries where self.isRecovered(primary) {
-            if self.hostedReplicas.wasPromoted(primary.name) { self.salvage(primary) } else { self.hostedReplicas.discard(primary.name) }
+            if self.hostedReplicas.wasPromoted(primary.name) {
+                self.salvage(primary)
+            } else {
+                self.hostedReplicas.discard(primary.name)
+            }
         }
-        self.hostedReplicas.removeUnusable { self.hub.peers[$0] == nil && self.failover.core.failoverRecords[$0] != nil }
+        self.hostedReplicas.removeUnusable {
+            self.hub.peers[$0] == nil && self.failover.core.failoverRecords[$0] != nil
+        }
     }
 
     /// Whether a completed failover has recovered every acknowledged message that the replica here has.
@@ -287,24 +303,28 @@ final class PromotionShell {
         // A replica in the primary's list was in sync, even if it lacks the last unacknowledged batches.
         let wasInSync: Bool =
             self.failover.core.adopters[primary.name].map { self.order.isInSync($0, for: primary) } ?? false
-        return self.failover.core.isRecovered(primary, through: wasInSync ? 0 : self.hostedReplicas.batch(of: primary.name))
+        return self.failover.core.isRecovered(
+            primary,
+            through: wasInSync ? 0 : self.hostedReplicas.batch(of: primary.name)
+        )
     }
 
     /// Whether this node's replica of the primary is the newest one known.
     private func isNewest(_ primary: NodeID) -> Bool {
-        !self.isRecovered(primary) && !self.failover.isOpenElsewhere(primary, since: self.hostedReplicas.batch(of: primary.name))
+        !self.isRecovered(primary)
+            && !self.failover.isPromotedElsewhere(primary, since: self.hostedReplicas.batch(of: primary.name))
     }
 
     /// The dead primaries for which this node may not be the right one to promote. Either the primary may have chosen
     /// another replica node before it died, and a member that could know this has not reported yet. Or an earlier
     /// replica node in its list is merely unreachable, and may be promoting on its side of a partition.
     private var doubtful: Set<NodeID> {
-        let untold = self.failover.untoldMembers
+        let unreported = self.failover.unreportedMembers
         return self.core.dead.filter { primary in
-            let isNext = self.order.isNext(for: primary) { self.hub.absentPeers[$0.name]?.isSilent == true }
+            let isNext = self.order.isNext(for: primary) { self.hub.absentPeers[$0.name]?.isUnresponsive == true }
             return !isNext
-                || !self.hostedReplicas.wasFollowed(primary.name)
-                    && untold.contains { $0 != primary && !self.core.dead.contains($0) }
+                || !self.hostedReplicas.wasReplicatingRecently(primary.name)
+                    && unreported.contains { $0 != primary && !self.core.dead.contains($0) }
         }
     }
 
@@ -317,15 +337,16 @@ final class PromotionShell {
         }
         self.decide()
         self.announceReplicas()
-        for opened in self.opened.values { opened.promotedReplica?.follow(self.view) }
+        for promoted in self.promoted.values { promoted.promotedReplica?.follow(self.view) }
         // An empty replica can stay promoted for long, to forward an unreachable node's backlog. This host may fail
         // meanwhile.
-        for (primary, opened) in self.opened where opened.giving != nil && !opened.isClosing {
-            if opened.promotedReplica?.sessionCount == 0 { self.failover.members.onAdopted(primary) }
+        for (primary, promoted) in self.promoted where promoted.handoff != nil && !promoted.isClosing {
+            if promoted.promotedReplica?.sessionCount == 0 { self.failover.members.onAdopted(primary) }
         }
-        for (primary, opened) in self.opened where opened.isGiven { self.close(primary, isDone: true) }
+        for (primary, promoted) in self.promoted where promoted.isHandedOff { self.close(primary, isDone: true) }
         // A corrupt replica is closed, repaired and promoted again.
-        for (primary, opened) in self.opened where opened.promotedReplica != nil && opened.replica?.needsRepair == true {
+        for (primary, promoted) in self.promoted
+        where promoted.promotedReplica != nil && promoted.replica?.needsRepair == true {
             self.close(primary, isDone: false)
         }
     }
@@ -341,12 +362,12 @@ final class PromotionShell {
             let own = NodeID(name: self.hub.configuration.name, epoch: self.hub.configuration.epoch)
             members.insert(PromotedReplica.Member(node: own, address: address))
         }
-        let silent = Set(self.hub.absentPeers.filter(\.value.isSilent).keys)
+        let unresponsive = Set(self.hub.absentPeers.filter(\.value.isUnresponsive).keys)
         return PromotedReplica.View(
             members: members,
-            silent: silent,
+            unresponsive: unresponsive,
             failoverRecords: self.failover.core.failoverRecords,
-            open: self.failover.core.promotedReplicaRecords,
+            activePromotions: self.failover.core.promotedReplicaRecords,
             wantsSeveralReplicas: self.failover.wantsSeveralReplicas,
             processOrders: self.failover.core.processOrders,
             credentials: self.hub.credentials,
@@ -367,14 +388,14 @@ final class PromotionShell {
     /// A client has connected to some node. Returns the primaries whose replicas here contain its session.
     func onClient(_ clientID: String) -> [NodeID] {
         // A replica may still be needed after another node has promoted its own, in case that node dies.
-        let kept = self.hostedReplicas.primaries(of: clientID).filter {
+        let hosted = self.hostedReplicas.primaries(of: clientID).filter {
             self.isNewest($0) || self.failover.hasSeveralReplicas($0.name) && !self.failover.hasFailedOver($0)
         }
         let client = StableHash.hash(clientID)
-        let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
-        for primary in kept { self.core.onClient(of: primary, now: self.hub.loop.now) }
-        if !kept.isEmpty { self.decide() }
-        return (kept + opened).sorted()
+        let promoted = self.promoted.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
+        for primary in hosted { self.core.onClient(of: primary, now: self.hub.loop.now) }
+        if !hosted.isEmpty { self.decide() }
+        return (hosted + promoted).sorted()
     }
 
     // MARK: Promoting and stopping
@@ -383,20 +404,20 @@ final class PromotionShell {
     /// sessions must receive the messages that clients publish here.
     ///
     /// - Returns: a future that succeeds when they are promoted, or at the timeout.
-    func openLeft(within timeout: TimeAmount) -> EventLoopFuture<Void> {
+    func promoteStored(within timeout: TimeAmount) -> EventLoopFuture<Void> {
         let promise = self.hub.loop.makePromise(of: Void.self)
         let absent = self.hostedReplicas.replicatedPrimaries.filter { self.hub.peers[$0.name] == nil }
         for primary in absent { self.core.onClient(of: primary, now: self.hub.loop.now) }
         self.decide()
-        self.awaited = (Set(absent).intersection(self.opened.keys), promise)
+        self.awaited = (Set(absent).intersection(self.promoted.keys), promise)
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in
             self?.awaited.take()?.promise.succeed()
         }
-        self.noteOpen(nil)
+        self.notePromoted(nil)
         return promise.futureResult
     }
 
-    func noteOpen(_ primary: NodeID?) {
+    func notePromoted(_ primary: NodeID?) {
         if let primary { self.awaited?.primaries.remove(primary) }
         if self.awaited?.primaries.isEmpty == true { self.awaited.take()?.promise.succeed() }
     }
@@ -406,7 +427,7 @@ final class PromotionShell {
         let replicas = self.hostedReplicas.replicatedPrimaries.filter { self.isNewest($0) && self.isNext(for: $0) }
         for instruction in self.core.decide(replicas: replicas, doubtful: self.doubtful, now: self.hub.loop.now) {
             switch instruction {
-            case .open(let primary, let isPrimaryDead): self.open(primary, isPrimaryDead: isPrimaryDead)
+            case .promote(let primary, let isPrimaryDead): self.beginPromotion(primary, isPrimaryDead: isPrimaryDead)
             case .settle(let primary): self.settle(primary)
             case .adopt(let primary): self.adopt(primary)
             case .close(let primary): self.close(primary, isDone: false)
@@ -421,9 +442,9 @@ final class PromotionShell {
         self.isStopping = true
         self.timer.take()?.cancel()
         self.awaited.take()?.promise.succeed()
-        for opened in self.opened.values { opened.giving?.cancel() }
-        let open = self.opened.values.filter { $0.ending == nil }
-        return (open.compactMap(\.promotedReplica), self.opened.values.compactMap(\.ending))
+        for promoted in self.promoted.values { promoted.handoff?.cancel() }
+        let active = self.promoted.values.filter { $0.ending == nil }
+        return (active.compactMap(\.promotedReplica), self.promoted.values.compactMap(\.ending))
     }
 }
 

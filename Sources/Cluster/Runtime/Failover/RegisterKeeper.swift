@@ -63,7 +63,7 @@ final class RegisterKeeper {
         let members = self.members
         self.replacement?.onServing(
             peers: Set(members.map(\.name)),
-            haveSessions: members.contains { !$0.keptRoutes.isEmpty }
+            haveSessions: members.contains { !$0.persistentRoutes.isEmpty }
         )
     }
 
@@ -84,7 +84,7 @@ final class RegisterKeeper {
 
     /// Refutes what other nodes have recorded about members that respond here.
     func onHeartbeat() {
-        for peer in self.members where peer.outgoing.isLively && peer.incoming != nil {
+        for peer in self.members where peer.outgoing.isResponsive && peer.incoming != nil {
             self.onPresent(NodeID(name: peer.name, epoch: peer.epoch))
         }
     }

@@ -22,7 +22,7 @@ final class WillBarrier {
     }
 
     /// Calls `body` when this node may respond to a claim for one of the failed node's clients.
-    func whenAnswerable(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced, _ body: @escaping () -> Void) {
+    func whenMayRespond(_ claim: MigrationMessage.Claim, _ fenced: MigrationCore.Fenced, _ body: @escaping () -> Void) {
         guard self.core.delays(claim, fenced) else { return body() }
         self.whenPassed { [weak self] in
             self?.core.onResponded(claim, fenced)

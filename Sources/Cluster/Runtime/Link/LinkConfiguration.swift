@@ -16,7 +16,7 @@ package struct LinkConfiguration: Sendable {
     package var flushDelay = TimeAmount.milliseconds(1)
     package var heartbeatInterval = TimeAmount.seconds(1)
     /// A link that receives nothing for this long is closed and reopened. Gossip decides whether the member is alive.
-    package var silenceMax = TimeAmount.milliseconds(2_500)
+    package var idleMax = TimeAmount.milliseconds(2_500)
     /// How long a member that is declared dead while its link is responsive has to refute that.
     package var refutationMax = TimeAmount.milliseconds(500)
     /// How long a member that is alive but unreachable may apply backpressure to QoS 1 and 2 publishers once its queue
@@ -27,9 +27,9 @@ package struct LinkConfiguration: Sendable {
     /// Short, as the next attempt soon follows: the network may be back a moment later.
     package var connectTimeout = TimeAmount.milliseconds(1_500)
     /// `relayDelay` is how long a connection attempt may take before other members are asked to relay the link.
-    /// `doubtMax` is how long they may take to reach a peer that appears to be dead.
+    /// `deathCheckMax` is how long they may take to reach a peer that appears to be dead.
     package var relayDelay = TimeAmount.milliseconds(500)
-    package var doubtMax = TimeAmount.milliseconds(150)
+    package var deathCheckMax = TimeAmount.milliseconds(150)
     /// How long to wait for the messages in flight through a relay, once a direct connection is available again.
     package var changeOverMax = TimeAmount.seconds(1)
     /// How many links this node relays for members that cannot reach each other.
@@ -43,8 +43,8 @@ package struct LinkConfiguration: Sendable {
     /// Shared by a node and its promoted replicas; nil to connect them through the transport.
     var localLinks: LocalLinks?
     /// How many unauthenticated connections may be open, in total and from one address.
-    package var strangersMax = 64
-    package var strangersOfAddressMax = 16
+    package var handshakesMax = 64
+    package var handshakesPerAddressMax = 16
 
     package init(name: String, epoch: UInt64) {
         self.name = name

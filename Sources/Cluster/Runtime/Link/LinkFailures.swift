@@ -7,7 +7,7 @@ package struct LinkFailures: Hashable, Sendable {
         /// One end failed to authenticate as a member of the cluster.
         case handshake
         /// Connections that did not come from a member, or that the address rule or the connection limit refused.
-        case strangers = "strangers"
+        case unauthenticated = "strangers"
         /// The two ends have no protocol version in common.
         case version
         /// One end did not know the other, or knew it with another boot epoch, or was about to stop.
@@ -15,7 +15,7 @@ package struct LinkFailures: Hashable, Sendable {
         /// The peer's link port could not be reached.
         case unreachable
         /// The peer was unresponsive for too long.
-        case silent = "silent"
+        case unresponsive = "silent"
         /// A peer violated the protocol.
         case `protocol`
     }
@@ -41,12 +41,12 @@ extension LinkError.Code {
     /// nil if the link ended without a failure.
     fileprivate var failure: LinkFailures.Kind? {
         switch self {
-        case .goodbye: nil
+        case .closedByPeer: nil
         case .handshake: .handshake
-        case .notALink, .strangerAddress, .tooManyStrangers: .strangers
+        case .notALink, .publicAddress, .tooManyHandshakes: .unauthenticated
         case .version: .version
         case .refused: .refused
-        case .silence: .silent
+        case .unresponsive: .unresponsive
         case .malformed, .tooLarge, .unexpectedFrame, .sequence, .compression: .protocol
         }
     }

@@ -15,7 +15,7 @@ final class ClaimBatcher {
     private var isCollecting: Bool = false
     private var lastNumber: UInt64 = 0
     private var isTimerArmed: Bool = false
-    private var isSilenceCheckScheduled: Bool = false
+    private var isResponseCheckScheduled: Bool = false
 
     init(_ shell: MigrationShell) {
         self.shell = shell
@@ -40,7 +40,7 @@ final class ClaimBatcher {
         let now: NIODeadline = self.shell.loop.now
         self.shell.expedite(clientID)
         guard self.pacer.holds(pending, of: clientID, load: self.load, now: now) else {
-            return self.collect { self.shell.startInTurn(pending) }
+            return self.collect { self.shell.startOrQueue(pending) }
         }
         self.startDue(now: now)
     }
@@ -58,7 +58,7 @@ final class ClaimBatcher {
     /// Carries out the actions with which the core has started a claim.
     func onStarted(_ number: UInt64, _ actions: [MigrationCore.Action]) {
         self.lastNumber = number
-        self.scheduleSilenceCheck()
+        self.scheduleResponseCheck()
         if self.isCollecting {
             if self.batch.add(actions) { return }
             self.flush()
@@ -76,7 +76,7 @@ final class ClaimBatcher {
 
     private func startDue(now: NIODeadline) {
         let due: [MigrationShell.PendingClaim] = self.pacer.takeDue(load: self.load, now: now)
-        if !due.isEmpty { self.collect { for pending in due { self.shell.startInTurn(pending) } } }
+        if !due.isEmpty { self.collect { for pending in due { self.shell.startOrQueue(pending) } } }
         guard !self.isTimerArmed, let deadline = self.pacer.nextDeadline(load: self.load, now: now) else { return }
         self.isTimerArmed = true
         self.shell.loop.assumeIsolated().scheduleTask(deadline: deadline) { [weak self] in
@@ -87,18 +87,18 @@ final class ClaimBatcher {
     }
 
     /// The shell's timer is too coarse for this, and its rounds are too costly to run more often.
-    private func scheduleSilenceCheck() {
+    private func scheduleResponseCheck() {
         let shell: MigrationShell = self.shell
-        guard !self.isSilenceCheckScheduled, shell.hub.peers.count > 1,
-            shell.core.needsSilenceCheck
+        guard !self.isResponseCheckScheduled, shell.hub.peers.count > 1,
+            shell.core.needsResponseCheck
         else { return }
-        self.isSilenceCheckScheduled = true
-        shell.loop.assumeIsolated().scheduleTask(in: shell.core.settings.silenceCheckInterval) { [weak self] in
+        self.isResponseCheckScheduled = true
+        shell.loop.assumeIsolated().scheduleTask(in: shell.core.settings.responseCheckInterval) { [weak self] in
             guard let self else { return }
-            self.isSilenceCheckScheduled = false
-            let actions: [MigrationCore.Action] = self.shell.core.onSilenceCheck()
+            self.isResponseCheckScheduled = false
+            let actions: [MigrationCore.Action] = self.shell.core.onResponseCheck()
             if !actions.isEmpty { self.shell.carryOut(actions) }
-            self.scheduleSilenceCheck()
+            self.scheduleResponseCheck()
         }
     }
 

@@ -34,7 +34,7 @@ extension MigrationShell {
     func merge(_ claim: SessionClaim, _ peer: String) {
         let pending = PendingClaim(claim: claim, source: peer, isTransfer: true)
         // Offers skip the queue. The peer limits how many it makes at a time, and they time out.
-        if claim.isNew { self.start(pending) } else { self.startInTurn(pending) }
+        if claim.isNew { self.start(pending) } else { self.startOrQueue(pending) }
     }
 
     /// Starts a client's claim now if it is waiting. Two claims to one session can be ranked only if both have started.
@@ -62,7 +62,7 @@ extension MigrationShell {
         return claim
     }
 
-    func startInTurn(_ pending: PendingClaim) {
+    func startOrQueue(_ pending: PendingClaim) {
         self.expedite(pending.claim.clientID)
         if let source = pending.source, self.queue.holds(pending, of: pending.claim.clientID, source: source) { return }
         self.start(pending)

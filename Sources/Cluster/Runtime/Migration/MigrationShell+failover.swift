@@ -25,12 +25,16 @@ extension MigrationShell {
             if !claim.isTransfer { self.reportReplicas(claim, peer) }
         // The failover has finished, so that replica is obsolete.
         case .replica(_, let primary) where self.failover.hasFailedOver(primary): return
-        case .givenAway(_, let holder) where self.failover.hasFailedOver(holder): return
+        case .handedOff(_, let holder) where self.failover.hasFailedOver(holder): return
         case .promotedReplica(let notice): self.failover.onPromotion(notice, at: peer)
         case .promotionEnded(let node, let isDone): self.failover.onPromotionEnded(node, isDone: isDone)
         case .replicatedElsewhere(let batch):
             let primary = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-            self.failover.hostedReplicas?.noteOtherReplicaNode(of: primary, goesOn: !self.failover.beginsAnew(peer), batch)
+            self.failover.hostedReplicas?.noteOtherReplicaNode(
+                of: primary,
+                resumesSessions: !self.failover.startedEmpty(peer),
+                batch
+            )
         case .replicaNodes(let nodes): self.failover.promotions?.onReplicaNodes(nodes, of: peer)
         case .noReplica(let primary): self.failover.promotions?.onNoReplica(of: primary, at: peer)
         case .failoverRecords(let failoverRecords): self.failover.onFailoverRecords(failoverRecords, from: peer)
@@ -42,7 +46,11 @@ extension MigrationShell {
         case .residual(let claim, let laggingPeer, _, let isLast, let part) where isLast && part.readableBytes > 0:
             return self.onLastResidualPart(message, claim: claim, laggingPeer: laggingPeer, from: peer)
         case .residualStored(let claim, let laggingPeer, let isStored):
-            self.residualQueues.onResponse(ClaimKey(destination: peer, number: claim), laggingPeer: laggingPeer, isStored: isStored)
+            self.residualQueues.onResponse(
+                ClaimKey(destination: peer, number: claim),
+                laggingPeer: laggingPeer,
+                isStored: isStored
+            )
         case .absences(let members): self.failover.onAbsences(members)
         case .heldReplicas(let primaries): self.failover.core.heldReplicas[peer] = primaries
         case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)
@@ -129,7 +137,7 @@ extension MigrationShell {
             return self.broker.drainShards { [weak self] in self?.willFlush.flush(except: claimant, body) }
         }
         guard self.isInReplica(claim.clientID), let barrier = self.willBarrier else { return body() }
-        barrier.whenAnswerable(claim, fenced, body)
+        barrier.whenMayRespond(claim, fenced, body)
     }
 
     private func isInReplica(_ clientID: String) -> Bool {

@@ -23,7 +23,7 @@ extension MigrationShell {
     }
 
     /// Lists this node's sessions to a peer.
-    func tell(_ peer: String) {
+    func listSessions(_ peer: String) {
         self.endedSessions.notify(peer)
         self.core.bypass.onListBegun(for: peer)
         let bound = NIOLoopBound(self, eventLoop: self.loop)
@@ -45,7 +45,8 @@ extension MigrationShell {
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // After an interrupted transfer, a host may have the start of a queue and its promoted replica the remainder.
-        let winsTie: Bool = PromotedReplica.isHosted(peer, by: name) || (name > peer && !PromotedReplica.isHosted(name, by: peer))
+        let winsTie: Bool =
+            PromotedReplica.isHosted(peer, by: name) || (name > peer && !PromotedReplica.isHosted(name, by: peer))
         self.broker.merge(session) { epoch in
             epoch == session.epoch ? winsTie : epoch > session.epoch
         } done: { merge in

@@ -70,7 +70,7 @@ extension MigrationShell {
         }
         session.whenWanted { [weak self] in
             guard let self else { return }
-            self.carryOut(self.core.onWantedHere(key, now: self.loop.now))
+            self.carryOut(self.core.onLocalClaim(key, now: self.loop.now))
         }
     }
 

@@ -35,11 +35,15 @@ extension MigrationShell {
 
     /// The current backlog was added to an arriving session, and will be stored with it.
     func noteEarlyResidual() {
-        if let residual = self.currentResidual.take() { self.earlyResiduals[residual.claim, default: []].append(residual) }
+        if let residual = self.currentResidual.take() {
+            self.earlyResiduals[residual.claim, default: []].append(residual)
+        }
     }
 
     func confirmEarlyResiduals(of claim: UInt64) {
-        for residual in self.earlyResiduals.removeValue(forKey: claim) ?? [] { self.respondToResidual(residual, isStored: true) }
+        for residual in self.earlyResiduals.removeValue(forKey: claim) ?? [] {
+            self.respondToResidual(residual, isStored: true)
+        }
     }
 
     /// The source takes the session back, together with these backlogs.
@@ -50,7 +54,11 @@ extension MigrationShell {
 
     private func respondToResidual(_ residual: ReceivedResidual, isStored: Bool) {
         guard self.core.isKnown(residual.source) else { return }
-        let message: MigrationMessage = .residualStored(claim: residual.claim, laggingPeer: residual.laggingPeer, isStored: isStored)
+        let message: MigrationMessage = .residualStored(
+            claim: residual.claim,
+            laggingPeer: residual.laggingPeer,
+            isStored: isStored
+        )
         self.carryOut([.send(message, to: residual.source.name)])
     }
 }

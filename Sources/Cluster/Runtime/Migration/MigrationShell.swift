@@ -11,7 +11,7 @@ import Support
 final class MigrationShell: LinkObserver, FailoverObserver {
     private typealias MigrationKey = MigrationCore.MigrationKey
 
-    private static let timerDistance = TimeAmount.milliseconds(100)
+    private static let timerInterval = TimeAmount.milliseconds(100)
     /// Exceeds any backlog for one session.
     private static let residualBytesMax = 256 << 20
 
@@ -119,7 +119,9 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         let hasReplicas: Bool = self.failover.hasReplicas(peer)
         // Promoted replicas stop before the links do.
         let isStopping: Bool = self.hub.isStopping || self.failover.promotions?.isStopping == true
-        self.carryOut(self.core.onPeerAbsent(peer, hasReplicas: hasReplicas, isStopping: isStopping, now: self.loop.now))
+        self.carryOut(
+            self.core.onPeerAbsent(peer, hasReplicas: hasReplicas, isStopping: isStopping, now: self.loop.now)
+        )
         self.willFlush.onPeerAbsent(peer)
     }
 
@@ -153,7 +155,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     }
 
     /// Offers the sessions of offline clients to peers. Succeeds when no more of them will be claimed.
-    func giveAway(_ sessions: [OfferedSession], to peers: Set<String>) -> EventLoopFuture<Void> {
+    func handOff(_ sessions: [OfferedSession], to peers: Set<String>) -> EventLoopFuture<Void> {
         let promise = self.loop.makePromise(of: Void.self)
         self.onOffersOver?.succeed()
         self.onOffersOver = promise
@@ -177,7 +179,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         self.notePagingEnd(action)
         switch action {
         case .send(.replica, let peer) where !self.failover.isLinked(peer): break
-        case .send(.givenAway, let peer) where !self.failover.isLinked(peer): break
+        case .send(.handedOff, let peer) where !self.failover.isLinked(peer): break
         case .send(var message, let peer):
             if case .claim(let claim) = message {
                 message = .claim(self.withCopyFlags(claim))
@@ -241,15 +243,15 @@ final class MigrationShell: LinkObserver, FailoverObserver {
             self.dropEarlyResiduals(of: number, from: source)
             self.residuals[MigrationKey(number: number, source: source)] = nil
             self.arriving.removeValue(forKey: MigrationKey(number: number, source: source))?.abandon()
-        case .leaveOut(let number, let source, let nodes):
+        case .rejectFrom(let number, let source, let nodes):
             guard let claim = self.claims[number],
                 let session = self.arriving[MigrationKey(number: number, source: source)]
             else { return }
-            self.broker.leaveOut(nodes, of: claim, migration: number, until: session)
+            self.broker.exclude(nodes, of: claim, migration: number, until: session)
         case .addResidual(let number, let source, let clientID, let part, let isLast):
             self.addResidual(MigrationKey(number: number, source: source), clientID, part, isLast: isLast)
-        case .takeFrom(let number, let node):
-            self.broker.takeFrom(node, migration: number)
+        case .acceptFrom(let number, let node):
+            self.broker.acceptFrom(node, migration: number)
         case .endMigration(let number, let source):
             // Drop an incomplete backlog, whose source died while sending it.
             self.residuals[MigrationKey(number: number, source: source)] = nil
@@ -259,8 +261,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         case .release(let node):
             let bound = NIOLoopBound(self.hub, eventLoop: self.loop)
             self.broker.afterAdded { bound.value.release(node) }
-        case .tell(let peer):
-            self.tell(peer)
+        case .listSessions(let peer):
+            self.listSessions(peer)
         case .compare(let session, let peer):
             self.compare(session, peer)
         case .adopt(let session, let peer):
@@ -270,14 +272,14 @@ final class MigrationShell: LinkObserver, FailoverObserver {
             self.broker.discardMigrated(clientID: session.clientID, userName: session.userName)
         case .offersOver:
             self.onOffersOver.take()?.succeed()
-        case .noteSilence(let peer, let isOver):
-            self.noteSilence(of: peer, isOver: isOver)
+        case .noteUnresponsive(let peer, let isOver):
+            self.noteUnresponsive(of: peer, isOver: isOver)
         case .finish(let number, let sources, let refusal):
             self.finish(number, sources, refusal)
         }
     }
 
-    private func noteSilence(of peer: String, isOver: Bool) {
+    private func noteUnresponsive(of peer: String, isOver: Bool) {
         if isOver {
             self.logger.warning(
                 "peer is still unresponsive; clients whose sessions may be on it start new sessions",
@@ -366,7 +368,12 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         }
         if self.arriving[migration] == nil {
             self.carryOut(
-                self.core.onInstalled(migration.number, source: migration.source, tableSequence: nil, now: self.loop.now)
+                self.core.onInstalled(
+                    migration.number,
+                    source: migration.source,
+                    tableSequence: nil,
+                    now: self.loop.now
+                )
             )
         }
     }
@@ -377,7 +384,12 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         self.installs[migration] = nil
         let sequence = self.hub.ownTable.sequence
         self.carryOut(
-            self.core.onInstalled(migration.number, source: migration.source, tableSequence: sequence, now: self.loop.now)
+            self.core.onInstalled(
+                migration.number,
+                source: migration.source,
+                tableSequence: sequence,
+                now: self.loop.now
+            )
         )
     }
 
@@ -399,7 +411,8 @@ final class MigrationShell: LinkObserver, FailoverObserver {
     private func addResidual(_ migration: MigrationKey, _ clientID: String, _ part: ByteBuffer, isLast: Bool) {
         self.residuals[migration, default: ByteBuffer()].writeImmutableBuffer(part)
         let isTooLong = (self.residuals[migration]?.readableBytes ?? 0) > Self.residualBytesMax
-        guard isLast || isTooLong, let image = self.residuals.removeValue(forKey: migration), image.readableBytes > 0 else {
+        guard isLast || isTooLong, let image = self.residuals.removeValue(forKey: migration), image.readableBytes > 0
+        else {
             return
         }
         // The image begins with its message count. The source expects no answer to an empty backlog.
@@ -473,7 +486,7 @@ final class MigrationShell: LinkObserver, FailoverObserver {
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // Computing the next deadline after each message would be costly while many sessions migrate, so the timer also
         // fires at a fixed interval.
-        self.loop.scheduleTask(deadline: min(deadline, self.loop.now + Self.timerDistance)) {
+        self.loop.scheduleTask(deadline: min(deadline, self.loop.now + Self.timerInterval)) {
             bound.value.isTimerArmed = false
             bound.value.onTime()
         }

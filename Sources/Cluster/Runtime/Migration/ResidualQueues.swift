@@ -76,21 +76,33 @@ final class ResidualQueues {
     /// Encodes a peer's backlog for the destination, and keeps a copy if the session has a residual queue.
     ///
     /// - Parameter isOrphaned: the destination has stopped or failed, so the copy must be redirected.
-    func takeResidual(_ key: ClaimKey, of node: NodeID, isOrphaned: Bool = false, _ done: @escaping (ByteBuffer) -> Void) {
+    func takeResidual(
+        _ key: ClaimKey,
+        of node: NodeID,
+        isOrphaned: Bool = false,
+        _ done: @escaping (ByteBuffer) -> Void
+    ) {
         let residualQueue: ResidualQueue? = self.residualQueue(of: key)
         let destination: NodeID? = isOrphaned ? nil : self.shell.core.id(of: key.destination)
         let number: Int = self.nextSerial()
         self.shell.departing[key]?.takeResidual(chunk: number) { [weak self] image in
-            if let residualQueue { self?.track(number, of: residualQueue, Address(key: key, laggingPeer: node), sentTo: destination) }
+            if let residualQueue {
+                self?.track(number, of: residualQueue, Address(key: key, laggingPeer: node), sentTo: destination)
+            }
             done(image)
         }
     }
 
     func onResponse(_ key: ClaimKey, laggingPeer: NodeID, isStored: Bool) {
-        guard let serial = self.serials[Address(key: key, laggingPeer: laggingPeer)], let chunk = self.chunks[serial] else {
+        guard let serial = self.serials[Address(key: key, laggingPeer: laggingPeer)], let chunk = self.chunks[serial]
+        else {
             return
         }
-        self.log(isStored ? "remnant messages confirmed" : "remnant messages refused", chunk.residualQueue, chunk.address)
+        self.log(
+            isStored ? "remnant messages confirmed" : "remnant messages refused",
+            chunk.residualQueue,
+            chunk.address
+        )
         if isStored { self.delete(serial) } else { self.chunks[serial]?.delivery.onRefused() }
     }
 
@@ -106,7 +118,9 @@ final class ResidualQueues {
         guard session.residualQueue == nil, self.shell.keepsResidualQueues else { return session.residualQueue }
         let residualQueue: ResidualQueue = session.makeResidualQueue()
         let address: Address = Address(key: key, laggingPeer: nil)
-        residualQueue.onFinalChunk = { [weak self] in self?.track(ResidualQueue.finalChunk, of: $0, address, sentTo: nil) }
+        residualQueue.onFinalChunk = { [weak self] in
+            self?.track(ResidualQueue.finalChunk, of: $0, address, sentTo: nil)
+        }
         residualQueue.onEnded = { [weak self] in self?.remove($0, address) }
         self.residualQueuesByClient[residualQueue.clientID, default: []].append(residualQueue)
         self.log("session remnant created", residualQueue, address)
@@ -115,7 +129,9 @@ final class ResidualQueues {
 
     private func remove(_ residualQueue: ResidualQueue, _ address: Address) {
         self.log("session remnant ended", residualQueue, address)
-        let others: [ResidualQueue] = self.residualQueuesByClient[residualQueue.clientID, default: []].filter { $0 !== residualQueue }
+        let others: [ResidualQueue] = self.residualQueuesByClient[residualQueue.clientID, default: []].filter {
+            $0 !== residualQueue
+        }
         self.residualQueuesByClient[residualQueue.clientID] = others.isEmpty ? nil : others
     }
 
@@ -126,7 +142,8 @@ final class ResidualQueues {
         return self.lastSerial
     }
 
-    private func track(_ number: Int, of residualQueue: ResidualQueue, _ address: Address, sentTo destination: NodeID?) {
+    private func track(_ number: Int, of residualQueue: ResidualQueue, _ address: Address, sentTo destination: NodeID?)
+    {
         guard residualQueue.holds(number) else { return }
         let serial: Int = self.nextSerial()
         self.chunks[serial] = Chunk(

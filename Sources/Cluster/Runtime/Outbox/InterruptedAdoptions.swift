@@ -22,7 +22,7 @@ struct InterruptedAdoptions {
             let hasRestarted: Bool = primary.name == hub.configuration.name || epoch ?? primary.epoch != primary.epoch
             guard hasRestarted, let peer: LinkPeer = hub.peers[known.notice.node.name] else { continue }
             if !peer.table.isComplete { peer.oldRoutes = routes.all }
-            guard !peer.keptRoutes.isEmpty else { continue }
+            guard !peer.persistentRoutes.isEmpty else { continue }
             self.hosts.insert(host)
             self.retained[peer.name] = host
         }

@@ -94,7 +94,7 @@ final class OutboxCoordinator {
         self.routes = StoredRoutes(self.queue.storage, settings: stored.settings)
         // The node that has adopted these sessions may fail before its subscription table arrives.
         self.onRoutes(
-            stored.adoptedFilters.map { TableChange(filter: $0, interest: TableChange.keptBit | $1) },
+            stored.adoptedFilters.map { TableChange(filter: $0, interest: TableChange.persistentBit | $1) },
             areAll: true
         )
         if self.members.roster != MemberRoster() { self.failover.broker?.enableReconciliation() }
@@ -125,7 +125,7 @@ final class OutboxCoordinator {
             self.members.roster.learn(MemberRoster.Entry(member, .active))
             if let peer {
                 if self.isStarted { self.useStoredRoutes(for: peer) }
-            } else if let lane = self.lane(to: member.name), lane.outlet.isAway {
+            } else if let lane = self.lane(to: member.name), lane.outlet.isAbsent {
                 if !lane.isParked {
                     self.hub.absentPeers[member.name]?.routes = self.routes.all
                     self.hub.absentPeers[member.name]?.hasOldRoutes = true
@@ -181,8 +181,8 @@ final class OutboxCoordinator {
         self.routeExchange.noteTable(of: peer)
         let isKnown: Bool =
             self.isStarted && peer.hasStorage != nil
-            || self.routeExchange.hasHadTable(of: NodeID(name: peer.name, epoch: peer.epoch))
-        self.members.roster.onUnlinked(peer.name, hasPersistentRoutes: !isKnown || !peer.keptRoutes.isEmpty)
+            || self.routeExchange.hasReceivedTable(of: NodeID(name: peer.name, epoch: peer.epoch))
+        self.members.roster.onUnlinked(peer.name, hasPersistentRoutes: !isKnown || !peer.persistentRoutes.isEmpty)
         self.scheduleReview(in: .zero)
     }
 
@@ -215,14 +215,14 @@ final class OutboxCoordinator {
     func onDetached(_ outlet: PeerOutlet) {
         outlet.lane?.deactivate()
         self.lanes.removeAll { $0.outlet === outlet }
-        self.routes.doubtAll()
+        self.routes.markAllForSweep()
         self.scheduleReview(in: .zero)
     }
 
     func onRoutes(_ changes: [TableChange], areAll: Bool) {
         guard self.isDurable else { return }
         self.routes.note(changes)
-        if areAll { self.routes.doubtAll() }
+        if areAll { self.routes.markAllForSweep() }
     }
 
     /// A member has restarted while its replica may be on a node that this one cannot reach.
@@ -241,7 +241,7 @@ final class OutboxCoordinator {
         outlet.backing = sessions
         outlet.isDiverted = true
         self.queue.storage.setStoring(true, for: outlet.slot)
-        self.hub.host.setAway(outlet, true)
+        self.hub.host.setAbsent(outlet, true)
         self.hub.host.replaceRoutes(routes, of: outlet)
     }
 
@@ -252,7 +252,7 @@ final class OutboxCoordinator {
         lane.member.epoch = Redirection.unknownNode
         lane.outlet.name = lane.member.name
         lane.outlet.awaitedUntil = nil
-        self.hub.host.setAway(lane.outlet, true)
+        self.hub.host.setAbsent(lane.outlet, true)
         self.hub.host.replaceRoutes(self.routes.all, of: lane.outlet)
     }
 
@@ -344,7 +344,7 @@ final class OutboxCoordinator {
             lane.gaps = gaps
             self.reviewMergeWait(of: lane)
             if lane.hasRoom { lane.endDiversionIfCaughtUp() }
-            self.queue.storage.setStoring(lane.outlet.isAway || lane.outlet.isDiverted, for: lane.outlet.slot)
+            self.queue.storage.setStoring(lane.outlet.isAbsent || lane.outlet.isDiverted, for: lane.outlet.slot)
         }
         if !self.lanes.contains(where: \.isCatchingUp) { self.failover.broker?.delaysForMerges = false }
         self.sendDueMarkers()
@@ -386,7 +386,7 @@ final class OutboxCoordinator {
 
     private func reviewLanes(isComplete: Bool) {
         let missing: [String] = self.members.missing.map(\.name)
-        for lane in self.lanes where lane.isActive && lane.outlet.isAway {
+        for lane in self.lanes where lane.isActive && lane.outlet.isAbsent {
             if lane.isParked {
                 if !missing.contains(lane.member.name) { self.hub.host.detach(lane.outlet) }
             } else if lane.outlet.awaitedUntil == nil {

@@ -44,7 +44,7 @@ final class OutboxLane: OutletBacking {
     var isActive: Bool { self.outlet.backing != nil }
 
     /// The member is present, but new messages for it still go to the outbox.
-    var isCatchingUp: Bool { self.outlet.isDiverted && !self.outlet.isAway }
+    var isCatchingUp: Bool { self.outlet.isDiverted && !self.outlet.isAbsent }
 
     /// Whether the link has room for another segment.
     var hasRoom: Bool { self.linkBytes <= self.linkBytesMax / 16 }
@@ -57,7 +57,7 @@ final class OutboxLane: OutletBacking {
         self.track(records)
         self.storedPendingBytes = 0
         // No publisher waits for a will, so nothing else would store it.
-        if self.outlet.isAway, self.outlet.awaitedUntil == nil { self.storeTracked() }
+        if self.outlet.isAbsent, self.outlet.awaitedUntil == nil { self.storeTracked() }
         // Backpressure begins at half of the link's limit.
         if self.linkBytes > self.linkBytesMax / 4 * 3 {
             self.storeTracked()
@@ -83,7 +83,7 @@ final class OutboxLane: OutletBacking {
     }
 
     func storeDiverted(_ records: ByteBuffer) {
-        let progress = SegmentProgress(for: self.member, .queued(isLate: self.outlet.isAway), missed: self.gaps)
+        let progress = SegmentProgress(for: self.member, .queued(isLate: self.outlet.isAbsent), missed: self.gaps)
         self.queue.append(records, progress, lane: self)
     }
 

@@ -108,7 +108,7 @@ final class OutboxSender {
         self.router.redirect(records, redirection, through: Set(peers.map(\.outlet.slot)))
         if progress.reassignsShares { self.router.reassign(records) }
         self.redirectedBytes += segment.bytes
-        self.router.whenHandedOver {
+        self.router.whenStoredOrConfirmed {
             self.redirectedBytes -= segment.bytes
             self.queue.update(segment) { $0.onRedirected(withShares: progress.reassignsShares) }
             self.queue.onChange()

@@ -45,7 +45,7 @@ final class OutboxTransfer {
             let (label, now): (String, UInt64) = (segment.progress.label, broker.nowMilliseconds)
             host.eventLoop.execute { [records = segment.records] in
                 guard var records, let outbox: OutboxCoordinator = host.value.outbox else { return }
-                let shift: Int64 = Int64(clamping: host.value.hub.host.clocks.steady) - Int64(clamping: now)
+                let shift: Int64 = Int64(clamping: host.value.hub.host.clocks.monotonic) - Int64(clamping: now)
                 MessageRecord.shiftExpiry(in: &records, by: shift)
                 var progress = SegmentProgress(label: label)
                 // The host may still route these jobs to the promoted replica, which would return them without end.

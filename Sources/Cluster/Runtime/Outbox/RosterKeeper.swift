@@ -9,10 +9,10 @@ final class RosterKeeper {
     private static let settingName: String = "members"
     /// A member whose sessions were recovered from a replica that may have lacked some is awaited for this long, and
     /// then for as long as the outbox is smaller than `recoveredBytesMax`.
-    private static let recoveredPatience: TimeAmount = .hours(24)
+    private static let recoveredGracePeriod: TimeAmount = .hours(24)
     private static let recoveredBytesMax: Int = 64 << 20
     /// How long gossip may take to bring back a member that a peer is in contact with.
-    private static let returnPatience: TimeAmount = .seconds(30)
+    private static let returnGracePeriod: TimeAmount = .seconds(30)
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
@@ -72,26 +72,26 @@ final class RosterKeeper {
         } else {
             self.peersWithMessages.remove(peer.name)
         }
-        for entry in report.absent where !self.hasOwnNews(of: entry.node) {
+        for entry in report.absent where !self.hasOwnObservation(of: entry.node) {
             guard entry.node.name != self.hub.configuration.name, !self.failover.core.isSuperseded(entry.node) else {
                 continue
             }
             let mayHaveSessions: Bool =
-                self.failover.absentAtReunion.contains(entry.node.name)
+                self.failover.absentAtPartitionEnd.contains(entry.node.name)
                 || self.interrupted.hosts.contains(entry.node.name)
             if entry.state == .released, mayHaveSessions { continue }
             self.roster.learn(entry)
         }
         let released: [String] = self.absent.filter { $0.state == .released }.map(\.node.name)
         let members: Set<String> = Set(released).subtracting(report.absent.map(\.node.name))
-        self.doubted[peer.name] = members.isEmpty ? nil : (members, self.hub.loop.now + Self.returnPatience)
+        self.doubted[peer.name] = members.isEmpty ? nil : (members, self.hub.loop.now + Self.returnGracePeriod)
     }
 
     /// Gossip may still list a member that failed just before this node started, and the report will not be repeated.
-    private func hasOwnNews(of node: NodeID) -> Bool {
+    private func hasOwnObservation(of node: NodeID) -> Bool {
         guard let peer = self.hub.peers[node.name] else { return false }
         return peer.epoch != node.epoch || peer.incoming != nil || peer.table.sequence > 0
-            || self.failover.outbox?.routeExchange.hasHadTable(of: node) != false
+            || self.failover.outbox?.routeExchange.hasReceivedTable(of: node) != false
     }
 
     /// Applies what the links and failovers have shown.
@@ -100,7 +100,8 @@ final class RosterKeeper {
         self.peersWithMessages = self.peersWithMessages.filter { self.hub.peers[$0] != nil }
         self.doubted = self.doubted.filter { now < $0.value.until }
         // Release 0.3.0 sends no reports.
-        for peer in self.hub.peers.values where peer.outgoing.feed?.version == 3 && self.failover.hasReplicas(peer.name) {
+        for peer in self.hub.peers.values where peer.outgoing.feed?.version == 3 && self.failover.hasReplicas(peer.name)
+        {
             self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))
         }
         let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])
@@ -109,7 +110,7 @@ final class RosterKeeper {
                 self.failover.core.isRecovered(entry.node)
             else { continue }
             let since: NIODeadline = earlier[entry.node] ?? now
-            let mayLackSessions: Bool = failoverRecord.isOld || self.interrupted.hosts.contains(entry.node.name)
+            let mayLackSessions: Bool = failoverRecord.mayBeStale || self.interrupted.hosts.contains(entry.node.name)
             if mayLackSessions, self.hasRoom(afterWaiting: now - since) {
                 self.recoveredAt[entry.node] = since
             } else {
@@ -127,7 +128,7 @@ final class RosterKeeper {
     private func hasRoom(afterWaiting time: TimeAmount) -> Bool {
         let bytes: Int = self.failover.outbox?.queue.bytes ?? 0
         return !self.storage.isFull && bytes <= self.storage.freeBytes / 2
-            && (time < Self.recoveredPatience || bytes < Self.recoveredBytesMax)
+            && (time < Self.recoveredGracePeriod || bytes < Self.recoveredBytesMax)
     }
 
     /// Reports to all peers if something has changed, and to a newly linked one in any case.

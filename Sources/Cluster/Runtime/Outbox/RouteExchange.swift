@@ -28,9 +28,9 @@ final class RouteExchange {
         self.hub = hub
     }
 
-    var isWaiting: Bool { self.requests.contains { $1.isPending && self.hub.peers[$0]?.outgoing.isLively == true } }
+    var isWaiting: Bool { self.requests.contains { $1.isPending && self.hub.peers[$0]?.outgoing.isResponsive == true } }
 
-    func hasHadTable(of node: NodeID) -> Bool { self.tables[node.name] == node.epoch }
+    func hasReceivedTable(of node: NodeID) -> Bool { self.tables[node.name] == node.epoch }
 
     func noteTable(of peer: LinkPeer) {
         if peer.incoming?.isTableCurrent == true || peer.table.sequence > 0 { self.tables[peer.name] = peer.epoch }
@@ -51,7 +51,7 @@ final class RouteExchange {
         self.tables = self.tables.filter { hub.peers[$0.key] != nil || self.outbox.members.roster[$0.key] != nil }
         self.requests = self.requests.filter { hub.peers[$0]?.incoming?.number == $1.incoming }
         let others = register.map { members.map { NodeID(name: $0.name, epoch: $0.epoch) } + self.unseen(in: $0) } ?? []
-        let unknown = Set((self.outbox.members.missing + others).filter { !self.hasHadTable(of: $0) })
+        let unknown = Set((self.outbox.members.missing + others).filter { !self.hasReceivedTable(of: $0) })
         guard self.outbox.isDurable, !unknown.isEmpty else { return }
         for (name, last) in self.requests.sorted(by: { $0.key < $1.key }) {
             guard let link = hub.peers[name]?.outgoing, link.phase == .up,
@@ -89,14 +89,14 @@ final class RouteExchange {
         }
         if !part.isEmpty { peer.outgoing.send(.membership(.routes(part))) }
         let members = self.outbox.members.roster.all.filter {
-            $0.state == .active && self.hub.peers[$0.node.name]?.keptRoutes.isEmpty != true
+            $0.state == .active && self.hub.peers[$0.node.name]?.persistentRoutes.isEmpty != true
         }
         peer.outgoing.send(.membership(.routesEnd(members.prefix(OutboxReport.absentMax).map(\.node))))
     }
 
     func onEnd(_ members: [NodeID], from peer: LinkPeer) {
         self.requests[peer.name]?.isPending = false
-        let unknown = members.filter { $0.name != self.hub.configuration.name && !self.hasHadTable(of: $0) }
+        let unknown = members.filter { $0.name != self.hub.configuration.name && !self.hasReceivedTable(of: $0) }
         self.requests[peer.name]?.members.formUnion(unknown)
         self.outbox.onRoutesFetched(for: unknown)
     }

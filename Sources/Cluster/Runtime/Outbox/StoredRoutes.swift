@@ -63,7 +63,7 @@ final class StoredRoutes {
     }
 
     /// A peer's routes were replaced or removed.
-    func doubtAll() {
+    func markAllForSweep() {
         self.doubtful = nil
     }
 
@@ -91,5 +91,7 @@ final class StoredRoutes {
 }
 
 extension TableChange {
-    fileprivate var isPersistent: Bool { self.interest == Self.keptBit | 1 || self.interest == Self.keptBit | 2 }
+    fileprivate var isPersistent: Bool {
+        self.interest == Self.persistentBit | 1 || self.interest == Self.persistentBit | 2
+    }
 }

@@ -16,12 +16,22 @@ extension ClusterService {
         let replicas = configuration.replicas
         var found: [ReplicaGenerations] = []
         if let directory = replicas.directory {
-            found = await ReplicaGenerations.find(in: directory, configuration.logger, onCorruption: broker.onCorruptReplica)
+            found = await ReplicaGenerations.find(
+                in: directory,
+                configuration.logger,
+                onCorruption: broker.onCorruptReplica
+            )
         }
         let spaceMonitor = ReplicaSpaceMonitor(in: replicas.directory, of: broker)
-        let maker = LocalPromotedReplicaFactory(host: broker, configuration: configuration)
+        let factory = LocalPromotedReplicaFactory(host: broker, configuration: configuration)
         try await broker.linkLoop.submit { [found] in
-            links.value.beginReplication(of: broker, configuration, found: found, spaceMonitor: spaceMonitor, maker: maker)
+            links.value.beginReplication(
+                of: broker,
+                configuration,
+                found: found,
+                spaceMonitor: spaceMonitor,
+                factory: factory
+            )
         }.get()
     }
 
@@ -30,7 +40,7 @@ extension ClusterService {
     package func promoteStoredReplicas(within timeout: TimeAmount) async {
         // Fails only if the loop is gone.
         try? await self.loop.flatSubmit {
-            self.state.value.failover.promotions?.openLeft(within: timeout)
+            self.state.value.failover.promotions?.promoteStored(within: timeout)
                 ?? self.loop.makeSucceededVoidFuture()
         }.get()
     }
@@ -48,9 +58,9 @@ extension ClusterService {
     /// Stops the promoted replicas. Their data stays on disk for the next start.
     func endPromotedReplicas() async {
         // Fails only if the loop is gone, and the links with it.
-        let open = try? await self.loop.submit { self.state.value.failover.promotions?.stop() }.get()
-        for promotedReplica in open?.promotedReplicas ?? [] { await promotedReplica.stop() }
-        for ending in open?.endings ?? [] { await ending.value }
+        let active = try? await self.loop.submit { self.state.value.failover.promotions?.stop() }.get()
+        for promotedReplica in active?.promotedReplicas ?? [] { await promotedReplica.stop() }
+        for ending in active?.endings ?? [] { await ending.value }
     }
 
     /// Waits until this node's replicas have everything that is stored, closes the connections to them, and then closes
@@ -73,7 +83,7 @@ extension ClusterService.Links {
         _ configuration: ClusterConfiguration,
         found: [ReplicaGenerations],
         spaceMonitor: ReplicaSpaceMonitor,
-        maker: any PromotedReplicaFactory
+        factory: any PromotedReplicaFactory
     ) {
         let hub = self.hub
         let replicas = configuration.replicas
@@ -82,8 +92,8 @@ extension ClusterService.Links {
             directory: replicas.directory,
             found: found,
             spaceMonitor: spaceMonitor,
-            executor: maker.executor,
-            factory: maker.replicaStorage,
+            executor: factory.executor,
+            factory: factory.replicaStorage,
             logger: configuration.logger,
             onCorruption: { [weak broker] in broker?.onCorruptReplica($0) }
         )
@@ -98,19 +108,24 @@ extension ClusterService.Links {
             wakeStorage: { [weak broker] in broker?.wakeStorage() }
         )
         self.replication = shell
-        let promotions = PromotionShell(hub: hub, failover: self.failover, hostedReplicas: hostedReplicas, maker: maker)
-        promotions.goesOn = { [weak shell] in shell?.goesOn($0) ?? true }
+        let promotions = PromotionShell(
+            hub: hub,
+            failover: self.failover,
+            hostedReplicas: hostedReplicas,
+            factory: factory
+        )
+        promotions.resumesSessions = { [weak shell] in shell?.resumesSessions($0) ?? true }
         promotions.lacks = { [weak shell] in shell?.lacks(batch: $0, of: $1) ?? false }
         promotions.replicatedElsewhere = { [weak shell] in shell?.replicated(elsewhereThan: $0) }
         if replicas.count > 1 { promotions.replicaNodes = { [weak shell] in shell?.inSync ?? [] } }
         self.failover.replicaCount = { [weak shell] in shell?.replicaCount(of: $0) ?? 0 }
         self.failover.wantsSeveralReplicas = replicas.count > 1
-        self.failover.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
+        self.failover.startedEmpty = { [weak shell] in shell?.startedEmpty($0) ?? false }
         hub.onDeferredDeath = { [weak shell] in shell?.updateMembers() }
         hub.onConnected = { [weak shell] in shell?.beginIfDue() }
         self.failover.promotions = promotions
         self.failover.replication = { [weak shell] in shell?.status }
-        hub.tellsHeld = replicas.isHeldEnough
+        hub.reportsHeld = replicas.publisherCopySuffices
         shell.beginReplication = { [unowned self, unowned shell, unowned broker] in
             // Clients may have sessions in a replica, so they need claims even without peers.
             self.host.onFirstPeer.take()?()
@@ -134,7 +149,8 @@ extension ClusterService.Links {
     /// Nil without replicas.
     var replicaStatus: ReplicaStatus? {
         guard var status = self.replication?.status else { return nil }
-        status.replicas = (self.failover.hostedReplicas?.status ?? []) + (self.failover.promotions?.loadingReplicas ?? [])
+        status.replicas =
+            (self.failover.hostedReplicas?.status ?? []) + (self.failover.promotions?.loadingReplicas ?? [])
         status.promotedReplicas = self.failover.promotions?.status ?? []
         status.unsafeBacklog = self.failover.unsafeBacklogMessages
         status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0

@@ -54,7 +54,7 @@ extension ReplicaConfiguration {
 
     /// Whether a message is as safe on its publisher's node as in a replica. With a data directory it is not, because
     /// that node keeps it only in memory.
-    var isHeldEnough: Bool {
+    var publisherCopySuffices: Bool {
         self.count == 1 && !self.hasStorage && self.zone == nil && self.withoutReplica == .degrade
     }
 

@@ -61,7 +61,7 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var promotedReplicas: [PromotedReplica] = []
     /// The messages that were acknowledged while no replica was in sync, and for how many seconds none was.
     package var unsafeAcknowledgements: UInt64 = 0
-    package var aloneSeconds: UInt64 = 0
+    package var unreplicatedSeconds: UInt64 = 0
     /// Messages for the persistent sessions of unreachable nodes that are only in this node's memory.
     package var unsafeBacklog: Int = 0
     /// Messages acknowledged while only some of the configured replicas were in sync.

@@ -19,7 +19,8 @@ final class VolumeReporter {
 
     /// Call it at every heartbeat.
     func update() {
-        guard let broker = self.failover.broker, broker.hasQueueSpace, let hostedReplicas = self.failover.hostedReplicas,
+        guard let broker = self.failover.broker, broker.hasQueueSpace,
+            let hostedReplicas = self.failover.hostedReplicas,
             !self.isMeasuring.withLockedValue({ $0 })
         else { return }
         let now = self.failover.hub.loop.now

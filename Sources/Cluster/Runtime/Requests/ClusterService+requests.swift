@@ -29,7 +29,7 @@ extension ClusterService {
     ) async -> PeerResponse.Outcome {
         // Fails only if the loop is gone, and the links with it.
         let responses: [PeerResponse]? = try? await self.loop.flatSubmit {
-            self.state.value.requests.query(request, of: [name], within: timeout, isPatient: true)
+            self.state.value.requests.query(request, of: [name], within: timeout, usesFullTimeout: true)
         }.get()
         return responses?.first?.outcome ?? .unlinked
     }
@@ -41,8 +41,8 @@ extension ClusterService {
 
     /// Responds to other nodes' requests from now on.
     ///
-    /// - Parameter answerer: its responses must not exceed 1 MiB.
-    package func handleRequests(_ answerer: @escaping @Sendable (ByteBuffer) async -> ByteBuffer) {
-        self.loop.execute { self.state.value.requests.answerer = answerer }
+    /// - Parameter responder: its responses must not exceed 1 MiB.
+    package func handleRequests(_ responder: @escaping @Sendable (ByteBuffer) async -> ByteBuffer) {
+        self.loop.execute { self.state.value.requests.responder = responder }
     }
 }

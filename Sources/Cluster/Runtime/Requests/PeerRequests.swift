@@ -7,14 +7,14 @@ import NIOCore
 final class PeerRequests: LinkRequestHandler {
     /// How long to wait for a peer that missed the last request, so that one faulty node does not slow down every
     /// request.
-    private static let patienceWithSilent = TimeAmount.milliseconds(50)
+    private static let unresponsiveTimeout = TimeAmount.milliseconds(50)
     /// How many requests from one peer are handled at a time.
     private static let requestsMax: Int = 16
 
     unowned let hub: LinkHub
     let failover: FailoverCoordinator
     /// Responds to other nodes' requests; nil if this node does not.
-    var answerer: (@Sendable (ByteBuffer) async -> ByteBuffer)?
+    var responder: (@Sendable (ByteBuffer) async -> ByteBuffer)?
     /// Called with a peer's name when the link to it opens.
     var linkObservers: [@Sendable (String) -> Void] = []
     /// Pending consistency checks, by number.
@@ -26,7 +26,7 @@ final class PeerRequests: LinkRequestHandler {
     private var fullTimeoutRequests: Set<UInt64> = []
     private var lastRequest: UInt64 = 0
     /// Peers that did not respond to the last request.
-    private var silentPeers: Set<String> = []
+    private var unresponsivePeers: Set<String> = []
 
     init(hub: LinkHub, failover: FailoverCoordinator) {
         self.hub = hub
@@ -34,12 +34,12 @@ final class PeerRequests: LinkRequestHandler {
     }
 
     /// - Parameter names: the nodes to ask; nil for all members.
-    /// - Parameter isPatient: whether the full timeout also applies to peers that missed the last request.
+    /// - Parameter usesFullTimeout: whether the full timeout also applies to peers that missed the last request.
     func query(
         _ request: ByteBuffer,
         of names: Set<String>?,
         within timeout: TimeAmount,
-        isPatient: Bool = false
+        usesFullTimeout: Bool = false
     ) -> EventLoopFuture<[PeerResponse]> {
         self.lastRequest += 1
         let number = self.lastRequest
@@ -50,9 +50,10 @@ final class PeerRequests: LinkRequestHandler {
             return promise.futureResult
         }
         self.requests[number] = pending
-        if isPatient { self.fullTimeoutRequests.insert(number) }
+        if usesFullTimeout { self.fullTimeoutRequests.insert(number) }
         // If a link fails meanwhile, its peer counts as unresponsive.
-        for peer in self.hub.peers.values where names?.contains(peer.name) ?? !self.failover.isPromotedReplica(peer.name) {
+        for peer in self.hub.peers.values
+        where names?.contains(peer.name) ?? !self.failover.isPromotedReplica(peer.name) {
             guard peer.outgoing.phase == .up else {
                 pending.onNotQueried(peer.name, .unlinked)
                 continue
@@ -61,9 +62,9 @@ final class PeerRequests: LinkRequestHandler {
             peer.outgoing.send(.request(number: number, request))
         }
         self.finishIfComplete(number)
-        self.hub.loop.assumeIsolated().scheduleTask(in: min(timeout, Self.patienceWithSilent)) { [weak self] in
-            guard !isPatient, let self, let pending = self.requests[number] else { return }
-            if pending.silent.allSatisfy(self.silentPeers.contains) { self.finish(number) }
+        self.hub.loop.assumeIsolated().scheduleTask(in: min(timeout, Self.unresponsiveTimeout)) { [weak self] in
+            guard !usesFullTimeout, let self, let pending = self.requests[number] else { return }
+            if pending.unresponsive.allSatisfy(self.unresponsivePeers.contains) { self.finish(number) }
         }
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finish(number) }
         return promise.futureResult
@@ -71,7 +72,7 @@ final class PeerRequests: LinkRequestHandler {
 
     func onLinkUp(_ name: String) {
         // These were sent on an earlier link, so their responses cannot arrive.
-        for number in self.fullTimeoutRequests where self.requests[number]?.silent.contains(name) == true {
+        for number in self.fullTimeoutRequests where self.requests[number]?.unresponsive.contains(name) == true {
             self.finish(number)
         }
         for observer in self.linkObservers { observer(name) }
@@ -79,39 +80,39 @@ final class PeerRequests: LinkRequestHandler {
 
     func onStopping() {
         // The handler refers to this node, so break the reference cycle.
-        self.answerer = nil
+        self.responder = nil
         self.linkObservers = []
         for number in Array(self.requests.keys) { self.finish(number) }
         self.finishChecks()
     }
 
     private func finishIfComplete(_ number: UInt64) {
-        if self.requests[number]?.silent.isEmpty == true { self.finish(number) }
+        if self.requests[number]?.unresponsive.isEmpty == true { self.finish(number) }
     }
 
     private func finish(_ number: UInt64) {
         guard let request = self.requests.removeValue(forKey: number) else { return }
         guard self.fullTimeoutRequests.remove(number) == nil else { return request.finish() }
         // Names of peers that are gone are not kept.
-        self.silentPeers = self.silentPeers.union(request.silent).filter { self.hub.peers[$0] != nil }
+        self.unresponsivePeers = self.unresponsivePeers.union(request.unresponsive).filter { self.hub.peers[$0] != nil }
         request.finish()
     }
 
     /// A part of a peer's response has arrived. It is ignored if the request has ended.
     func onResponse(_ part: ByteBuffer, isLast: Bool, to number: UInt64, from name: String) throws(LinkError) {
-        self.silentPeers.remove(name)
+        self.unresponsivePeers.remove(name)
         try self.requests[number]?.onPart(part, isLast: isLast, from: name)
         self.finishIfComplete(number)
     }
 
     /// Responds in parts, which other frames may separate. Requests beyond `requestsMax` get no response.
     func onRequest(_ request: ByteBuffer, _ number: UInt64, on link: IncomingLink) {
-        guard let answerer = self.answerer, link.openRequests < Self.requestsMax else { return }
+        guard let responder = self.responder, link.openRequests < Self.requestsMax else { return }
         link.openRequests += 1
         let bound = NIOLoopBound(link, eventLoop: self.hub.loop)
         let loop = self.hub.loop
         Task {
-            let response = await answerer(request)
+            let response = await responder(request)
             loop.execute { bound.value.send(response: response, to: number) }
         }
     }

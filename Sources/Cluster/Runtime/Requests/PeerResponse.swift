@@ -6,7 +6,7 @@ package struct PeerResponse: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         case response(ByteBuffer)
         /// It did not answer in time.
-        case silent
+        case unresponsive
         /// There is no link to it.
         case unlinked
     }
@@ -39,7 +39,7 @@ final class PendingPeerRequest {
     }
 
     /// The peers that have not responded yet.
-    var silent: some Collection<String> { self.waiting.keys }
+    var unresponsive: some Collection<String> { self.waiting.keys }
 
     func onQueried(_ name: String) {
         self.waiting[name] = ByteBuffer()
@@ -60,9 +60,9 @@ final class PendingPeerRequest {
     }
 
     func finish() {
-        let silent = self.waiting.keys.map { PeerResponse(name: $0, outcome: .silent) }
+        let unresponsive = self.waiting.keys.map { PeerResponse(name: $0, outcome: .unresponsive) }
         self.waiting = [:]
-        self.promise.succeed((self.responses + silent).sorted { $0.name < $1.name })
+        self.promise.succeed((self.responses + unresponsive).sorted { $0.name < $1.name })
     }
 }
 

@@ -98,7 +98,7 @@ extension Connection {
                 self.shard.note(.failoverReplay, self.metadata)
             }
         }
-        assembly.add(held: held ?? OutboundLog())
+        assembly.add(held: held ?? SessionQueue())
         progress.onRoundEnded(now: self.shard.nowMilliseconds)
         let messages = assembly.finish()
         self.delivery.beginMessage()
@@ -118,7 +118,7 @@ extension Connection {
     @inline(never)
     func interceptForReplay(
         _ message: MessageView,
-        _ receiver: Outbox.Receiver,
+        _ receiver: CrossShardBuffer.Receiver,
         retain: Bool,
         _ session: Session
     ) -> Bool {
@@ -158,11 +158,11 @@ extension Connection {
         let now = self.shard.nowMilliseconds
         progress.onDelivered(exchange(&session.lastDelivered, with: .absent), now: now)
         session.followsReplay = false
-        let isCutOff = self.hasLostItsAddress
+        let isCutOff = self.hasLostVirtualAddress
         guard isCutOff || [.ended(.serverShuttingDown), .ended(.useAnotherServer)].contains(self.ending) else {
             return progress.replay.onEvent(.closed(progress.subscriber.key))
         }
-        let unsent = [session.state.expirySeconds == 0 ? session.state.log : nil, self.retainedGate?.takeMessages()]
+        let unsent = [session.state.expirySeconds == 0 ? session.state.queue : nil, self.retainedGate?.takeMessages()]
         var subscriber = progress.subscriber
         subscriber.ticket = progress.ticket(unsent: unsent.compactMap(\.self), isOrderly: !isCutOff, now: now)
         progress.replay.withTickets { $0.add(subscriber) }

@@ -25,7 +25,7 @@ struct ReplayAssembly {
     private let progress: ReplayProgress
     private let session: Session
     private let shard: Shard
-    private var messages: OutboundLog = OutboundLog()
+    private var messages: SessionQueue = SessionQueue()
     private var items: [Item] = []
     private var topics: [Topic] = []
     private var topicNumbers: [[UInt8]: Int] = [:]
@@ -56,7 +56,7 @@ struct ReplayAssembly {
         self.keepNewest()
     }
 
-    mutating func add(held: OutboundLog) {
+    mutating func add(held: SessionQueue) {
         held.forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), !self.round.hasReplayed(message.id) else { return }
             let topic = self.number(of: message.topic)
@@ -73,7 +73,7 @@ struct ReplayAssembly {
         }
     }
 
-    mutating func finish() -> OutboundLog {
+    mutating func finish() -> SessionQueue {
         var inserted: [Int: [Item]] = [:]
         let positions = Dictionary(grouping: self.items.indices) { self.items[$0].topic }
         for (topic, own) in positions.sorted(by: { $0.key < $1.key }) {
@@ -81,7 +81,7 @@ struct ReplayAssembly {
                 inserted[position, default: []].append(item)
             }
         }
-        var result = OutboundLog()
+        var result = SessionQueue()
         for position in 0...self.items.count {
             for item in inserted[position, default: []] + self.items.dropFirst(position).prefix(1) {
                 let entry = self.messages.entry(item.index)
@@ -153,8 +153,8 @@ struct ReplayAssembly {
 
     /// A replay may fill half of the session's queue, so that it displaces no acknowledged message.
     private mutating func keepNewest() {
-        var count = self.shard.configuration.maximumQueuedMessages / 2 - self.session.state.log.waitingCount
-        var bytes = self.shard.limits.queuedBytesMax / 2 - self.session.state.log.byteCount
+        var count = self.shard.configuration.maximumQueuedMessages / 2 - self.session.state.queue.waitingCount
+        var bytes = self.shard.limits.queuedBytesMax / 2 - self.session.state.queue.byteCount
         let excess = self.items.lastIndex { item in
             count -= 1
             bytes -= Int(self.messages.entry(item.index).length)

@@ -77,14 +77,14 @@ final class ReplayProgress {
     /// - Parameters:
     ///   - unsent: the messages that end with the connection.
     ///   - isOrderly: the bytes that were written to the socket will reach the client.
-    func ticket(unsent: [OutboundLog], isOrderly: Bool, now: UInt64) -> ReplayTicket {
+    func ticket(unsent: [SessionQueue], isOrderly: Bool, now: UInt64) -> ReplayTicket {
         let since = now.shifted(by: -Self.transitMilliseconds)
         var ticket = ReplayTicket(time: now, since: max(since, self.subscribedAt ?? 0))
         guard isOrderly else { return ticket }
         var delivered = self.delivered.filter { $0.value.time >= since }.mapValues(\.sequence)
         var rewound: Set<UInt64> = []
-        for log in unsent {
-            log.forEachWaiting { _, record in
+        for queue in unsent {
+            queue.forEachWaiting { _, record in
                 guard let id = MessageRecord.read(record)?.id, id.isPresent, rewound.insert(id.stream).inserted else {
                     return
                 }

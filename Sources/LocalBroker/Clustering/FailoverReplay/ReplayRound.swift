@@ -21,13 +21,13 @@ final class ReplayRound {
     /// The session's queue has its QoS 1 and 2 messages, so only QoS 0 is replayed.
     let isResumed: Bool
     /// The live messages that wait for the replay; nil once they no longer have to wait.
-    var held: OutboundLog?
+    var held: SessionQueue?
     /// By stream, the last replayed message. Live copies up to it may still be in transit.
     private var replayed: [UInt64: UInt64] = [:]
 
     init(_ subscriptions: [Subscription], isResumed: Bool, isPending: Bool) {
         (self.subscriptions, self.isResumed) = (subscriptions, isResumed)
-        self.held = isPending ? OutboundLog() : nil
+        self.held = isPending ? SessionQueue() : nil
     }
 
     func onReplayed(_ id: MessageID) {

@@ -60,15 +60,15 @@ package final class ArrivingSession {
         self.isComplete = true
         self.session.state = state
         BridgeQueue(self.session, shard: self.shard)?.missedRetained.onArrived(state)
-        if early.log.waitingCount > 0 { self.shard.queueRetained(for: self.session) }
-        self.migratedCount = self.session.state.log.waitingCount
+        if early.queue.waitingCount > 0 { self.shard.queueRetained(for: self.session) }
+        self.migratedCount = self.session.state.queue.waitingCount
         self.session.lacksEarlier(self.shard.shared)
-        var later: OutboundLog = early.log.withoutRepeated(state.failedPrimary)
-        if isPaged || !state.log.isEmpty {
+        var later: SessionQueue = early.queue.withoutRepeated(state.failedPrimary)
+        if isPaged || !state.queue.isEmpty {
             let horizon: UInt64 = self.shard.wills.horizon(of: self.session, self.cutover)
             later = self.shard.wills.withoutSuperseded(later, asOf: horizon)
         }
-        self.session.state.log.appendWaiting(of: later)
+        self.session.state.queue.appendWaiting(of: later)
         return true
     }
 
@@ -80,11 +80,11 @@ package final class ArrivingSession {
     /// - Returns: false if the image is malformed.
     package func addResidual(_ image: ByteBuffer, shift: Int64 = 0) -> Bool {
         guard let residual = SessionImage.decodeMessages(image, shift: shift) else { return false }
-        if residual.waitingCount > 0, self.migratedCount == self.session.state.log.waitingCount {
+        if residual.waitingCount > 0, self.migratedCount == self.session.state.queue.waitingCount {
             self.shard.queueRetained(for: self.session)
-            self.migratedCount = self.session.state.log.waitingCount
+            self.migratedCount = self.session.state.queue.waitingCount
         }
-        self.session.state.log.insertWaiting(of: residual, after: self.migratedCount) { later in
+        self.session.state.queue.insertWaiting(of: residual, after: self.migratedCount) { later in
             residual.waitingCount > 0 ? self.shard.wills.withoutSuperseded(later) : later
         }
         self.migratedCount += residual.waitingCount

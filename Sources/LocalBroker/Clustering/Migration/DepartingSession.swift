@@ -63,7 +63,9 @@ package final class DepartingSession {
     package var residualQueue: ResidualQueue? { self.cutover.residualQueue }
 
     /// The caller must retain the result until its `onEnded` is called.
-    package func makeResidualQueue() -> ResidualQueue { ResidualQueue(of: self.session, self.cutover, shard: self.shard) }
+    package func makeResidualQueue() -> ResidualQueue {
+        ResidualQueue(of: self.session, self.cutover, shard: self.shard)
+    }
 
     /// Encodes the messages that lagging peers have sent since the session was encoded, or since the last call. A copy
     /// is kept until the session has left, in case the migration is rolled back.
@@ -74,8 +76,8 @@ package final class DepartingSession {
             // The migration may have been rolled back in the meantime.
             guard self.session.cutover === self.cutover else { return }
             let residual = self.cutover.residual
-            if !self.cutover.isLeft { self.cutover.earlyResidual.appendWaiting(of: residual) }
-            self.cutover.residual = OutboundLog()
+            if !self.cutover.hasLeft { self.cutover.earlyResidual.appendWaiting(of: residual) }
+            self.cutover.residual = SessionQueue()
             self.cutover.residualQueue?.keep(residual, as: chunk)
             done(SessionImage.encode(messages: residual))
         }
@@ -85,7 +87,10 @@ package final class DepartingSession {
     package func redirectResidual(_ done: @escaping () -> Void) {
         self.afterAdded {
             self.shard.beginTick()
-            self.shard.delivery.redirect(exchange(&self.cutover.residual, with: OutboundLog()), of: self.session.clientID)
+            self.shard.delivery.redirect(
+                exchange(&self.cutover.residual, with: SessionQueue()),
+                of: self.session.clientID
+            )
             done()
         }
     }
@@ -98,7 +103,7 @@ package final class DepartingSession {
 
     /// Removes the remaining routes, because no peer will send further messages for the session here.
     package func forget() {
-        self.shard.migration.forgetLeft(self.session)
+        self.shard.migration.removeResidualRoutes(self.session)
     }
 
     /// Rolls the migration back, because the destination has failed or declined the session. The session stays here
@@ -115,7 +120,7 @@ extension DepartingSession {
     package var canPage: Bool { self.session.state.storedNumber != 0 }
 
     /// The size of the queue; 0 if it cannot be sent in pages.
-    package var queuedBytes: Int { self.canPage ? self.session.state.log.byteCount : 0 }
+    package var queuedBytes: Int { self.canPage ? self.session.state.queue.byteCount : 0 }
 
     /// Starts paging, and encodes a `QueueHead`.
     ///

@@ -8,9 +8,9 @@ import NIOCore
 /// Owned by the shard's event loop.
 final class HeldRedirections {
     private var records: ByteBuffer = ByteBuffer()
-    private var receivers: [Outbox.Receiver] = []
+    private var receivers: [CrossShardBuffer.Receiver] = []
 
-    func add(_ message: MessageView, _ receiver: Outbox.Receiver) {
+    func add(_ message: MessageView, _ receiver: CrossShardBuffer.Receiver) {
         guard message.isRedirected else { return }
         MessageRecord.appendWithLength(message, qos: message.qos, to: &self.records)
         self.receivers.append(receiver)

@@ -46,7 +46,9 @@ final class LaggingPeers: Sendable {
     /// Lets the session accept a node's messages from now on.
     func close(_ migration: UInt64, _ node: String) {
         self.state.withLock { state in
-            guard let places = state.migrations[migration]?.places, state.migrations[migration]?.nodes.remove(node) != nil else { return }
+            guard let places = state.migrations[migration]?.places,
+                state.migrations[migration]?.nodes.remove(node) != nil
+            else { return }
             state.byNode[node]?.subtract(places)
             if state.byNode[node]?.isEmpty == true { state.byNode[node] = nil }
         }

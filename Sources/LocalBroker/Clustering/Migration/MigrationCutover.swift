@@ -15,13 +15,13 @@ final class MigrationCutover {
 
     let side: Side
     /// Copies of the messages that the destination delivers, in case it fails before it has stored the session.
-    var copies = OutboundLog()
+    var copies = SessionQueue()
     /// Messages that lagging peers sent after the session was encoded. They are forwarded to the destination later.
-    var residual = OutboundLog()
+    var residual = SessionQueue()
     /// Messages of lagging peers that were forwarded before the destination had stored the session.
-    var earlyResidual = OutboundLog()
+    var earlyResidual = SessionQueue()
     /// The numbers of messages that are stored for the session without joining its queue. Its replica needs them.
-    var storedBeside: Set<UInt64> = []
+    var storedOutsideQueue: Set<UInt64> = []
     /// The outbox segment with the session's new messages for share groups; nil if there are none.
     var shareSegment: UInt64?
     /// Protects `residual` against failures.
@@ -32,7 +32,7 @@ final class MigrationCutover {
     /// The session has been encoded for the destination.
     var isCaptured = false
     /// The destination has stored the session.
-    var isLeft = false
+    var hasLeft = false
     /// The position of the `ConnectionLog` when the last marker arrived.
     var connectionSerial: UInt64 = .max
     /// For each node, the last message in the fan-out queue when its marker came. Messages up to that one are older
@@ -47,13 +47,13 @@ final class MigrationCutover {
     }
 
     /// The number and size of the messages that are held outside the session's queue. The queue limits apply to them.
-    var keptCount: Int {
-        let forwarded: Int = self.isLeft ? self.residualQueue?.chunkMessages ?? 0 : self.earlyResidual.waitingCount
+    var heldCount: Int {
+        let forwarded: Int = self.hasLeft ? self.residualQueue?.chunkMessages ?? 0 : self.earlyResidual.waitingCount
         return self.copies.waitingCount + self.residual.waitingCount + forwarded
     }
 
-    var keptBytes: Int {
-        let forwarded: Int = self.isLeft ? self.residualQueue?.chunkBytes ?? 0 : self.earlyResidual.byteCount
+    var heldBytes: Int {
+        let forwarded: Int = self.hasLeft ? self.residualQueue?.chunkBytes ?? 0 : self.earlyResidual.byteCount
         return self.copies.byteCount + self.residual.byteCount + forwarded
     }
 

@@ -113,7 +113,7 @@ final class PageSink {
                 body(reply, queue.identities ?? NumberRuns())
             }
         case .merged(let merge):
-            let remainder: OutboundLog = exchange(&reply.states[0].log, with: OutboundLog())
+            let remainder: SessionQueue = exchange(&reply.states[0].queue, with: SessionQueue())
             merge.add(remainder, isLast: true) { _ in
                 body(reply, reply.states.count > 1 ? merge.known : NumberRuns())
                 self.session.sink = nil

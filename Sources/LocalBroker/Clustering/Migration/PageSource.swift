@@ -10,7 +10,7 @@ import Protocol
 final class PageSource {
     private struct Request {
         let bytes: Int
-        let done: (_ page: OutboundLog, _ isCaughtUp: Bool) -> Void
+        let done: (_ page: SessionQueue, _ isCaughtUp: Bool) -> Void
     }
 
     private static let countMax: Int = 2_000
@@ -38,10 +38,10 @@ final class PageSource {
         self.session = session
         self.cutover = cutover
         self.releases = releases && session.state.expirySeconds > 0
-        if self.releases { session.state.log.moveToTail(memory: 0) } else { shard.shrinkQueue(of: session) }
+        if self.releases { session.state.queue.moveToTail(memory: 0) } else { shard.shrinkQueue(of: session) }
     }
 
-    private var isActive: Bool { self.session.cutover === self.cutover && !self.cutover.isLeft }
+    private var isActive: Bool { self.session.cutover === self.cutover && !self.cutover.hasLeft }
 
     /// Calls `body` from the mailbox, unless the migration has ended by then.
     func later(_ body: @escaping () -> Void) {
@@ -54,16 +54,16 @@ final class PageSource {
     }
 
     /// Reads the next messages, which exceed `bytes` by less than one message. Requests are served in order.
-    func read(bytes: Int, _ done: @escaping (_ page: OutboundLog, _ isCaughtUp: Bool) -> Void) {
+    func read(bytes: Int, _ done: @escaping (_ page: SessionQueue, _ isCaughtUp: Bool) -> Void) {
         guard self.isActive else { return }
         self.requests.append(Request(bytes: max(1, bytes), done: done))
         if self.requests.count == 1 { self.later { self.serve() } }
     }
 
     /// Reads all messages that no page has carried. The session must accept no more.
-    func readRemainder(after earlier: OutboundLog = OutboundLog(), _ done: @escaping (OutboundLog) -> Void) {
-        self.end = min(self.end, self.session.state.log.lastMessage)
-        var messages: OutboundLog = earlier
+    func readRemainder(after earlier: SessionQueue = SessionQueue(), _ done: @escaping (SessionQueue) -> Void) {
+        self.end = min(self.end, self.session.state.queue.lastMessage)
+        var messages: SessionQueue = earlier
         self.read(bytes: Self.remainderReadBytes) { page, isCaughtUp in
             page.forEachUnfinished { entry, record in _ = messages.add(migrated: record, entry) }
             if isCaughtUp { done(messages) } else { self.readRemainder(after: messages, done) }
@@ -74,13 +74,13 @@ final class PageSource {
     func release(through number: UInt64) {
         guard self.isActive, let first = self.unreleased.first, first.message <= number else { return }
         if let provisional = self.session.state.provisional, provisional.inherited.count > 0 {
-            self.session.state.provisional = provisional.inheriting(OutboundLog())
+            self.session.state.provisional = provisional.inheriting(SessionQueue())
             self.shard.reconciler.storeMark(of: self.session)
         }
-        self.session.state.log.hasGaps = true
+        self.session.state.queue.hasGaps = true
         while let delivery = self.unreleased.first, delivery.message <= number {
             self.unreleased.removeFirst()
-            self.session.state.log.removeFromTail(delivery)
+            self.session.state.queue.removeFromTail(delivery)
             self.shard.store(.delete(.delivery(session: delivery.session, message: delivery.message)))
         }
     }
@@ -93,11 +93,11 @@ final class PageSource {
     private func serve() {
         guard let bytes = self.requests.first?.bytes else { return }
         let (page, hasMore) = self.readMemory(bytes: bytes)
-        let tail: OutboundLog.Tail = self.session.state.log.tail
-        let last: UInt64 = min(self.end, self.session.state.log.lastMessage)
+        let tail: SessionQueue.Tail = self.session.state.queue.tail
+        let last: UInt64 = min(self.end, self.session.state.queue.lastMessage)
         let hasTail: Bool = tail.count > 0 && self.cursor < last
         guard page.isEmpty, hasTail else { return self.respond(page, isCaughtUp: !hasMore && !hasTail) }
-        let expected: Int = bytes / (tail.bytes / tail.count + OutboundLog.entryBytes) + 1
+        let expected: Int = bytes / (tail.bytes / tail.count + SessionQueue.entryBytes) + 1
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
         let source: NIOLoopBound<PageSource> = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         self.shard.read(
@@ -113,15 +113,15 @@ final class PageSource {
         )
     }
 
-    private func readMemory(bytes: Int) -> (page: OutboundLog, hasMore: Bool) {
-        let log: OutboundLog = self.session.state.log
-        let waiting: Range<Int> = (log.inFlight + log.dropped)..<log.entries.count
-        var next: Int = SortedList<UInt64>.partition(waiting) { log.entry($0).message <= self.cursor }
-        var page: OutboundLog = OutboundLog()
-        while self.inFlightRead < log.inFlight || next < waiting.upperBound {
+    private func readMemory(bytes: Int) -> (page: SessionQueue, hasMore: Bool) {
+        let queue: SessionQueue = self.session.state.queue
+        let waiting: Range<Int> = (queue.inFlight + queue.dropped)..<queue.entries.count
+        var next: Int = SortedList<UInt64>.partition(waiting) { queue.entry($0).message <= self.cursor }
+        var page: SessionQueue = SessionQueue()
+        while self.inFlightRead < queue.inFlight || next < waiting.upperBound {
             guard page.byteCount < bytes, page.entries.count < Self.countMax else { return (page, true) }
-            let isInFlight: Bool = self.inFlightRead < log.inFlight
-            let entry: OutboundLog.Entry = log.entry(isInFlight ? self.inFlightRead : next)
+            let isInFlight: Bool = self.inFlightRead < queue.inFlight
+            let entry: SessionQueue.Entry = queue.entry(isInFlight ? self.inFlightRead : next)
             if isInFlight {
                 self.inFlightRead += 1
             } else {
@@ -129,7 +129,7 @@ final class PageSource {
                 self.cursor = entry.message
             }
             guard entry.state != .done, entry.qos != .atMostOnce else { continue }
-            log.withBytes(of: entry) { _ = page.add(migrated: $0, entry) }
+            queue.withBytes(of: entry) { _ = page.add(migrated: $0, entry) }
         }
         return (page, false)
     }
@@ -137,16 +137,16 @@ final class PageSource {
     /// - Parameter last: the highest message number when the read was issued.
     private func onRead(_ messages: [StoredMessage], bytes: Int, last: UInt64) {
         guard self.isActive else { return }
-        var page: OutboundLog = OutboundLog()
+        var page: SessionQueue = SessionQueue()
         let wanted: ArraySlice<StoredMessage> = messages.prefix { $0.delivery.message <= last }
         if wanted.isEmpty { self.cursor = last }
         for message in wanted {
             // Messages that wait for disk space are returned regardless of the limits.
             guard page.byteCount < bytes else { break }
             self.cursor = message.delivery.message
-            guard !self.cutover.storedBeside.contains(self.cursor) else { continue }
+            guard !self.cutover.storedOutsideQueue.contains(self.cursor) else { continue }
             if self.releases { self.unreleased.append(message.delivery) }
-            guard var entry = OutboundLog.Entry(message.delivery), entry.qos != .atMostOnce else { continue }
+            guard var entry = SessionQueue.Entry(message.delivery), entry.qos != .atMostOnce else { continue }
             entry.state = .waiting
             entry.length = UInt32(message.record.count)
             // The record is copied during the call. A corrupt one is skipped, as it would be before delivery.
@@ -159,7 +159,7 @@ final class PageSource {
         self.respond(page, isCaughtUp: self.cursor >= last)
     }
 
-    private func respond(_ page: OutboundLog, isCaughtUp: Bool) {
+    private func respond(_ page: SessionQueue, isCaughtUp: Bool) {
         guard let request = self.requests.popFirst() else { return }
         if !self.requests.isEmpty { self.later { self.serve() } }
         request.done(page, isCaughtUp)

@@ -25,9 +25,13 @@ struct QueueHead {
     ) -> ByteBuffer {
         var buffer: ByteBuffer = ByteBuffer()
         let flags: UInt8 = releases ? 1 : 0
-        buffer.writeMultipleIntegers(flags, UInt64(clamping: state.log.byteCount), UInt32(subscriptions.readableBytes))
+        buffer.writeMultipleIntegers(
+            flags,
+            UInt64(clamping: state.queue.byteCount),
+            UInt32(subscriptions.readableBytes)
+        )
         buffer.writeImmutableBuffer(subscriptions)
-        let empty: SessionState = state.replacingMessages(with: OutboundLog())
+        let empty: SessionState = state.replacingMessages(with: SessionQueue())
         buffer.writeImmutableBuffer(SessionImage.encode(empty, nowMilliseconds: nowMilliseconds))
         return buffer
     }
@@ -53,7 +57,7 @@ struct QueueHead {
                 nowMilliseconds: nowMilliseconds,
                 shift: shift
             ),
-            state.log.isEmpty
+            state.queue.isEmpty
         else { return nil }
         return QueueHead(releases: flags == 1, queuedBytes: Int(queued), state: state, shares: shares, routes: routes)
     }

@@ -15,7 +15,7 @@ import Synchronization
 /// Owned by the link loop.
 package final class ResidualQueue {
     private struct Chunk {
-        var messages: OutboundLog
+        var messages: SessionQueue
         var storedNumbers: [UInt64]
     }
 
@@ -49,7 +49,7 @@ package final class ResidualQueue {
     }
 
     /// Whether the destination has stored the session.
-    package var hasLeft: Bool { self.cutover.isLeft }
+    package var hasLeft: Bool { self.cutover.hasLeft }
     var isStored: Bool { (self.provisional?.state.storedNumber ?? 0) != 0 }
     var chunkMessages: Int { self.chunks.values.reduce(0) { $0 + $1.messages.waitingCount } }
     var chunkBytes: Int { self.chunks.values.reduce(0) { $0 + $1.messages.byteCount } }
@@ -59,7 +59,7 @@ package final class ResidualQueue {
     package func holds(_ chunk: Int) -> Bool { self.chunks[chunk] != nil }
 
     /// Keeps the messages that have just been removed from `cutover.residual`, unless none has QoS 1 or 2.
-    func keep(_ messages: OutboundLog, as chunk: Int) {
+    func keep(_ messages: SessionQueue, as chunk: Int) {
         var isNeeded: Bool = false
         messages.forEachUnfinished { _, _ in isNeeded = true }
         guard isNeeded else { return }
@@ -68,7 +68,7 @@ package final class ResidualQueue {
 
     /// A chunk's messages as records that only the session accepts, wherever it is now.
     package func records(of chunk: Int) -> ByteBuffer {
-        let messages: OutboundLog = self.chunks[chunk]?.messages ?? OutboundLog()
+        let messages: SessionQueue = self.chunks[chunk]?.messages ?? SessionQueue()
         return self.shard.delivery.records(of: messages, markedFor: ClientID(text: self.clientID))
     }
 
@@ -98,20 +98,20 @@ package final class ResidualQueue {
     }
 
     /// Stores the message being delivered, which was appended to `cutover.residual` after the session had left.
-    func store(_ message: MessageView, _ entry: OutboundLog.Entry) {
+    func store(_ message: MessageView, _ entry: SessionQueue.Entry) {
         guard let copy = self.provisional else { return }
         // This also restarts the expiry interval, which a long partition may have used up.
         if self.residualNumbers.isEmpty { self.storeSession(copy) }
-        var entry: OutboundLog.Entry = entry
+        var entry: SessionQueue.Entry = entry
         let number: UInt64 = self.shard.delivery.storedNumber(for: copy)
-        copy.state.log.setNumber(number, of: &entry)
+        copy.state.queue.setNumber(number, of: &entry)
         self.residualNumbers.append(number)
         self.shard.store(.enqueue(Stored.Delivery(entry, copy), record: self.shard.delivery.storedRecord(of: message)))
     }
 
     func onRoutesRemoved() {
         self.hasRoutes = false
-        let messages: OutboundLog = exchange(&self.cutover.residual, with: OutboundLog())
+        let messages: SessionQueue = exchange(&self.cutover.residual, with: SessionQueue())
         self.keep(messages, as: Self.finalChunk)
         if self.holds(Self.finalChunk) { self.onFinalChunk(self) } else { self.endIfEmpty() }
     }
@@ -156,7 +156,12 @@ package final class ResidualQueue {
             batch: .max
         )
         let home: SessionHome = session.state.ledger?.homes.last(where: { latest.includes($0) }) ?? latest
-        let copy: Session = Session(clientID: session.clientID, slot: .max, location: session.location, phase: .departing)
+        let copy: Session = Session(
+            clientID: session.clientID,
+            slot: .max,
+            location: session.location,
+            phase: .departing
+        )
         copy.state.userName = session.state.userName
         copy.state.expirySeconds = session.state.expirySeconds
         for (filter, held) in session.state.subscriptions where !filter.isShared {
@@ -181,12 +186,12 @@ package final class ResidualQueue {
     }
 
     /// - Returns: the numbers under which the messages are stored.
-    private func storeMessages(_ messages: OutboundLog, in copy: Session) -> [UInt64] {
+    private func storeMessages(_ messages: SessionQueue, in copy: Session) -> [UInt64] {
         var numbers: [UInt64] = []
         messages.forEachUnfinished { entry, record in
-            var entry: OutboundLog.Entry = entry
-            let number: UInt64 = self.shard.nextMessage(behind: copy.state.log.lastMessage)
-            copy.state.log.setNumber(number, of: &entry)
+            var entry: SessionQueue.Entry = entry
+            let number: UInt64 = self.shard.nextMessage(behind: copy.state.queue.lastMessage)
+            copy.state.queue.setNumber(number, of: &entry)
             numbers.append(number)
             self.shard.store(.enqueue(Stored.Delivery(entry, copy), record: [UInt8](record)))
         }

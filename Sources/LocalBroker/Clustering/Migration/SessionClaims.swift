@@ -102,11 +102,11 @@ extension Broker {
     }
 
     /// The sessions of offline clients. Safe on any loop.
-    package func sessionsAway() async -> [OfferedSession] {
+    package func offlineSessions() async -> [OfferedSession] {
         var all: [OfferedSession] = []
         for shard in self.shards {
             // This fails only if the loop is shut down, and its sessions with it.
-            all += (try? await shard.eventLoop.submit { shard.value.migration.sessionsAway }.get()) ?? []
+            all += (try? await shard.eventLoop.submit { shard.value.migration.offlineSessions }.get()) ?? []
         }
         return all
     }
@@ -150,7 +150,12 @@ extension Broker {
         let link = self.shared.mailboxes[Shard.linkShard]
         self.shared.mailboxes[location.shard].post(
             .command { shard in
-                let decision = shard.migration.mergeDecision(clientID, location, otherEpoch: other.epoch, isNewer: isNewer)
+                let decision = shard.migration.mergeDecision(
+                    clientID,
+                    location,
+                    otherEpoch: other.epoch,
+                    isNewer: isNewer
+                )
                 link.post(.command { _ in done(decision) })
             }
         )
@@ -230,13 +235,18 @@ extension Broker {
 
     // MARK: Lagging peers
 
-    /// Makes the session refuse the messages of lagging peers until `takeFrom`, and accept those of all other nodes.
+    /// Makes the session refuse the messages of lagging peers until `acceptFrom`, and accept those of all other nodes.
     /// Call it before `finish`.
     ///
     /// - Parameters:
     ///   - migration: the number of the claim.
     ///   - arrived: the session that has arrived. It continues to queue messages until `finish`.
-    package func leaveOut(_ nodes: Set<String>, of claim: SessionClaim, migration: UInt64, until arrived: ArrivingSession) {
+    package func exclude(
+        _ nodes: Set<String>,
+        of claim: SessionClaim,
+        migration: UInt64,
+        until arrived: ArrivingSession
+    ) {
         self.shared.laggingPeers.open(migration, nodes: nodes, places: [arrived.session.subscriberID, claim.target])
         arrived.session.cutover?.takesUnmarkedAfter = self.linkShard.delivery.lastFanOut
     }
@@ -248,17 +258,21 @@ extension Broker {
     }
 
     /// Makes the migrated session accept a lagging peer's messages from now on.
-    package func takeFrom(_ node: String, migration: UInt64) {
+    package func acceptFrom(_ node: String, migration: UInt64) {
         self.shared.laggingPeers.close(migration, node)
     }
 
     /// Stops tracking a migration whose session will get no further residual messages.
     package func forgetMigration(_ migration: UInt64) {
         // The session's shard may not have processed the last messages yet, so this follows them in its mailbox.
-        guard let place = self.shared.laggingPeers.place(of: migration) else { return self.shared.laggingPeers.end(migration) }
+        guard let place = self.shared.laggingPeers.place(of: migration) else {
+            return self.shared.laggingPeers.end(migration)
+        }
         self.shared.mailboxes[Int(place.shard)].post(
             .command { _ in
-                guard self.shared.laggingPeers.place(of: migration) == place else { return self.forgetMigration(migration) }
+                guard self.shared.laggingPeers.place(of: migration) == place else {
+                    return self.forgetMigration(migration)
+                }
                 self.shared.laggingPeers.end(migration)
             }
         )
@@ -302,7 +316,7 @@ extension Broker {
 
     /// Safe on any loop.
     private func add(
-        _ residual: OutboundLog,
+        _ residual: SessionQueue,
         _ migration: UInt64,
         _ clientID: ClientID,
         tries: Int,
@@ -310,7 +324,8 @@ extension Broker {
     ) {
         let place = self.shared.laggingPeers.place(of: migration)
         // Only sessions that refuse lagging peers are tracked. Others are found by client ID, unless they have ended.
-        let location = self.shared.laggingPeers.has(migration) ? nil : self.shared.directory.location(of: clientID)?.shard
+        let location =
+            self.shared.laggingPeers.has(migration) ? nil : self.shared.directory.location(of: clientID)?.shard
         guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? location else {
             return self.reportResidual(isStored: false, to: done)
         }

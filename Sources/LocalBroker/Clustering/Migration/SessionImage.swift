@@ -49,10 +49,10 @@ enum SessionImage {
     }
 
     static func encode(_ state: SessionState, nowMilliseconds: UInt64) -> ByteBuffer {
-        var buffer = ByteBufferAllocator().buffer(capacity: 1024 + state.log.byteCount)
+        var buffer = ByteBufferAllocator().buffer(capacity: 1024 + state.queue.byteCount)
         buffer.writeInteger(self.version)
         buffer.writeInteger(state.expirySeconds)
-        buffer.writeInteger(state.log.lastPacketID)
+        buffer.writeInteger(state.queue.lastPacketID)
         // Unconfirmed packet identifiers, such as those from before this node's restart, are left out. If the client
         // retransmits such a message, the destination must accept it.
         buffer.writePacketIDs(state.received.all.filter { !state.unconfirmed.contains($0) })
@@ -69,8 +69,8 @@ enum SessionImage {
             buffer.writeInteger(number)
             buffer.writeShort(filter)
         }
-        self.encode(state.log, into: &buffer)
-        self.encode(state.absence, nowMilliseconds, into: &buffer)
+        self.encode(state.queue, into: &buffer)
+        self.encode(state.offlineDeadlines, nowMilliseconds, into: &buffer)
         self.encode(state.failedPrimary, into: &buffer)
         // A carried identifier is written twice. Release 0.3.0 ignores the repetition, and sends PUBREL for it too.
         let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
@@ -101,13 +101,13 @@ enum SessionImage {
     }
 
     /// Clocks differ between nodes, so times are sent as durations from now.
-    private static func encode(_ absence: Absence?, _ now: UInt64, into buffer: inout ByteBuffer) {
-        buffer.writeInteger(absence == nil ? 0 : 1 as UInt8)
-        guard let absence else { return }
-        buffer.writeInteger(absence.endsAt.map { max($0, now) - now } ?? .max)
-        buffer.writeInteger(absence.will == nil ? 0 : 1 as UInt8)
-        guard let will = absence.will else { return }
-        buffer.writeInteger(max(absence.willDueAt, now) - now)
+    private static func encode(_ deadlines: OfflineDeadlines?, _ now: UInt64, into buffer: inout ByteBuffer) {
+        buffer.writeInteger(deadlines == nil ? 0 : 1 as UInt8)
+        guard let deadlines else { return }
+        buffer.writeInteger(deadlines.endsAt.map { max($0, now) - now } ?? .max)
+        buffer.writeInteger(deadlines.will == nil ? 0 : 1 as UInt8)
+        guard let will = deadlines.will else { return }
+        buffer.writeInteger(max(deadlines.willDueAt, now) - now)
         buffer.writeInteger(will.delaySeconds)
         buffer.writeInteger(will.expirySeconds == nil ? 0 : 1 as UInt8)
         buffer.writeInteger(will.expirySeconds ?? 0)
@@ -118,17 +118,17 @@ enum SessionImage {
     }
 
     /// Encodes messages without their session, for a page or a residual queue.
-    static func encode(messages log: OutboundLog) -> ByteBuffer {
-        var buffer = ByteBufferAllocator().buffer(capacity: 64 + log.byteCount)
-        self.encode(log, into: &buffer)
+    static func encode(messages queue: SessionQueue) -> ByteBuffer {
+        var buffer = ByteBufferAllocator().buffer(capacity: 64 + queue.byteCount)
+        self.encode(queue, into: &buffer)
         return buffer
     }
 
-    private static func encode(_ log: OutboundLog, into buffer: inout ByteBuffer) {
+    private static func encode(_ queue: SessionQueue, into buffer: inout ByteBuffer) {
         let place = buffer.writerIndex
         var count: UInt32 = 0
         buffer.writeInteger(count)
-        log.forEachUnfinished { entry, record in
+        queue.forEachUnfinished { entry, record in
             count += 1
             buffer.writeInteger(entry.state.rawValue)
             buffer.writeInteger(entry.qos.rawValue | (entry.retain ? 0x80 : 0))
@@ -182,7 +182,7 @@ enum SessionImage {
         state.subscriptions = subscribed.subscriptions
         state.filterBytes = subscribed.filterBytes
         state.shares = subscribed.shares
-        state.isAwayInGroups = subscribed.isAwayInGroups
+        state.isOfflineInGroups = subscribed.isOfflineInGroups
         state.userName = subscribed.userName
         guard let version = bytes.readInteger(as: UInt8.self), (2...self.version).contains(version),
             let expiry = bytes.readInteger(as: UInt32.self),
@@ -191,21 +191,21 @@ enum SessionImage {
         else { return nil }
         state.expirySeconds = expiry
         guard self.decodeRetained(&bytes, into: &state), let shares = self.decodeShares(&bytes, into: &state),
-            self.decodeLog(&bytes, shares, shift, into: &state),
-            self.decodeAbsence(&bytes, nowMilliseconds, into: &state),
+            self.decodeQueue(&bytes, shares, shift, into: &state),
+            self.decodeOfflineDeadlines(&bytes, nowMilliseconds, into: &state),
             self.decodeFailedPrimary(&bytes, into: &state), self.decodeReleases(&bytes, into: &state),
             version < 3 || self.decodeReconciliation(&bytes, into: &state)
         else { return nil }
-        state.log.lastPacketID = lastPacketID
+        state.queue.lastPacketID = lastPacketID
         return bytes.readableBytes == 0 ? (state: state, shares: shares) : nil
     }
 
     /// - Returns: nil if the bytes are not what `encode(messages:)` writes.
-    static func decodeMessages(_ bytes: ByteBuffer, shift: Int64 = 0, shares: [UInt16: UInt16] = [:]) -> OutboundLog? {
+    static func decodeMessages(_ bytes: ByteBuffer, shift: Int64 = 0, shares: [UInt16: UInt16] = [:]) -> SessionQueue? {
         var bytes = bytes
         var state = SessionState()
-        guard self.decodeLog(&bytes, shares, shift, into: &state), bytes.readableBytes == 0 else { return nil }
-        return state.log
+        guard self.decodeQueue(&bytes, shares, shift, into: &state), bytes.readableBytes == 0 else { return nil }
+        return state.queue
     }
 
     private static func decodeReconciliation(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
@@ -243,16 +243,21 @@ enum SessionImage {
             guard let packetID = bytes.readInteger(as: UInt16.self), let batch = bytes.readInteger(as: UInt64.self),
                 let isReplicated = bytes.readFlag()
             else { return false }
-            failedPrimary.messages.append(FailedPrimary.Message(packetID: packetID, batch: batch, isReplicated: isReplicated))
+            failedPrimary.messages.append(
+                FailedPrimary.Message(packetID: packetID, batch: batch, isReplicated: isReplicated)
+            )
         }
         state.failedPrimary = failedPrimary
         return true
     }
 
-    private static func decodeAbsence(_ bytes: inout ByteBuffer, _ now: UInt64, into state: inout SessionState) -> Bool
-    {
-        guard let isAway = bytes.readFlag() else { return false }
-        guard isAway else { return true }
+    private static func decodeOfflineDeadlines(
+        _ bytes: inout ByteBuffer,
+        _ now: UInt64,
+        into state: inout SessionState
+    ) -> Bool {
+        guard let isOffline = bytes.readFlag() else { return false }
+        guard isOffline else { return true }
         guard let left = bytes.readInteger(as: UInt64.self), let hasWill = bytes.readFlag() else { return false }
         let endsAt = left == .max ? nil : now + min(left, UInt64(UInt32.max) * 1_000)
         var will: StoredWill?
@@ -273,7 +278,7 @@ enum SessionImage {
             guard will != nil else { return false }
             dueIn = min(due, UInt64(UInt32.max) * 1_000)
         }
-        state.absence = Absence(endsAt: endsAt, will: will, willDueAt: now + dueIn)
+        state.offlineDeadlines = OfflineDeadlines(endsAt: endsAt, will: will, willDueAt: now + dueIn)
         return true
     }
 
@@ -305,7 +310,7 @@ enum SessionImage {
         return shares
     }
 
-    private static func decodeLog(
+    private static func decodeQueue(
         _ bytes: inout ByteBuffer,
         _ shares: [UInt16: UInt16],
         _ shift: Int64,
@@ -315,7 +320,7 @@ enum SessionImage {
             return false
         }
         for _ in 0..<count {
-            guard let stage = bytes.readInteger(as: UInt8.self).flatMap(OutboundLog.State.init(rawValue:)),
+            guard let stage = bytes.readInteger(as: UInt8.self).flatMap(SessionQueue.State.init(rawValue:)),
                 let flags = bytes.readInteger(as: UInt8.self), let qos = QoS(rawValue: flags & 0x7F),
                 qos != .atMostOnce, let packetID = bytes.readInteger(as: UInt16.self),
                 let share = bytes.readInteger(as: UInt16.self), let identifier = bytes.readInteger(as: UInt32.self),
@@ -323,7 +328,7 @@ enum SessionImage {
                 let own = share == 0 ? 0 : shares[share], Int(identifier) <= VariableByteInteger.max
             else { return false }
             if shift != 0 { record.shiftExpiry(ofRecordAt: record.readerIndex, by: shift) }
-            let entry = OutboundLog.Entry(
+            let entry = SessionQueue.Entry(
                 offset: 0,
                 length: length,
                 packetID: packetID,
@@ -333,7 +338,7 @@ enum SessionImage {
                 share: own,
                 subscriptionIdentifier: identifier
             )
-            guard record.withUnsafeReadableBytes({ state.log.add(migrated: $0, entry) }) else { return false }
+            guard record.withUnsafeReadableBytes({ state.queue.add(migrated: $0, entry) }) else { return false }
         }
         return true
     }

@@ -161,7 +161,8 @@ extension SessionMigration {
         self.shard.beginTick()
         let clientID: ClientID = ClientID(text: offered.clientID)
         let userName: UserName? = offered.userName.map { UserName($0) }
-        guard let location = self.shard.shared.directory.claimFree(clientID, shard: self.shard.index, userName: userName)
+        guard
+            let location = self.shard.shared.directory.claimFree(clientID, shard: self.shard.index, userName: userName)
         else {
             return nil
         }
@@ -202,14 +203,14 @@ extension SessionMigration {
         self.shard.noteEarly(session)
         session.phase = .present
         self.shard.shared.directory.settle(session.clientID, location: session.location)
-        self.keepAway(session)
+        self.keepOffline(session)
         self.shard.storeEarly(session)
         self.shard.shrinkQueue(of: session)
         self.shard.evictQueue(of: session)
         self.shard.onArrivalStored(session)
         self.shard.whenStored(session, reply.onTaken)
         self.shard.reconciler.review(session)
-        self.shard.goOn(heldShardTransfersOf: session)
+        self.shard.resume(heldShardTransfersOf: session)
     }
 
     // MARK: Duplicate sessions
@@ -218,7 +219,7 @@ extension SessionMigration {
     /// if the local one is newer. The client stays connected during the merge; other claims wait.
     func mergeDecision(
         _ clientID: ClientID,
-        _ location: SessionDirectory.Location,
+        _ location: SessionShardMap.Location,
         otherEpoch: UInt64,
         isNewer: (_ epoch: UInt64) -> Bool
     ) -> MergeDecision {
@@ -275,17 +276,17 @@ extension SessionMigration {
             // A provisional or restored session may lack the will, so it takes the other copy's. For any other session,
             // a missing will has been published or withdrawn.
             guard session.state.provisional != nil || session.mayLackWill, session.delayedWill == nil,
-                let absence: Absence = state.absence
+                let deadlines: OfflineDeadlines = state.offlineDeadlines
             else { continue }
-            self.restoreWill(of: absence, in: session)
+            self.restoreWill(of: deadlines, in: session)
             self.shard.scheduleTimer(of: session)
         }
         if !reply.states.isEmpty {
             session.hasMergedCopy = true
             session.wasSubscribed = true
             // The routes of the merged shared subscriptions are marked offline, whether or not the client is connected.
-            session.state.isAwayInGroups = true
-            self.shard.setAwayInGroups(session, session.connection == nil)
+            session.state.isOfflineInGroups = true
+            self.shard.setOfflineInGroups(session, session.connection == nil)
             self.shard.storeEarly(session)
             if session.connection == nil {
                 self.shard.shrinkQueue(of: session)
@@ -300,7 +301,7 @@ extension SessionMigration {
         redirections?.deliver(to: session, on: self.shard)
         if session.connection == nil, !session.state.shares.isEmpty { self.shard.jobs.review(session) }
         self.shard.whenStored(session, reply.onTaken)
-        self.shard.goOn(heldShardTransfersOf: session)
+        self.shard.resume(heldShardTransfersOf: session)
     }
 
     /// Merges another node's state for the same client into a session, and appends the messages that the session lacks.
@@ -311,9 +312,9 @@ extension SessionMigration {
         if let source: UInt64 = state.ledger?.homes.last?.node, source != state.failedPrimary?.node {
             session.state.noteRunning(process: source)
         }
-        let missing: OutboundLog = session.state.merge(state, tail: tail, isBridge: session.isBridge)
+        let missing: SessionQueue = session.state.merge(state, tail: tail, isBridge: session.isBridge)
         BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
-        let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
+        let messages: SessionQueue = self.shard.wills.withoutSuperseded(missing)
         self.shard.retainedCatchUp.onMerged(messages, into: session)
         // The client may have received newer messages from the other copy, so superseded wills in this queue must not
         // follow them. No client has read from a provisional copy, or from one that arrived without its state.
@@ -322,11 +323,11 @@ extension SessionMigration {
         }
         session.mayBeReplaying = true
         session.connection?.sendOwedReleases()
-        if session.state.log.tail.count > 0 {
+        if session.state.queue.tail.count > 0 {
             // The merged messages must follow the tail, which is only in storage.
             self.shard.appendEarly(messages, to: session)
         } else {
-            session.state.log.appendWaiting(of: messages)
+            session.state.queue.appendWaiting(of: messages)
         }
         session.connection?.restoreWillGate(of: session)
     }

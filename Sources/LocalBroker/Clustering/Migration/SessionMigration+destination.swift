@@ -57,7 +57,7 @@ extension SessionMigration {
     func redistributeShares(of session: Session) {
         self.shard.delivery.redistribute(session)
         guard let segment: UInt64 = session.cutover?.shareSegment.take() else { return }
-        OutboxRouter(on: self.shard).whenHandedOver { OutboxStorage(on: self.shard).delete(segment) }
+        OutboxRouter(on: self.shard).whenStoredOrConfirmed { OutboxStorage(on: self.shard).delete(segment) }
     }
 
     /// Passes the arrived sessions to the claiming shard one at a time, and then replies to the claim.
@@ -133,7 +133,12 @@ extension SessionMigration {
     ///
     /// - Parameter place: the session's last known slot.
     /// - Returns: the session, or nil if it has moved to another slot.
-    func add(_ residual: OutboundLog, ofMigration migration: UInt64, _ clientID: ClientID, at place: SubscriberID?) -> Session? {
+    func add(
+        _ residual: SessionQueue,
+        ofMigration migration: UInt64,
+        _ clientID: ClientID,
+        at place: SubscriberID?
+    ) -> Session? {
         guard place == self.shard.shared.laggingPeers.place(of: migration),
             let session = place.map({ self.shard.sessions[slot: $0.slot] }) ?? self.shard.sessions[clientID],
             session.clientID == clientID
@@ -155,7 +160,7 @@ extension SessionMigration {
                     subscriptionIdentifier: entry.subscriptionIdentifier,
                     share: 0
                 )
-                if let added = cutover.residual.last { self.storeBeside(message, added, session, cutover) }
+                if let added = cutover.residual.last { self.storeOutsideQueue(message, added, session, cutover) }
                 return
             }
             let cutover: MigrationCutover? = session.cutover.take()

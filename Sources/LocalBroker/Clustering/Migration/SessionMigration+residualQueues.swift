@@ -2,7 +2,7 @@ import NIOCore
 
 /// Passes the messages of a `ResidualQueue` to their session, on that session's shard.
 extension SessionMigration {
-    private static let arrivalPatience: TimeAmount = .seconds(15)
+    private static let arrivalTimeout: TimeAmount = .seconds(15)
     private static let arrivalPollInterval: TimeAmount = .milliseconds(10)
 
     /// Reports whether the messages just added to a session have become as safe as the session itself. A false negative
@@ -12,7 +12,7 @@ extension SessionMigration {
             return self.shard.whenStored { done(true) }
         }
         guard session.phase == .arriving else { return done(session.phase != .departing) }
-        let end: NIODeadline = deadline ?? self.shard.eventLoop.now + Self.arrivalPatience
+        let end: NIODeadline = deadline ?? self.shard.eventLoop.now + Self.arrivalTimeout
         guard self.shard.eventLoop.now < end, !self.shard.isStopping else { return done(false) }
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.arrivalPollInterval) {
             self.confirmResidual(in: session, until: end, done)
@@ -23,10 +23,12 @@ extension SessionMigration {
     /// residual queue in the same write.
     func fold(_ residualQueue: LoadedSession) {
         // A residual queue of another user belongs to a session that has ended.
-        if let session = self.shard.sessions[residualQueue.clientID], session.state.userName == residualQueue.state.userName {
-            var messages: OutboundLog = OutboundLog()
-            residualQueue.state.log.forEachUnfinished { entry, record in
-                var copy: OutboundLog.Entry = entry
+        if let session = self.shard.sessions[residualQueue.clientID],
+            session.state.userName == residualQueue.state.userName
+        {
+            var messages: SessionQueue = SessionQueue()
+            residualQueue.state.queue.forEachUnfinished { entry, record in
+                var copy: SessionQueue.Entry = entry
                 copy.state = .waiting
                 copy.packetID = 0
                 copy.message = 0
@@ -37,11 +39,11 @@ extension SessionMigration {
             self.shard.shrinkQueue(of: session)
         }
         let number: UInt64 = residualQueue.state.storedNumber
-        for message in residualQueue.state.log.storedMessages {
+        for message in residualQueue.state.queue.storedMessages {
             self.shard.store(.delete(.delivery(session: number, message: message)))
         }
         self.shard.store(.delete(.setting(ProvisionalSession.settingName(ofSession: number))))
         self.shard.store(.delete(.setting(StoredIdentifiers.name(session: number))))
-        self.shard.store(residualQueue.state.log.endOfSession(number))
+        self.shard.store(residualQueue.state.queue.endOfSession(number))
     }
 }

@@ -12,7 +12,7 @@ extension SessionMigration {
         }
     }
 
-    var sessionsAway: [OfferedSession] {
+    var offlineSessions: [OfferedSession] {
         self.shard.sessions.values.compactMap { session in
             guard session.phase == .present, session.connection == nil else { return nil }
             return OfferedSession(
@@ -35,8 +35,8 @@ extension SessionMigration {
         _ done: @escaping (FenceOutcome) -> Void
     ) {
         self.shard.beginTick()
-        let location: SessionDirectory.Location
-        let previous: SessionDirectory.Location
+        let location: SessionShardMap.Location
+        let previous: SessionShardMap.Location
         switch self.shard.shared.directory.take(clientID, shard: self.shard.index, userName: userName) {
         case .none: return done(.none)
         case .claiming: return done(.claiming)
@@ -74,7 +74,7 @@ extension SessionMigration {
             return done(.none)
         }
         self.adopt(state, into: session)
-        self.shard.setAwayInGroups(session, true)
+        self.shard.setOfflineInGroups(session, true)
         self.shard.storeEarly(session)
         self.shard.onArrivalStored(session)
         session.phase = .departing
@@ -98,10 +98,10 @@ extension SessionMigration {
     ) {
         guard cutover.side == .departing else { return }
         let isResidual: Bool = cutover.isOfLaggingPeer(context.node, fanOut: context.fanOut, isShared: share != 0)
-        guard isResidual || share != 0 || !cutover.isLeft else { return }
+        guard isResidual || share != 0 || !cutover.hasLeft else { return }
         let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
-        guard session.isBridge || cutover.keptCount < self.shard.configuration.maximumQueuedMessages,
-            cutover.keptBytes + message.payload.count < bytesMax
+        guard session.isBridge || cutover.heldCount < self.shard.configuration.maximumQueuedMessages,
+            cutover.heldBytes + message.payload.count < bytesMax
         else {
             // The destination receives the other messages itself, but this session lacks them after a rollback.
             session.lacksEarlier(self.shard.shared)
@@ -109,15 +109,15 @@ extension SessionMigration {
             self.shard.statistics.droppedQueueFull += 1
             return self.shard.noteDropped(of: session, .queueFull)
         }
-        let log = isResidual ? \MigrationCutover.residual : \MigrationCutover.copies
-        cutover[keyPath: log].append(
+        let queue = isResidual ? \MigrationCutover.residual : \MigrationCutover.copies
+        cutover[keyPath: queue].append(
             message,
             qos: qos,
             retain: retain,
             subscriptionIdentifier: subscriptionIdentifier,
             share: share
         )
-        if let entry = cutover[keyPath: log].last { self.storeBeside(message, entry, session, cutover) }
+        if let entry = cutover[keyPath: queue].last { self.storeOutsideQueue(message, entry, session, cutover) }
     }
 
     /// Removes a session that the destination has stored.
@@ -125,10 +125,10 @@ extension SessionMigration {
     /// - Parameter keepsRoutes: whether lagging peers may still send messages for the session to this node.
     func leaveDeparted(_ session: Session, _ cutover: MigrationCutover, keepsRoutes: Bool) {
         self.shard.beginTick()
-        cutover.isLeft = true
-        cutover.earlyResidual = OutboundLog()
+        cutover.hasLeft = true
+        cutover.earlyResidual = SessionQueue()
         cutover.residualQueue?.onLeaving(session)
-        self.forgetStoredBeside(session, cutover)
+        self.forgetStoredOutsideQueue(session, cutover)
         self.shard.forgetStored(session, hasEnded: false)
         self.shard.shared.directory.release(session.clientID, location: session.location)
         if keepsRoutes { self.shard.sessions.hide(session) }
@@ -137,16 +137,16 @@ extension SessionMigration {
         self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
             // The messages that it had queued for its share groups have migrated with it. Those that it was given after
             // it had been encoded go to other members.
-            session.state.log = cutover.copies
-            cutover.copies = OutboundLog()
+            session.state.queue = cutover.copies
+            cutover.copies = SessionQueue()
             self.redistributeShares(of: session)
-            session.state.log = OutboundLog()
+            session.state.queue = SessionQueue()
             if !keepsRoutes { self.onRoutesRemoved(session) }
         }
     }
 
     /// Removes the remaining routes of a migrated session once no peer uses them.
-    func forgetLeft(_ session: Session) {
+    func removeResidualRoutes(_ session: Session) {
         self.shard.beginTick()
         let from: SubscriberID = session.subscriberID
         let filters: [FilterKey] = session.state.subscriptions.keys.filter { !$0.isShared }
@@ -164,17 +164,17 @@ extension SessionMigration {
         cutover.residualQueue?.cancel()
         session.cutover = nil
         session.phase = .present
-        self.forgetStoredBeside(session, cutover)
+        self.forgetStoredOutsideQueue(session, cutover)
         self.shard.reconciler.onTakenBack(session)
         // For each publishing node, `copies` has the newer messages, so `residual` comes first.
         self.shard.appendEarly(cutover.earlyResidual, to: session)
         self.shard.appendEarly(cutover.residual, to: session)
         let horizon: UInt64 = self.shard.wills.horizon(of: session, cutover)
         self.shard.appendEarly(self.shard.wills.withoutSuperseded(cutover.copies, asOf: horizon), to: session)
-        self.keepAway(session)
+        self.keepOffline(session)
         self.shard.storeEarly(session)
         if let segment: UInt64 = cutover.shareSegment { OutboxStorage(on: self.shard).delete(segment) }
-        self.shard.goOn(heldShardTransfersOf: session)
+        self.shard.resume(heldShardTransfersOf: session)
     }
 
     // MARK: Replication
@@ -183,31 +183,31 @@ extension SessionMigration {
     ///
     /// The sender discards the message once this node acknowledges it. Without it the replica would have a gap, which
     /// the destination could not fill in order.
-    func storeBeside(
+    func storeOutsideQueue(
         _ message: MessageView,
-        _ entry: OutboundLog.Entry,
+        _ entry: SessionQueue.Entry,
         _ session: Session,
         _ cutover: MigrationCutover
     ) {
         guard entry.qos != .atMostOnce else { return }
         // A promoted replica discards a session that has migrated, and a `ResidualQueue` is no member of share groups.
-        if entry.share != 0, cutover.isLeft || OutboxStorage(on: self.shard).isDurable {
+        if entry.share != 0, cutover.hasLeft || OutboxStorage(on: self.shard).isDurable {
             return self.protectShare(message, entry.share, of: session, cutover)
         }
-        if cutover.isLeft, let residualQueue = cutover.residualQueue { return residualQueue.store(message, entry) }
+        if cutover.hasLeft, let residualQueue = cutover.residualQueue { return residualQueue.store(message, entry) }
         guard session.state.storedNumber != 0 else { return }
-        var entry: OutboundLog.Entry = entry
-        session.state.log.setNumber(self.shard.delivery.storedNumber(for: session), of: &entry)
-        cutover.storedBeside.insert(entry.message)
+        var entry: SessionQueue.Entry = entry
+        session.state.queue.setNumber(self.shard.delivery.storedNumber(for: session), of: &entry)
+        cutover.storedOutsideQueue.insert(entry.message)
         self.shard.store(
             .enqueue(Stored.Delivery(entry, session), record: self.shard.delivery.storedRecord(of: message))
         )
     }
 
-    /// Deletes the messages of `storeBeside` when the migration ends. Either the destination has them, or they join the
+    /// Deletes the messages of `storeOutsideQueue` when the migration ends. Either the destination has them, or they join the
     /// session's queue.
-    private func forgetStoredBeside(_ session: Session, _ cutover: MigrationCutover) {
-        for message in exchange(&cutover.storedBeside, with: []).sorted() {
+    private func forgetStoredOutsideQueue(_ session: Session, _ cutover: MigrationCutover) {
+        for message in exchange(&cutover.storedOutsideQueue, with: []).sorted() {
             self.shard.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
         }
     }

@@ -12,7 +12,7 @@ struct SessionMigration {
 
     /// Gives a session its state from another shard or node. Messages queued here in the meantime follow that state's.
     func adopt(_ state: SessionState, into session: Session) {
-        let early: OutboundLog = session.state.log
+        let early: SessionQueue = session.state.queue
         let epoch: UInt64 = session.state.epoch
         session.state = state
         BridgeQueue(session, shard: self.shard)?.missedRetained.onArrived(state)
@@ -26,8 +26,8 @@ struct SessionMigration {
 
     // MARK: Offline sessions
 
-    func absence(of session: Session) -> Absence {
-        Absence(
+    func offlineDeadlines(of session: Session) -> OfflineDeadlines {
+        OfflineDeadlines(
             endsAt: session.endDue == .distantFuture ? nil : self.time(of: session.endDue),
             will: self.shard.wills.migratingWill(of: session),
             willDueAt: session.willDue == .distantFuture ? 0 : self.time(of: session.willDue)
@@ -41,29 +41,31 @@ struct SessionMigration {
             : self.shard.nowMilliseconds
     }
 
-    func restoreWill(of absence: Absence, in session: Session) {
-        guard let will: StoredWill = absence.will else { return }
+    func restoreWill(of deadlines: OfflineDeadlines, in session: Session) {
+        guard let will: StoredWill = deadlines.will else { return }
         session.delayedWill = will
-        session.willDue = self.shard.due(at: absence.willDueAt)
+        session.willDue = self.shard.due(at: deadlines.willDueAt)
         session.noteWillPostponement()
-        self.shard.storeWill(will, of: session, dueAt: absence.willDueAt)
+        self.shard.storeWill(will, of: session, dueAt: deadlines.willDueAt)
     }
 
     /// Keeps a session offline for its remaining lifetime, after a migration or a failed attempt at one.
-    func keepAway(_ session: Session) {
+    func keepOffline(_ session: Session) {
         if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
-        guard let absence = session.state.absence.take() else { return self.shard.onDisconnected(session, will: nil) }
+        guard let deadlines = session.state.offlineDeadlines.take() else {
+            return self.shard.onDisconnected(session, will: nil)
+        }
         let postponedSeconds: UInt64 = session.state.postponedEndSeconds
         guard session.state.expirySeconds > 0 || postponedSeconds > 0 else {
             // The session ends now, and the will's delay with it. [MQTT-3.1.2-8]
-            session.delayedWill = absence.will
+            session.delayedWill = deadlines.will
             return self.shard.onDisconnected(session, will: nil)
         }
         session.connection = nil
         session.disconnects += 1
         let expiry: UInt64 = (UInt64(session.state.expirySeconds) + postponedSeconds) * 1_000
         let left: UInt64 =
-            absence.endsAt.map { min(max($0, self.shard.nowMilliseconds) - self.shard.nowMilliseconds, expiry) }
+            deadlines.endsAt.map { min(max($0, self.shard.nowMilliseconds) - self.shard.nowMilliseconds, expiry) }
             ?? expiry
         session.since = self.shard.wallTime(ago: expiry - left)
         self.shard.storeSession(
@@ -71,10 +73,10 @@ struct SessionMigration {
             disconnectedAt: self.shard.nowMilliseconds - min(expiry - left, self.shard.nowMilliseconds)
         )
         self.shard.storeConfirmation(of: session)
-        self.restoreWill(of: absence, in: session)
+        self.restoreWill(of: deadlines, in: session)
         self.shard.shrinkQueue(of: session)
-        self.shard.setAwayInGroups(session, true)
-        if let endsAt = absence.endsAt { session.endDue = self.shard.due(at: endsAt) }
+        self.shard.setOfflineInGroups(session, true)
+        if let endsAt = deadlines.endsAt { session.endDue = self.shard.due(at: endsAt) }
         self.shard.scheduleTimer(of: session)
     }
 }

@@ -9,7 +9,7 @@ extension SessionState {
         as subscriber: SubscriberID,
         isStored: Bool
     ) -> [RouteOperation] {
-        self.isAwayInGroups = true
+        self.isOfflineInGroups = true
         var operations: [RouteOperation] = []
         for (filter, held) in subscriptions {
             let isNew: Bool = self.subscriptions.updateValue(held, forKey: FilterKey(filter)) == nil
@@ -22,11 +22,11 @@ extension SessionState {
             route.options.isStored = isStored
             // The expiry interval is unknown until the session's state arrives. The route counts as persistent
             // meanwhile, so that no message is dropped or acknowledged too early.
-            route.options.isKept = true
+            route.options.isPersistent = true
             if filter.starts(with: "$share/".utf8), let share = self.shares.assign(filter) {
                 route.share = share
                 operations.append(.subscribe(filter: filter, route))
-                operations.append(.setAway(filter: filter, subscriber, true))
+                operations.append(.setOffline(filter: filter, subscriber, true))
             } else {
                 operations.append(.subscribe(filter: filter, route))
             }
@@ -35,10 +35,10 @@ extension SessionState {
     }
 
     /// A copy for encoding that has only a part of the queue.
-    func replacingMessages(with messages: OutboundLog) -> SessionState {
+    func replacingMessages(with messages: SessionQueue) -> SessionState {
         var copy: SessionState = self
-        copy.log = messages
-        copy.log.lastPacketID = self.log.lastPacketID
+        copy.queue = messages
+        copy.queue.lastPacketID = self.queue.lastPacketID
         return copy
     }
 }

@@ -18,13 +18,18 @@ final class StagedQueue {
     private(set) var identities: NumberRuns?
 
     init(_ head: QueueHead, for session: Session, claim: SessionClaim, shard: Shard) {
-        let holder: Session = Session(clientID: session.clientID, slot: .max, location: session.location, phase: .arriving)
+        let holder: Session = Session(
+            clientID: session.clientID,
+            slot: .max,
+            location: session.location,
+            phase: .arriving
+        )
         holder.state = head.state
         holder.state.userName = claim.userName.map { UserName($0) }
         holder.state.history = nil
         // A part of a queue must not supersede the remainder, or be superseded by it.
         holder.state.ledger?.forgetHomes()
-        holder.state.provisional = head.state.provisional?.inheriting(OutboundLog())
+        holder.state.provisional = head.state.provisional?.inheriting(SessionQueue())
         if shard.shared.storage != nil { holder.state.storedNumber = shard.shared.makeSessionNumber() }
         self.shard = shard
         self.head = head
@@ -33,7 +38,7 @@ final class StagedQueue {
     }
 
     /// Appends messages with their packet identifiers and states.
-    func append(_ messages: OutboundLog) {
+    func append(_ messages: SessionQueue) {
         for entry in messages.entries where entry.state != .done {
             messages.withBytes(of: entry) { self.append(entry, record: $0) }
         }
@@ -47,18 +52,18 @@ final class StagedQueue {
         self.shard.storeSession(self.holder, disconnectedAt: self.shard.nowMilliseconds)
         self.shard.storeEarly(self.holder)
         // A merge discards the will of the remainder.
-        guard let absence = self.head.state.absence, let will = absence.will else { return }
-        self.shard.storeWill(will, of: self.holder, dueAt: absence.willDueAt)
+        guard let deadlines = self.head.state.offlineDeadlines, let will = deadlines.will else { return }
+        self.shard.storeWill(will, of: self.holder, dueAt: deadlines.willDueAt)
     }
 
     /// Puts the pages in front of the messages of the session that has arrived. The caller must store the result.
     func complete(_ arrived: SessionState) -> SessionState {
-        self.holder.state.log.lastPacketID = arrived.log.lastPacketID
-        self.append(arrived.log)
+        self.holder.state.queue.lastPacketID = arrived.queue.lastPacketID
+        self.append(arrived.queue)
         if self.hasSessionRow { self.shard.reconciler.deleteMark(of: self.holder) }
         self.shard.forgetWill(of: self.holder)
         var state: SessionState = arrived
-        state.log = exchange(&self.holder.state.log, with: OutboundLog())
+        state.queue = exchange(&self.holder.state.queue, with: SessionQueue())
         state.storedNumber = self.holder.state.storedNumber
         state.isConfirmationStored = self.holder.state.isConfirmationStored
         // A source that releases messages forgets which ones it had inherited.
@@ -74,7 +79,7 @@ final class StagedQueue {
         var state: SessionState = self.holder.state
         state.history = self.head.state.history
         // The head has the last identifier of the whole queue. Continuing from it could repeat one that is in flight.
-        state.log.lastPacketID = self.lastStoredPacketID
+        state.queue.lastPacketID = self.lastStoredPacketID
         return state
     }
 
@@ -84,27 +89,29 @@ final class StagedQueue {
     }
 
     /// The record points into a page, and is valid only during the call.
-    private func append(_ entry: OutboundLog.Entry, record: UnsafeRawBufferPointer) {
+    private func append(_ entry: SessionQueue.Entry, record: UnsafeRawBufferPointer) {
         let holder: Session = self.holder
-        var entry: OutboundLog.Entry = entry
+        var entry: SessionQueue.Entry = entry
         // Only a faulty peer sends a message in flight after a waiting one.
-        if holder.state.log.waitingCount > 0 { entry.state = .waiting }
+        if holder.state.queue.waitingCount > 0 { entry.state = .waiting }
         if let weight = self.identities?.weight, weight < TailScan.weightMax, let message = MessageRecord.read(record) {
             self.identities?.insert(MessageID(of: message, entry, shares: holder.state.shares))
         }
         if holder.state.storedNumber != 0 {
-            let number: UInt64 = self.shard.numberArrival(record, behind: holder.state.log.lastMessage)
+            let number: UInt64 = self.shard.numberArrival(record, behind: holder.state.queue.lastMessage)
             let joinsTail: Bool = entry.state == .waiting
             if joinsTail {
-                holder.state.log.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
+                holder.state.queue.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
             } else {
-                holder.state.log.setNumber(number, of: &entry)
+                holder.state.queue.setNumber(number, of: &entry)
             }
             self.shard.storeArrival(entry, record: record, of: holder)
             self.lastStoredPacketID = entry.packetID
             if joinsTail { return }
         }
-        if holder.state.log.add(migrated: record, entry), entry.qos == .atMostOnce { holder.state.log.atMostOnce += 1 }
+        if holder.state.queue.add(migrated: record, entry), entry.qos == .atMostOnce {
+            holder.state.queue.atMostOnce += 1
+        }
     }
 }
 

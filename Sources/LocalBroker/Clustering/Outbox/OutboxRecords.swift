@@ -32,7 +32,7 @@ package enum OutboxRecords {
         var marked = ByteBuffer()
         var origin = ByteBuffer()
         Self.forEach(in: records) { message in
-            guard message.groups.isEmpty, !message.isSentAgain else {
+            guard message.groups.isEmpty, !message.isRetransmitted else {
                 return MessageRecord.appendWithLength(message, qos: message.qos, to: &marked)
             }
             origin.clear()

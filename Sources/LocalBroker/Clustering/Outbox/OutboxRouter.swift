@@ -50,7 +50,7 @@ package struct OutboxRouter {
     }
 
     /// Calls `done` when this tick's messages are stored here or confirmed by the peers that they were routed to.
-    package func whenHandedOver(_ done: @escaping () -> Void) {
+    package func whenStoredOrConfirmed(_ done: @escaping () -> Void) {
         let shard: Shard = self.shard
         let storage: StoragePromise? = shard.shared.storage == nil ? nil : shard.awaitStorage()
         let peers: PeerPromise = shard.awaitPeers()

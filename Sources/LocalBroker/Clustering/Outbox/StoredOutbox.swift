@@ -33,7 +33,12 @@ package struct StoredOutbox: Sendable {
     mutating func add(_ state: SessionState) {
         let label: String = state.userName?.text ?? ""
         self.segments.append(
-            Segment(number: state.storedNumber, label: label, count: state.log.tail.count, bytes: state.log.tail.bytes)
+            Segment(
+                number: state.storedNumber,
+                label: label,
+                count: state.queue.tail.count,
+                bytes: state.queue.tail.bytes
+            )
         )
     }
 }

@@ -27,7 +27,7 @@ extension Broker {
     package var shardLoops: [any EventLoop] { self.shards.map(\.eventLoop) }
 
     /// The scheduler in which the links' long jobs take turns with the broker's.
-    package var linkTurns: LoopTurns { self.linkShard.turns }
+    package var linkJobScheduler: LoopJobScheduler { self.linkShard.jobScheduler }
 
     /// The clock by which messages expire; on the link loop.
     package var nowMilliseconds: UInt64 { self.shared.clock.milliseconds(at: self.linkLoop.now) }
@@ -68,9 +68,9 @@ extension Broker {
     /// Sets whether a peer is absent and may return. While it is absent, only QoS 1 and 2 messages are collected for
     /// it, and no publisher waits for it unless `PeerOutlet.awaitedUntil` is set. The caller must remove all of its
     /// routes except those of persistent sessions.
-    package func setAway(_ peer: PeerOutlet, _ isAway: Bool) {
-        peer.isAway = isAway
-        guard isAway else {
+    package func setAbsent(_ peer: PeerOutlet, _ isAbsent: Bool) {
+        peer.isAbsent = isAbsent
+        guard isAbsent else {
             peer.awaitedUntil = nil
             peer.isRedundant = false
             return
@@ -232,14 +232,14 @@ extension Shard {
     }
 
     private func apply(_ routed: RoutedBatch, of records: UnsafeRawBufferPointer, _ intake: inout PeerIntake) {
-        var outboxes: [ByteBuffer] = routed.outboxes.map(\.buffer)
+        var buffers: [ByteBuffer] = routed.crossShardBuffers.map(\.buffer)
         for step in routed.steps {
             switch step {
             case .unmatched(let range):
                 // The range is within bounds because it was computed from these same records.
                 self.publish(records: UnsafeRawBufferPointer(rebasing: records[range]), &intake)
             case .matched(let run):
-                self.delivery.apply(run, from: &outboxes, peer: intake.context.node)
+                self.delivery.apply(run, from: &buffers, peer: intake.context.node)
                 intake.count += run.count
                 if run.storingShards != 0 { intake.areStored = false }
                 if run.hasExactlyOnce { intake.isExact = true }

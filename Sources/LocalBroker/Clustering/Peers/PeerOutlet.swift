@@ -21,7 +21,7 @@ package final class PeerOutlet {
     package var onPending: (() -> Void)?
     /// The peer is absent and may return. Only QoS 1 and 2 messages for its persistent sessions are collected, and no
     /// publisher waits for its confirmation.
-    @exclusivity(unchecked) package internal(set) var isAway = false
+    @exclusivity(unchecked) package internal(set) var isAbsent = false
     /// The peer is absent, and other nodes have adopted its sessions. No acknowledgement depends on it.
     package var isRedundant: Bool = false
     /// The peer's stored outbox; nil if unconfirmed messages are kept only in memory.
@@ -61,7 +61,7 @@ package final class PeerOutlet {
 
     /// Whether the peer gets retained messages without subscribing. Otherwise it catches up when the retained stores
     /// are synchronized.
-    var takesAllRetained: Bool { !self.isAway && !self.isBypassed }
+    var takesAllRetained: Bool { !self.isAbsent && !self.isBypassed }
 
     /// Restarts the positions for a new link, which already holds `unconfirmed` messages. Publishers stop waiting.
     package func renumber(unconfirmed: UInt64) {

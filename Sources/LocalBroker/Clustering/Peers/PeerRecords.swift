@@ -15,7 +15,7 @@ struct PeerRecords: Sendable {
 
 /// Encodes a shard's messages for peers, so that the link loop only has to append them to its outlets.
 ///
-/// The records are posted in one mailbox message with the link shard's `Outbox`, so no migration marker can separate the
+/// The records are posted in one mailbox message with the link shard's `CrossShardBuffer`, so no migration marker can separate the
 /// two. They are handled before the outbox. To keep the order, once one message has to go through the outbox, so do all
 /// further ones until the next post.
 struct PeerEncoder {
@@ -26,7 +26,8 @@ struct PeerEncoder {
 
     /// - Returns: false if the message must go through the outbox. Retained messages, wills and messages for share
     ///   groups do, because their handling depends on state of the link loop.
-    mutating func add(_ message: MessageView, qos: QoS, for receiver: Outbox.Receiver, serial: UInt64) -> Bool {
+    mutating func add(_ message: MessageView, qos: QoS, for receiver: CrossShardBuffer.Receiver, serial: UInt64) -> Bool
+    {
         if receiver.kind != .peer || message.retain || message.groups.count > 0 || message.id.isWill {
             self.isBypassed = true
         }
@@ -65,7 +66,7 @@ extension Delivery {
             (batch.records, batch.count) = OutboxRecords.select(batch.records) { $0.qos == .atMostOnce }
             batch.sequenced = 0
         }
-        if outlet.isAway { (batch.records, batch.count) = OutboxRecords.sequenced(batch.records) }
+        if outlet.isAbsent { (batch.records, batch.count) = OutboxRecords.sequenced(batch.records) }
         guard batch.count > 0 else { return }
         outlet.pending.appendOrAdopt(batch.records)
         outlet.pendingCount += batch.count

@@ -12,7 +12,7 @@ struct PeerResponsiveness: Sendable {
     private var debt: (position: UInt64, since: NIODeadline)?
     private var probationEnd: NIODeadline = .distantPast
     /// The confirmed position and when it was first seen; nil while the peer has confirmed everything.
-    private var standstill: (position: UInt64, since: NIODeadline)?
+    private var stall: (position: UInt64, since: NIODeadline)?
 
     var isOverdue: Bool { self.debt != nil }
 
@@ -24,7 +24,7 @@ struct PeerResponsiveness: Sendable {
     }
 
     /// How long the peer has owed confirmations without sending any.
-    func standstillTime(at now: NIODeadline) -> TimeAmount { now - (self.standstill?.since ?? now) }
+    func stallTime(at now: NIODeadline) -> TimeAmount { now - (self.stall?.since ?? now) }
 
     /// - Parameter sent: the position of the last message for the peer.
     mutating func onTimeout(sent: UInt64, waitingSince: NIODeadline) {
@@ -38,13 +38,13 @@ struct PeerResponsiveness: Sendable {
     /// Call it every second, and after a timeout.
     mutating func onCheck(sent: UInt64, confirmed: UInt64, normal: TimeAmount, now: NIODeadline) {
         if confirmed >= sent {
-            self.standstill = nil
-        } else if self.standstill?.position != confirmed {
-            self.standstill = (confirmed, now)
+            self.stall = nil
+        } else if self.stall?.position != confirmed {
+            self.stall = (confirmed, now)
         }
         // A link can fill up with messages for which no publisher waits.
-        if let standstill, now - standstill.since >= normal {
-            self.onTimeout(sent: sent, waitingSince: standstill.since)
+        if let stall, now - stall.since >= normal {
+            self.onTimeout(sent: sent, waitingSince: stall.since)
         }
         // Short timeouts alone do not prolong the probation, which would then never end for a distant peer.
         if let debt, now - debt.since >= normal { self.probationEnd = now + Self.probationTime }

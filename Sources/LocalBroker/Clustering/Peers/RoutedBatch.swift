@@ -11,7 +11,7 @@ package struct RoutedBatch: Sendable {
     /// Consecutive messages that were matched.
     struct Run: Sendable {
         var count: Int = 0
-        /// Where the run ends in each of the `outboxes`.
+        /// Where the run ends in each of the `crossShardBuffers`.
         var ends: [Int] = []
         /// The shards that must store some of the messages before they are acknowledged.
         var storingShards: UInt64 = 0
@@ -31,14 +31,14 @@ package struct RoutedBatch: Sendable {
     /// See `RoutingReader.sessionGeneration`.
     let generation: UInt64
     /// By shard.
-    fileprivate(set) var outboxes: [Outbox]
+    fileprivate(set) var crossShardBuffers: [CrossShardBuffer]
     fileprivate(set) var steps: [Step] = []
     package fileprivate(set) var routeCount: Int = 0
 
     /// Ends a run. The records in `unmatched` follow it.
     fileprivate mutating func finish(_ run: inout Run, before unmatched: Range<Int>) {
         if run.count > 0 {
-            run.ends = self.outboxes.map(\.buffer.writerIndex)
+            run.ends = self.crossShardBuffers.map(\.buffer.writerIndex)
             self.steps.append(.matched(exchange(&run, with: Run())))
         }
         guard !unmatched.isEmpty else { return }
@@ -58,7 +58,7 @@ extension Delivery {
         self.shard.enterTable()
         var batch: RoutedBatch = RoutedBatch(
             generation: self.reader.sessionGeneration,
-            outboxes: Array(repeating: Outbox(), count: self.shared.shardCount)
+            crossShardBuffers: Array(repeating: CrossShardBuffer(), count: self.shared.shardCount)
         )
         var run: RoutedBatch.Run = RoutedBatch.Run()
         var start: Int = 0
@@ -76,29 +76,29 @@ extension Delivery {
             if message.qos == .exactlyOnce { run.hasExactlyOnce = true }
             self.reader.match(topic: message.topic, into: &self.matches)
             batch.routeCount += self.matches.routeCount
-            run.storingShards |= self.addMatchedSessions(of: message, to: &batch.outboxes)
+            run.storingShards |= self.addMatchedSessions(of: message, to: &batch.crossShardBuffers)
         }
         batch.finish(&run, before: start..<records.count)
         return batch
     }
 
     /// - Returns: the shards that must store the message.
-    private func addMatchedSessions(of message: MessageView, to outboxes: inout [Outbox]) -> UInt64 {
+    private func addMatchedSessions(of message: MessageView, to crossShardBuffers: inout [CrossShardBuffer]) -> UInt64 {
         var touched: UInt64 = 0
         var storing: UInt64 = 0
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] where route.subscriber.isSession {
-                let receiver: Outbox.Receiver = Outbox.Receiver(route, message: message)
+                let receiver: CrossShardBuffer.Receiver = CrossShardBuffer.Receiver(route, message: message)
                 let shard: Int = Int(route.subscriber.shard)
                 let bit: UInt64 = 1 << UInt64(shard)
-                if touched & bit == 0 { outboxes[shard].begin(publisher: 0) }
-                outboxes[shard].add(receiver)
+                if touched & bit == 0 { crossShardBuffers[shard].begin(publisher: 0) }
+                crossShardBuffers[shard].add(receiver)
                 touched |= bit
                 if receiver.isAwaited { storing |= bit }
             }
         }
         while touched != 0 {
-            outboxes[touched.trailingZeroBitCount].finish(message)
+            crossShardBuffers[touched.trailingZeroBitCount].finish(message)
             touched &= touched - 1
         }
         return storing
@@ -112,19 +112,19 @@ extension Delivery {
 
     /// Delivers a run to the link shard's sessions, and passes it on to the other shards.
     ///
-    /// - Parameter outboxes: the batch's outboxes, read up to the start of the run.
-    func apply(_ run: RoutedBatch.Run, from outboxes: inout [ByteBuffer], peer: PeerSlot) {
+    /// - Parameter crossShardBuffers: the batch's outboxes, read up to the start of the run.
+    func apply(_ run: RoutedBatch.Run, from crossShardBuffers: inout [ByteBuffer], peer: PeerSlot) {
         if !run.origins.isEmpty {
             self.shared.takenMessages.withLock { for origin in run.origins { $0.note(origin) } }
         }
         for (shard, end) in run.ends.enumerated() {
-            let length: Int = end - outboxes[shard].readerIndex
-            guard length > 0, let entries = outboxes[shard].readSlice(length: length) else { continue }
+            let length: Int = end - crossShardBuffers[shard].readerIndex
+            guard length > 0, let entries = crossShardBuffers[shard].readSlice(length: length) else { continue }
             if shard == self.shard.index {
                 self.deliverPosted(entries, from: shard, node: peer)
             } else {
                 self.shard.journal.awaitedShards |= run.storingShards & (1 << UInt64(shard))
-                self.outbox(shard) { $0.append(entries: entries) }
+                self.withCrossShardBuffer(shard) { $0.append(entries: entries) }
             }
         }
     }

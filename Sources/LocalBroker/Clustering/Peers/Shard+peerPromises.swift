@@ -74,7 +74,7 @@ struct PeerPromises {
     /// The required peers of this tick.
     fileprivate var peers: Set<PeerSlot> = []
     /// Every peer is required, whatever `peers` contains.
-    fileprivate var areAllMeant = false
+    fileprivate var awaitsAllPeers = false
     /// The tick has forwarded a retained message, so the other peers are optional.
     fileprivate var hasRetained: Bool = false
     /// Used on the link shard only.
@@ -86,7 +86,7 @@ struct PeerPromises {
 /// Waiting for peers before acknowledging a message. `PeerPromise` explains the mechanism.
 extension Shard {
     /// Adds the receiver to the peers that this tick's promise waits for.
-    func awaitPeer(_ receiver: Outbox.Receiver) {
+    func awaitPeer(_ receiver: CrossShardBuffer.Receiver) {
         if receiver.kind == .allPeers {
             self.peerPromises.hasRetained = true
         } else {
@@ -99,7 +99,7 @@ extension Shard {
     /// - Returns: whether there are any peers.
     func awaitAllPeers() -> Bool {
         guard self.shared.peerCount.load(ordering: .relaxed) > 0 else { return false }
-        self.peerPromises.areAllMeant = true
+        self.peerPromises.awaitsAllPeers = true
         return true
     }
 
@@ -122,21 +122,21 @@ extension Shard {
     func requestPeerPromise() {
         defer {
             if !self.peerPromises.peers.isEmpty { self.peerPromises.peers.removeAll(keepingCapacity: true) }
-            self.peerPromises.areAllMeant = false
+            self.peerPromises.awaitsAllPeers = false
             self.peerPromises.hasRetained = false
         }
         guard let promise = self.peerPromises.promise.take() else { return }
         self.peerPromises.lastNumber += 1
         let number = self.peerPromises.lastNumber
         self.peerPromises.open[number] = promise
-        let peers = self.peerPromises.areAllMeant ? nil : self.peerPromises.peers
+        let peers = self.peerPromises.awaitsAllPeers ? nil : self.peerPromises.peers
         let hasRetained: Bool = self.peerPromises.hasRetained
         let messages: Int = promise.messages
         guard self.index != Self.linkShard else {
             self.whenPeersHave(peers, messages: messages, hasRetained: hasRetained) { self.onPeersHave(number, $0) }
             return
         }
-        self.delivery.postOutboxes()
+        self.delivery.postCrossShardBuffers()
         let mailboxes = self.shared.mailboxes
         let index = self.index
         mailboxes[Self.linkShard].post(
@@ -197,7 +197,7 @@ extension Shard {
             } else if outlet.isBehind {
                 outlet.add(wait, isOptional: isOptional, isCopy: hasRetained && self.storesRetained(outlet))
                 if outlet.responsiveness.isOnProbation(at: wait.since) { self.scheduleStallCheck() }
-            } else if !outlet.isRedundant, outlet.isAway || outlet.isDiverted {
+            } else if !outlet.isRedundant, outlet.isAbsent || outlet.isDiverted {
                 let isStored: Bool = !isOptional && wait.store(for: outlet)
                 if !isStored, outlet.finished < outlet.appended { wait.quorum.isConfirmed = false }
             }
@@ -211,7 +211,7 @@ extension Shard {
 
     /// Whether the peer's confirmation proves that a second node has a retained message.
     private func storesRetained(_ outlet: PeerOutlet) -> Bool {
-        !outlet.isPromotedReplica && !outlet.isAway && !outlet.isDiverted
+        !outlet.isPromotedReplica && !outlet.isAbsent && !outlet.isDiverted
             && !self.shared.unlinkedPeers.contains(outlet.slot)
     }
 
@@ -258,7 +258,7 @@ extension Shard {
         let writeDelay: TimeAmount = .milliseconds(Int64(self.shared.configuration.writeDelayMilliseconds))
         let timeout: TimeAmount = outlet.responsiveness.timeout(normal: normal, writeDelay: writeDelay, now: now)
         let wasOnProbation: Bool = outlet.responsiveness.isOnProbation(at: now)
-        if outlet.backing == nil || outlet.isAway || outlet.isPromotedReplica {
+        if outlet.backing == nil || outlet.isAbsent || outlet.isPromotedReplica {
             outlet.responsiveness = PeerResponsiveness()
         } else {
             if let since: NIODeadline = outlet.waits.first?.wait.since, now - since >= timeout {
@@ -267,11 +267,11 @@ extension Shard {
             outlet.responsiveness.onCheck(sent: outlet.appended, confirmed: outlet.finished, normal: normal, now: now)
         }
         // Backpressure suits a peer that is merely slow, but must not depend on one that has stopped.
-        let standstill: TimeAmount = outlet.responsiveness.standstillTime(at: now)
-        if outlet.isOverdue, standstill >= timeout, self.shared.congestedPeers.contains(outlet.slot) {
+        let stall: TimeAmount = outlet.responsiveness.stallTime(at: now)
+        if outlet.isOverdue, stall >= timeout, self.shared.congestedPeers.contains(outlet.slot) {
             outlet.backing?.divert()
         }
-        self.shared.stalledPeers.set(outlet.slot, outlet.isBypassed && standstill >= Self.bypassGrace)
+        self.shared.stalledPeers.set(outlet.slot, outlet.isBypassed && stall >= Self.bypassGrace)
         let count: Int = outlet.releaseWaits(begunBy: outlet.isOverdue ? now : now - timeout)
         guard count > 0 else { return }
         self.logger.log(
@@ -343,10 +343,10 @@ extension PeerOutlet {
 
     /// Whether publishers can wait for the peer, and it has messages still to confirm.
     fileprivate var isBehind: Bool {
-        (!self.isAway || self.awaitedUntil != nil) && !self.isDiverted && self.finished < self.appended
+        (!self.isAbsent || self.awaitedUntil != nil) && !self.isDiverted && self.finished < self.appended
     }
 
-    fileprivate var isOverdue: Bool { self.responsiveness.isOverdue && self.backing != nil && !self.isAway }
+    fileprivate var isOverdue: Bool { self.responsiveness.isOverdue && self.backing != nil && !self.isAbsent }
 
     private var isStalled: Bool { self.failedStallChecks >= Self.stallChecksMax }
 

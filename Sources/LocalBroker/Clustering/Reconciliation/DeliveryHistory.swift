@@ -3,7 +3,7 @@ import Protocol
 /// The deliveries that a client has acknowledged, and the progress of storing them.
 ///
 /// An acknowledgement stays true at every node, so histories merge by union, and forgetting any part of one can only
-/// cause duplicates. In storage, a history is the union of its `HistoryRow`s. Only the last row is open to changes, until
+/// cause duplicates. In storage, a history is the union of its `DeliveryHistoryRow`s. Only the last row is open to changes, until
 /// all rows are rewritten.
 struct DeliveryHistory: Sendable {
     private static let rowRunsMax: Int = 64
@@ -26,7 +26,7 @@ struct DeliveryHistory: Sendable {
         self.all = all
     }
 
-    init(restoring rows: [HistoryRow]) {
+    init(restoring rows: [DeliveryHistoryRow]) {
         self.all = NumberRuns()
         for row in rows.sorted(by: { $0.index < $1.index }) {
             self.all.insert(contentsOf: row.runs)
@@ -80,7 +80,7 @@ struct DeliveryHistory: Sendable {
         guard self.hasChanges else { return [] }
         let isFragmented: Bool = self.closedRuns > 2 * self.all.runCount + Self.rowRunsMax
         let lastIndex: Int = self.closedRows + self.open.runCount / Self.rowRunsMax
-        if self.needsRewrite || isFragmented || lastIndex > HistoryRow.indexMax {
+        if self.needsRewrite || isFragmented || lastIndex > DeliveryHistoryRow.indexMax {
             self.open = self.all
             self.closedRows = 0
             self.closedRuns = 0
@@ -88,7 +88,7 @@ struct DeliveryHistory: Sendable {
         var changes: [JournalEntry] = []
         var index: Int = self.closedRows
         for runs in self.open.split(runs: Self.rowRunsMax) {
-            let row: HistoryRow = HistoryRow(session: session, index: index, client: client, runs: runs)
+            let row: DeliveryHistoryRow = DeliveryHistoryRow(session: session, index: index, client: client, runs: runs)
             changes.append(.put(.setting(row.setting)))
             index += 1
         }
@@ -113,7 +113,7 @@ struct DeliveryHistory: Sendable {
 
     private func deletions(from first: Int, session: UInt64) -> [JournalEntry] {
         stride(from: first, to: self.rowCount, by: 1).map { (index: Int) -> JournalEntry in
-            .delete(.setting(HistoryRow.name(session: session, index: index)))
+            .delete(.setting(DeliveryHistoryRow.name(session: session, index: index)))
         }
     }
 
@@ -129,9 +129,9 @@ extension SessionState {
     ///
     /// - Returns: `successor` is the identity with which the client's own node may publish a presumed will again. A
     ///   retained will has none, because it must then replace the restored value.
-    func delivery(of entry: OutboundLog.Entry) -> (id: MessageID, hasIdentity: Bool, successor: MessageID?)? {
+    func delivery(of entry: SessionQueue.Entry) -> (id: MessageID, hasIdentity: Bool, successor: MessageID?)? {
         var result: (id: MessageID, hasIdentity: Bool, successor: MessageID?)?
-        self.log.withBytes(of: entry) { record in
+        self.queue.withBytes(of: entry) { record in
             guard var message: MessageView = MessageRecord.read(record) else { return }
             result = (MessageID(of: message, entry, shares: self.shares), message.id.isPresent, nil)
             guard message.id.isPresumed, message.stamp == 0 else { return }

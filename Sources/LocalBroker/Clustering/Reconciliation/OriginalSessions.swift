@@ -1,6 +1,6 @@
 /// What this node knows about sessions of which provisional copies may exist.
 struct OriginalSessions: Sendable {
-    enum Fate: Sendable {
+    enum Status: Sendable {
         case unknown
         /// The session has ended at its own node, which has dealt with its will.
         case ended
@@ -22,7 +22,7 @@ struct OriginalSessions: Sendable {
         return all
     }
 
-    func fate(of home: SessionHome, client: ClientID) -> Fate {
+    func status(of home: SessionHome, client: ClientID) -> Status {
         if EndedSessionLog.list(self.endedElsewhere, contains: client, at: home) { return .ended }
         let sets: [NumberRuns] = [self.endedHere.recent, self.endedHere.older, self.endedElsewhere]
         if sets.contains(where: { $0.contains(home.number, in: home.node) }) { return .ended }

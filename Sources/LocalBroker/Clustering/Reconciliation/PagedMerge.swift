@@ -9,7 +9,7 @@ import NIOCore
 /// Owned by the shard's event loop.
 final class PagedMerge {
     private struct Page {
-        let messages: OutboundLog
+        let messages: SessionQueue
         let isLast: Bool
         let done: (_ isMerged: Bool) -> Void
     }
@@ -24,7 +24,7 @@ final class PagedMerge {
     /// The pages to merge. The first one is waiting for the scan.
     private var pages: [Page] = []
     /// Messages that must not be sent until all packet identifiers in flight at the other copy have been released.
-    private var withheld: OutboundLog = OutboundLog()
+    private var withheld: SessionQueue = SessionQueue()
 
     init(_ head: SessionState, queuedBytes: Int, into session: Session, claim: SessionClaim, shard: Shard) {
         var other: SessionState = head
@@ -43,7 +43,7 @@ final class PagedMerge {
             isBridge: session.isBridge
         )
         // Merged messages get new packet identifiers, so those without identities could be mistaken for later ones.
-        let comparable: UInt64 = other.provisional == nil ? 0 : session.state.log.lastMessage
+        let comparable: UInt64 = other.provisional == nil ? 0 : session.state.queue.lastMessage
         let isScanned: Bool = session.state.ledger != nil && session.state.storedNumber != 0
         self.scan = isScanned ? TailScan(session, shard: shard, unidentifiedThrough: comparable) : nil
         session.state.addHeldIdentifiers(of: other)
@@ -63,7 +63,7 @@ final class PagedMerge {
     }
 
     /// - Parameter done: called in order, possibly at once. It gets false if the session has ended.
-    func add(_ messages: OutboundLog, isLast: Bool = false, done: @escaping (_ isMerged: Bool) -> Void) {
+    func add(_ messages: SessionQueue, isLast: Bool = false, done: @escaping (_ isMerged: Bool) -> Void) {
         self.pages.append(Page(messages: messages, isLast: isLast, done: done))
         if self.pages.count == 1 { self.scanAndMerge() }
     }
@@ -91,15 +91,15 @@ final class PagedMerge {
     private func append(_ page: Page) {
         let session: Session = self.session
         let tail: NumberRuns = self.scan?.found ?? NumberRuns()
-        let missing: OutboundLog = self.merge.filter(page.messages, into: &session.state, tail: tail)
+        let missing: SessionQueue = self.merge.filter(page.messages, into: &session.state, tail: tail)
         self.withheld.appendWaiting(of: missing)
         if page.messages.inFlight > 0 { self.addHistory() }
         guard page.isLast || page.messages.waitingCount > 0 else { return }
         session.connection?.sendOwedReleases()
-        let messages: OutboundLog = exchange(&self.withheld, with: OutboundLog())
-        let hadTail: Bool = session.state.log.tail.count > 0
-        let previous: UInt64 = session.state.log.lastMessage
-        let current: OutboundLog = self.shard.wills.withoutSuperseded(messages)
+        let messages: SessionQueue = exchange(&self.withheld, with: SessionQueue())
+        let hadTail: Bool = session.state.queue.tail.count > 0
+        let previous: UInt64 = session.state.queue.lastMessage
+        let current: SessionQueue = self.shard.wills.withoutSuperseded(messages)
         self.shard.retainedCatchUp.onMerged(current, into: session)
         self.shard.appendAndStore(current, to: session)
         self.scan?.skipAppended(after: previous)

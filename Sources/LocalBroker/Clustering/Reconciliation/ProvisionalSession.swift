@@ -58,19 +58,20 @@ final class ProvisionalSession: Sendable {
     }
 
     /// Returns a copy that records the queue that was inherited from the replica.
-    func inheriting(_ log: OutboundLog) -> ProvisionalSession {
+    func inheriting(_ queue: SessionQueue) -> ProvisionalSession {
         ProvisionalSession(
             original: self.original,
             willPostponedSeconds: self.willPostponedSeconds,
             expiryPostponedSeconds: self.expiryPostponedSeconds,
-            inherited: (UInt16(exactly: log.entries.count + log.tail.count) ?? 0, log.lastPacketID)
+            inherited: (UInt16(exactly: queue.entries.count + queue.tail.count) ?? 0, queue.lastPacketID)
         )
     }
 
     /// How many messages at the head of the queue came from the replica; 0 if the queue has dropped some since.
-    func inheritedCount(in log: OutboundLog) -> Int {
+    func inheritedCount(in queue: SessionQueue) -> Int {
         let count: Int = Int(self.inherited.count)
-        return count > 0 && count <= log.entries.count && log.entry(count - 1).packetID == self.inherited.lastPacketID
+        return count > 0 && count <= queue.entries.count
+            && queue.entry(count - 1).packetID == self.inherited.lastPacketID
             ? count : 0
     }
 
@@ -94,7 +95,9 @@ final class ProvisionalSession: Sendable {
     convenience init?(settingValue: String, client: ClientID) {
         let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
         let isResidualQueue: Bool = fields.count == 9 && fields[8] == 1
-        guard fields.count == 8 || isResidualQueue, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
+        guard fields.count == 8 || isResidualQueue, fields[4] == client.withBytes({ StableHash.hash($0) }) else {
+            return nil
+        }
         self.init(
             original: SessionHome(node: fields[0], number: fields[1], batch: fields[5]),
             willPostponedSeconds: UInt32(clamping: fields[2]),

@@ -92,7 +92,7 @@ struct QueueMerge {
         var queued: [MessageID: UInt16] = [:]
         var taken = PacketIDSet()
         var times: [MessageID: UInt64] = [:]
-        own.log.forEachUnfinished { entry, record in
+        own.queue.forEachUnfinished { entry, record in
             _ = taken.insert(entry.packetID)
             guard let message = MessageRecord.read(record) else { return }
             let id = MessageID(of: message, entry, shares: own.shares)
@@ -116,9 +116,9 @@ struct QueueMerge {
     /// Returns the missing messages, and notes in `own` which packet identifiers must be released first.
     ///
     /// - Parameter tail: the deliveries of `own` that are only in storage.
-    mutating func filter(_ page: OutboundLog, into own: inout SessionState, tail: NumberRuns) -> OutboundLog {
+    mutating func filter(_ page: SessionQueue, into own: inout SessionState, tail: NumberRuns) -> SessionQueue {
         let wanted: Set<FilterKey>? = self.wantedFilters(of: own)
-        var messages: OutboundLog = OutboundLog()
+        var messages: SessionQueue = SessionQueue()
         self.inFlight += page.inFlight
         page.forEachUnfinished { entry, record in
             guard let message = MessageRecord.read(record) else { return }
@@ -141,7 +141,7 @@ struct QueueMerge {
             // The newer copy has the same message waiting with the same identifier. Marking it as carried ensures that
             // it is released if the message is dropped.
             if self.provisional == nil, !isDelivered, self.queued[id] == entry.packetID, self.mayHaveBeenSent(entry),
-                own.log.find(entry.packetID) == nil
+                own.queue.find(entry.packetID) == nil
             {
                 _ = own.carriedIdentifiers.insert(entry.packetID)
             }
@@ -151,7 +151,7 @@ struct QueueMerge {
             guard !isKnown, !hasIdentity || !self.history.contains(id) else { return }
             if let wanted, entry.share == 0, !Self.matches(message, wanted) { return }
             if hasIdentity, self.added.weight < TailScan.weightMax { self.added.insert(id) }
-            var copy: OutboundLog.Entry = entry
+            var copy: SessionQueue.Entry = entry
             copy.state = .waiting
             if needsRelease, self.carry(entry.packetID, into: &own) { needsRelease = false } else { copy.packetID = 0 }
             copy.message = 0
@@ -170,7 +170,7 @@ struct QueueMerge {
     }
 
     /// Whether the current message came from a replica of a state that the newer copy descends from.
-    private func isObsolete(_ entry: OutboundLog.Entry, in page: OutboundLog) -> Bool {
+    private func isObsolete(_ entry: SessionQueue.Entry, in page: SessionQueue) -> Bool {
         guard self.ledger.isSuperseded, let provisional = self.provisional else { return false }
         guard case .pages(let mayHaveShrunk) = self.extent else {
             return self.position <= provisional.inheritedCount(in: page)
@@ -187,10 +187,10 @@ struct QueueMerge {
     /// Lets a message keep its packet identifier, if that cannot collide. The client then recognizes a message that it has
     /// received, and needs no PUBREL for one that it has not.
     private mutating func carry(_ packetID: UInt16, into own: inout SessionState) -> Bool {
-        guard IdentifierRange(containing: packetID) != IdentifierRange(containing: own.log.lastPacketID),
+        guard IdentifierRange(containing: packetID) != IdentifierRange(containing: own.queue.lastPacketID),
             !own.owedReleases.contains(packetID), self.taken?.insert(packetID) == true
         else { return false }
-        own.log.staysInRange = true
+        own.queue.staysInRange = true
         RecoveryBranch.packetIdentifierCarriedOver.mark()
         _ = own.carriedIdentifiers.insert(packetID)
         return true
@@ -200,15 +200,19 @@ struct QueueMerge {
     private mutating func renumberUnsent(_ id: MessageID, as packetID: UInt16, in own: inout SessionState) -> Bool {
         guard let current: UInt16 = self.queued[id], current != 0, own.ledger?.mayHaveSent(current) != true,
             !own.carriedIdentifiers.contains(current),
-            let index: CircularBuffer<OutboundLog.Entry>.Index = own.log.findWaiting(current, id, shares: own.shares),
+            let index: CircularBuffer<SessionQueue.Entry>.Index = own.queue.findWaiting(
+                current,
+                id,
+                shares: own.shares
+            ),
             self.carry(packetID, into: &own)
         else { return false }
-        own.log.setPacketID(packetID, at: index)
+        own.queue.setPacketID(packetID, at: index)
         return true
     }
 
     /// Whether the client may hold the message's packet identifier, with nothing in the newer copy to release it.
-    private func mayBeHeld(_ entry: OutboundLog.Entry, id: MessageID, isKnown: Bool) -> Bool {
+    private func mayBeHeld(_ entry: SessionQueue.Entry, id: MessageID, isKnown: Bool) -> Bool {
         guard self.mayHaveBeenSent(entry) else { return false }
         guard self.provisional == nil else { return !isKnown }
         // If the newer copy has the same message with the same identifier, a PUBREL would let the client accept it
@@ -216,7 +220,7 @@ struct QueueMerge {
         return !isKnown || self.queued[id] != entry.packetID
     }
 
-    private func mayHaveBeenSent(_ entry: OutboundLog.Entry) -> Bool {
+    private func mayHaveBeenSent(_ entry: SessionQueue.Entry) -> Bool {
         guard entry.qos == .exactlyOnce, entry.packetID != 0 else { return false }
         let isAtHead: Bool = self.position <= self.inFlight + Self.possiblySentMax
         return isAtHead && (entry.state != .waiting || self.ledger.mayHaveSent(entry.packetID))

@@ -14,7 +14,7 @@ struct QueuedIdentities {
     mutating func insert(_ id: MessageID, in session: Session) {
         guard session.phase == .present else { return }
         let before: Int = session.queuedIDs.weight
-        if session.state.log.isEmpty, session.state.log.tail.count == 0 { session.queuedIDs = NumberRuns() }
+        if session.state.queue.isEmpty, session.state.queue.tail.count == 0 { session.queuedIDs = NumberRuns() }
         if self.weight < Self.weightMax { session.queuedIDs.insert(id) }
         self.weight += session.queuedIDs.weight - before
     }

@@ -62,10 +62,10 @@ extension Shard {
     /// persistent session.
     @inline(__always)
     func rememberAcknowledgement(_ kind: AckKind, _ packetID: UInt16, of session: Session) {
-        guard kind == .pubAck || kind == .pubRec, let entry = session.state.log.entryAwaiting(kind, packetID) else {
+        guard kind == .pubAck || kind == .pubRec, let entry = session.state.queue.entryAwaiting(kind, packetID) else {
             return
         }
-        var id: MessageID = session.state.log.identity(of: entry)
+        var id: MessageID = session.state.queue.identity(of: entry)
         guard id.isPresent else { return }
         // These deliveries are not recorded under the identity of their message.
         if entry.share != 0 || id.isWill {
@@ -93,7 +93,7 @@ extension Shard {
 }
 
 /// These methods change nothing, but without `mutating` each call would copy the log.
-extension OutboundLog {
+extension SessionQueue {
     /// The message in flight that is waiting for this acknowledgement.
     @inline(__always)
     mutating func entryAwaiting(_ kind: AckKind, _ packetID: UInt16) -> Entry? {

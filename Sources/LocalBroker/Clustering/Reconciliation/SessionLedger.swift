@@ -45,12 +45,12 @@ struct SessionLedger: Sendable {
 
     init() {}
 
-    init(restoring log: OutboundLog) {
+    init(restoring queue: SessionQueue) {
         self.isRestored = true
-        let count: Int = log.entries.count + log.tail.count
-        guard let first = log.entries.first?.packetID ?? log.tail.firstPacketID else { return }
+        let count: Int = queue.entries.count + queue.tail.count
+        guard let first = queue.entries.first?.packetID ?? queue.tail.firstPacketID else { return }
         self.firstRestored = first
-        self.restoredCount = UInt16(clamping: max(count, Int(log.lastPacketID &- self.firstRestored) + 1))
+        self.restoredCount = UInt16(clamping: max(count, Int(queue.lastPacketID &- self.firstRestored) + 1))
     }
 
     /// Whether an earlier process may have sent the queued message with this identifier. Sends are not stored.

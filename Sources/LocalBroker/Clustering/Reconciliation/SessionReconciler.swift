@@ -7,7 +7,7 @@ import Synchronization
 ///
 /// Owned by the shard's event loop.
 final class SessionReconciler {
-    let histories: HistoryRecorder
+    let histories: DeliveryHistoryRecorder
     var queued = QueuedIdentities()
     private unowned let shard: Shard
     private let shared: ReconciliationState
@@ -16,7 +16,7 @@ final class SessionReconciler {
     init(_ shard: Shard) {
         self.shard = shard
         self.shared = shard.shared.reconciliation
-        self.histories = HistoryRecorder(shard)
+        self.histories = DeliveryHistoryRecorder(shard)
         self.offsets = PacketIDOffsets(seed: shard.shared.firstStream + UInt64(shard.index))
     }
 
@@ -41,13 +41,13 @@ final class SessionReconciler {
     /// The session was loaded from storage or a replica. Neither records which packet identifiers its client may still
     /// hold.
     func onLoaded(_ session: Session, identifiers: StoredIdentifiers?) {
-        let turn: Int? = self.shard.shared.configuration.promotion?.turn
-        let isEmpty: Bool = session.state.log.isEmpty && session.state.log.tail.count == 0
-        let last = IdentifierRange(containing: session.state.log.lastPacketID)
+        let turn: Int? = self.shard.shared.configuration.promotion?.rank
+        let isEmpty: Bool = session.state.queue.isEmpty && session.state.queue.tail.count == 0
+        let last = IdentifierRange(containing: session.state.queue.lastPacketID)
         let needsRange: Bool = identifiers != nil || !session.isBridge && session.state.subscribesExactlyOnce
-        session.state.log.staysInRange = needsRange
+        session.state.queue.staysInRange = needsRange
         guard session.state.ledger != nil else {
-            if isEmpty, let identifiers { session.state.log.lastPacketID = identifiers.range.base }
+            if isEmpty, let identifiers { session.state.queue.lastPacketID = identifiers.range.base }
             return
         }
         // Bridges and release 0.3.0 use all identifiers.
@@ -59,23 +59,23 @@ final class SessionReconciler {
         guard identifiers != nil || isEmpty || turn != nil else { return }
         let copy: PacketIDOffsets.Copy = turn.map { .promoted(turn: $0) } ?? .restarted
         let start: UInt16 = self.offsets.start(of: copy, after: identifiers?.range ?? last)
-        if isEmpty || IdentifierRange(containing: start) != last { session.state.log.lastPacketID = start }
+        if isEmpty || IdentifierRange(containing: start) != last { session.state.queue.lastPacketID = start }
     }
 
     /// A migration was rolled back. The destination may have served the client anyway, even in a cluster without storage.
     func onTakenBack(_ session: Session) {
-        if !session.isBridge, session.state.subscribesExactlyOnce { session.state.log.staysInRange = true }
-        guard session.state.log.staysInRange else { return }
-        let range = IdentifierRange(containing: session.state.log.lastPacketID)
-        session.state.log.lastPacketID = self.offsets.start(of: .takenBack, after: range)
+        if !session.isBridge, session.state.subscribesExactlyOnce { session.state.queue.staysInRange = true }
+        guard session.state.queue.staysInRange else { return }
+        let range = IdentifierRange(containing: session.state.queue.lastPacketID)
+        session.state.queue.lastPacketID = self.offsets.start(of: .takenBack, after: range)
     }
 
     /// A client wanted to resume its session and got a new one. An unreachable node may have the old one.
     func onNotFound(_ session: Session) {
         guard self.isEnabled, self.shared.hasUnreachableMembers.load(ordering: .relaxed),
-            session.state.expirySeconds > 0, session.state.log.isEmpty
+            session.state.expirySeconds > 0, session.state.queue.isEmpty
         else { return }
-        session.state.log.lastPacketID = self.offsets.startOfNewSession()
+        session.state.queue.lastPacketID = self.offsets.startOfNewSession()
     }
 
     func onUnsubscribed(_ filter: [UInt8], of session: Session) {
@@ -96,8 +96,8 @@ final class SessionReconciler {
     func allowForDuplicates(in session: Session) {
         let limits: BrokerConfiguration = self.shard.configuration
         guard self.shared.isRecording.load(ordering: .relaxed),
-            session.state.log.waitingCount > limits.maximumQueuedMessages
-                || session.state.log.byteCount > limits.maximumQueuedBytes
+            session.state.queue.waitingCount > limits.maximumQueuedMessages
+                || session.state.queue.byteCount > limits.maximumQueuedBytes
         else { return }
         session.state.ledger?.mayHaveDuplicates = true
     }
@@ -126,13 +126,13 @@ final class SessionReconciler {
             if !isHealthy || session.phase != .present || session.sink != nil {
                 session.state.ledger?.retiresAfter = nil
             } else if let last = session.state.ledger?.retiresAfter {
-                guard session.state.log.hasMessages(through: last) else {
+                guard session.state.queue.hasMessages(through: last) else {
                     session.state.ledger = nil
                     session.deliveriesInFlight = []
                     continue
                 }
             } else {
-                let last: UInt64 = session.state.log.lastMessage
+                let last: UInt64 = session.state.queue.lastMessage
                 session.state.ledger?.retiresAfter = last
             }
         }
@@ -144,12 +144,13 @@ final class SessionReconciler {
 
     /// Calls `body` with the session's deliveries that are only in storage, if other copies are to be merged into it.
     func readTail(of session: Session, for reply: ClaimReply, _ body: @escaping (NumberRuns) -> Void) {
-        if session.state.log.tail.count > 0,
+        if session.state.queue.tail.count > 0,
             reply.states.contains(where: { self.mayReplaceQueue(of: session, with: $0) })
         {
             return self.shard.readCompleteTail(of: session) { body(NumberRuns()) }
         }
-        guard self.isEnabled, session.state.log.tail.count > 0, reply.states.contains(where: { !$0.log.isEmpty }) else {
+        guard self.isEnabled, session.state.queue.tail.count > 0, reply.states.contains(where: { !$0.queue.isEmpty })
+        else {
             return body(NumberRuns())
         }
         // The journal submits no reads while it waits for an arriving session.
@@ -161,7 +162,7 @@ final class SessionReconciler {
     /// Whether `prefer` can exchange the queues, once that of the provisional session has been read into memory.
     func mayReplaceQueue(of session: Session, with original: SessionState) -> Bool {
         session.phase == .arriving && session.state.yields(to: original) && original.shares.isEmpty
-            && session.state.log.byteCount <= self.shard.shared.configuration.queueMemoryBytes
+            && session.state.queue.byteCount <= self.shard.shared.configuration.queueMemoryBytes
     }
 
     /// A client has connected to a provisional session, and the original has arrived from another node. The original
@@ -174,9 +175,9 @@ final class SessionReconciler {
         session.state.failedPrimary = original.failedPrimary
         PublisherReceipts(shard: self.shard, session: session).replace(with: original.fingerprints)
         // A full disk would delete the stored queue at once, and postpone writing its replacement.
-        let bytes: Int = 4 * (session.state.log.byteCount + original.log.byteCount)
+        let bytes: Int = 4 * (session.state.queue.byteCount + original.queue.byteCount)
         let fits: Bool = original.storedNumber != 0 || self.shard.shared.storage?.space?.fits(bytes: bytes) != false
-        guard session.state.log.tail.count == 0, session.sink?.isMerging != true, fits else { return }
+        guard session.state.queue.tail.count == 0, session.sink?.isMerging != true, fits else { return }
         self.shard.forgetStored(session, hasEnded: false)
         session.state.exchangeQueue(with: &original)
         RecoveryBranch.originalQueueReplacesCopy.mark()
@@ -277,16 +278,16 @@ final class SessionReconciler {
     /// `reviewProvisionalSessions` misses a session that was already claimed, migrating or merging.
     func endIfObsolete(_ session: Session) {
         guard let original = session.state.provisional?.original else { return }
-        let fate: OriginalSessions.Fate = self.shared.originals.withLock {
-            $0.fate(of: original, client: session.clientID)
+        let status: OriginalSessions.Status = self.shared.originals.withLock {
+            $0.status(of: original, client: session.clientID)
         }
-        if fate == .ended { self.review(session) }
+        if status == .ended { self.review(session) }
     }
 
     /// Applies what is known about the original of a provisional session.
     func review(_ session: Session) {
         guard let provisional = session.state.provisional, session.phase == .present else { return }
-        switch self.shared.originals.withLock({ $0.fate(of: provisional.original, client: session.clientID) }) {
+        switch self.shared.originals.withLock({ $0.status(of: provisional.original, client: session.clientID) }) {
         case .unknown: return
         case .ended:
             guard !session.isMerging else { return }
@@ -313,7 +314,7 @@ final class SessionReconciler {
 @available(*, unavailable)
 extension SessionReconciler: Sendable {}
 
-extension OutboundLog {
+extension SessionQueue {
     fileprivate func hasMessages(through number: UInt64) -> Bool {
         self.entries.first.map { $0.message <= number } ?? (self.tail.count > 0 && self.tail.after < number)
     }

@@ -7,11 +7,12 @@ extension SessionState {
     ///
     /// - Parameter tail: the deliveries of this session that are only in storage.
     /// - Returns: the other copy's messages that are neither queued here nor acknowledged. They belong after this queue.
-    mutating func merge(_ other: SessionState, tail: NumberRuns = NumberRuns(), isBridge: Bool = false) -> OutboundLog {
+    mutating func merge(_ other: SessionState, tail: NumberRuns = NumberRuns(), isBridge: Bool = false) -> SessionQueue
+    {
         self.addSubscriptions(of: other)
         self.addHeldIdentifiers(of: other)
         var merge = QueueMerge(of: other, into: self, extent: .complete, isBridge: isBridge)
-        let messages: OutboundLog = merge.filter(other.log, into: &self, tail: tail)
+        let messages: SessionQueue = merge.filter(other.queue, into: &self, tail: tail)
         for (_, filter) in other.shares.all where self.subscriptions[FilterKey(filter)] != nil {
             _ = self.shares.assign(filter)
         }
@@ -33,11 +34,11 @@ extension SessionState {
     mutating func exchangeQueue(with original: inout SessionState) {
         var numbers: [UInt16: UInt16] = [:]
         for (number, filter) in original.shares.all { numbers[number] = self.shares.assign(filter) }
-        for index in original.log.entries.indices {
-            original.log.entries[index].share = numbers[original.log.entries[index].share] ?? 0
+        for index in original.queue.entries.indices {
+            original.queue.entries[index].share = numbers[original.queue.entries[index].share] ?? 0
         }
         original.shares = self.shares
-        swap(&self.log, &original.log)
+        swap(&self.queue, &original.queue)
         swap(&self.carriedIdentifiers, &original.carriedIdentifiers)
         swap(&self.storedNumber, &original.storedNumber)
         swap(&self.provisional, &original.provisional)

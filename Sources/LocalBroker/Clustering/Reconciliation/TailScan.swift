@@ -19,17 +19,18 @@ final class TailScan {
         self.shard = shard
         self.session = session
         self.unidentifiedThrough = unidentifiedThrough
-        self.cursor = session.state.log.tail.count > 0 ? session.state.log.tail.after : session.state.log.lastMessage
+        self.cursor =
+            session.state.queue.tail.count > 0 ? session.state.queue.tail.after : session.state.queue.lastMessage
     }
 
     /// Reads up to the current end of the queue. `done` may be called at once.
     func run(until deadline: NIODeadline = .distantFuture, _ done: @escaping () -> Void) {
-        self.readPage(last: self.session.state.log.lastMessage, deadline: deadline, done)
+        self.readPage(last: self.session.state.queue.lastMessage, deadline: deadline, done)
     }
 
     /// Skips the messages above `number`, provided that all messages up to it have been read.
     func skipAppended(after number: UInt64) {
-        if self.cursor >= number { self.cursor = self.session.state.log.lastMessage }
+        if self.cursor >= number { self.cursor = self.session.state.queue.lastMessage }
     }
 
     private func readPage(last: UInt64, deadline: NIODeadline, _ done: @escaping () -> Void) {
@@ -56,7 +57,7 @@ final class TailScan {
     private func onPage(_ page: [StoredMessage], last: UInt64) {
         for stored in page {
             stored.record.withUnsafeBytes { record in
-                guard let message = MessageRecord.read(record), let entry = OutboundLog.Entry(stored.delivery),
+                guard let message = MessageRecord.read(record), let entry = SessionQueue.Entry(stored.delivery),
                     message.id.isPresent || entry.message <= self.unidentifiedThrough
                 else { return }
                 self.found.insert(MessageID(of: message, entry, shares: self.session.state.shares))

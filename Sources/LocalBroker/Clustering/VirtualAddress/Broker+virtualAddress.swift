@@ -75,7 +75,7 @@ extension Connection {
     }
 
     /// The client has connected to the virtual address, which this host no longer holds.
-    var hasLostItsAddress: Bool {
+    var hasLostVirtualAddress: Bool {
         self.isAtVirtualAddress && self.shard.shared.virtualAddress.withLock { $0?.isHeld == false }
     }
 

@@ -40,7 +40,7 @@ extension Broker {
 }
 
 extension Shard {
-    func tell(_ change: ClientChange, of clientID: String) {
+    func notify(_ change: ClientChange, of clientID: String) {
         self.shared.clientChanges.withLock { $0 }?.body(clientID, change)
     }
 }

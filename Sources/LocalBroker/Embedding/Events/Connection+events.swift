@@ -5,7 +5,7 @@ extension Connection {
     /// Reports the connection, after CONNACK has been sent.
     func noteConnected() {
         self.core.onAnnounced()
-        self.shard.tell(.connected, of: self.clientID)
+        self.shard.notify(.connected, of: self.clientID)
         self.publishEvent(ending: nil)
         guard self.shard.notes([.connected, .disconnected]) else { return }
         // The whole CONNECT is still available now. The `disconnected` event reuses this object.
@@ -16,7 +16,7 @@ extension Connection {
     /// Must be called before the connection loses its session, and with it the client identifier.
     func noteDisconnected() {
         guard self.core.isAnnounced else { return }
-        self.shard.tell(.disconnected(self.ending), of: self.clientID)
+        self.shard.notify(.disconnected(self.ending), of: self.clientID)
         self.publishEvent(ending: self.ending)
         guard self.shard.notes(.disconnected) else { return }
         self.shard.note(.disconnected(self.clientInfo(), self.ending))

@@ -8,7 +8,7 @@ struct EventBuffer {
     private var bytes = 0
     /// The numbers of events dropped before the first buffered event and after the last one.
     private var lostBefore = 0
-    private var lostBehind = 0
+    private var lostAfter = 0
 
     init(_ limits: FeedBuffer) {
         self.limits = limits
@@ -18,15 +18,15 @@ struct EventBuffer {
         let size = event.memory
         while !self.hasRoom(for: size) {
             guard self.limits.whenFull != .dropNewest else {
-                self.lostBehind += 1
+                self.lostAfter += 1
                 return
             }
             self.bytes -= self.events.removeFirst().bytes
             self.lostBefore += 1
         }
-        if self.lostBehind > 0 {
-            self.events.append((.missed(self.lostBehind), 0))
-            self.lostBehind = 0
+        if self.lostAfter > 0 {
+            self.events.append((.missed(self.lostAfter), 0))
+            self.lostAfter = 0
         }
         self.events.append((event, size))
         self.bytes += size
@@ -47,9 +47,9 @@ struct EventBuffer {
             self.bytes -= bytes
             return event
         }
-        guard self.lostBehind > 0 else { return nil }
-        defer { self.lostBehind = 0 }
-        return .missed(self.lostBehind)
+        guard self.lostAfter > 0 else { return nil }
+        defer { self.lostAfter = 0 }
+        return .missed(self.lostAfter)
     }
 }
 

@@ -41,10 +41,10 @@ extension Shard {
         self.droppingSessions.append(session)
         guard self.droppingSessions.count == 1 else { return }
         let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
-        self.eventLoop.scheduleTask(in: Self.dropsTime) { bound.value.tellDrops() }
+        self.eventLoop.scheduleTask(in: Self.dropsTime) { bound.value.reportDrops() }
     }
 
-    func tellDrops() {
+    func reportDrops() {
         let sessions = self.droppingSessions
         self.droppingSessions = []
         for session in sessions {
@@ -53,7 +53,7 @@ extension Shard {
                 self.attribute(discarded: count, to: session, reason)
             }
             for messages in session.drops.take()?.messages(for: clientID) ?? [] {
-                self.tell(.dropped(messages), of: clientID)
+                self.notify(.dropped(messages), of: clientID)
             }
         }
     }

@@ -22,7 +22,7 @@ extension Shard {
     }
 
     func noteEnded(_ session: Session, _ ending: SessionEnding) {
-        self.tell(.sessionEnded(ending), of: session.clientID.text)
+        self.notify(.sessionEnded(ending), of: session.clientID.text)
         if self.notes(.sessionEnded) { self.note(.sessionEnded(session.clientID.text, ending)) }
     }
 

@@ -47,7 +47,7 @@ extension Shard {
     }
 
     private func addAcknowledged(_ session: Session, _ kind: AckKind, _ packetID: UInt16) {
-        session.state.log.withMessage(receivedBy: kind, packetID) { record in
+        session.state.queue.withMessage(receivedBy: kind, packetID) { record in
             guard let message = MessageRecord.read(record) else { return }
             self.note(.acknowledged(self.copy(message), by: session.clientID.text))
         }

@@ -70,7 +70,7 @@ extension Broker {
 
     private func attempt(
         _ clientID: ClientID,
-        _ location: SessionDirectory.Location,
+        _ location: SessionShardMap.Location,
         _ body: @escaping SessionChange
     ) async -> SessionAttempt {
         let shard = self.shards[location.shard]
@@ -81,16 +81,16 @@ extension Broker {
                 shard.beginTick()
                 guard let session = shard.sessions[clientID], session.location == location, session.phase == .present,
                     !session.isMerging
-                else { return response.give(.inTransit) }
+                else { return response.complete(.inTransit) }
                 // This task fails if the event loop shuts down before there is a result.
                 let end = shard.eventLoop.scheduleTask(in: .hours(24 * 365)) {}
-                end.futureResult.whenFailure { _ in response.give(.stopped) }
+                end.futureResult.whenFailure { _ in response.complete(.stopped) }
                 body(shard, session) { reasons in
-                    response.give(.done(reasons))
+                    response.complete(.done(reasons))
                     end.cancel()
                 }
             }
-            if !isPosted { response.give(.stopped) }
+            if !isPosted { response.complete(.stopped) }
         }
     }
 }
@@ -110,7 +110,7 @@ private final class SessionResponse: Sendable {
         self.waiter = Mutex(waiter)
     }
 
-    func give(_ response: SessionAttempt) {
+    func complete(_ response: SessionAttempt) {
         self.waiter.withLock { $0.take() }?.resume(returning: response)
     }
 }

@@ -87,7 +87,9 @@ final class PublishReview {
         else { return false }
         let start = self.records.writerIndex
         MessageRecord.append(message, qos: message.qos, to: &self.records)
-        self.entries.append(Entry(packet: packet, isIntercepted: isIntercepted, record: start..<self.records.writerIndex))
+        self.entries.append(
+            Entry(packet: packet, isIntercepted: isIntercepted, record: start..<self.records.writerIndex)
+        )
         return true
     }
 

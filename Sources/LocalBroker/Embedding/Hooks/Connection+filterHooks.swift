@@ -32,7 +32,7 @@ extension Connection {
             return CheckedSubscription(verdict: verdict, subscription: wanted)
         } then: { connection, outcomes in
             connection.settle(intercepted, outcomes, of: requests, packet)
-            connection.goOn(after: hooks, access)
+            connection.resumeInput(after: hooks, access)
         }
         return true
     }
@@ -105,7 +105,7 @@ extension Connection {
             return CheckedSubscription(verdict: verdict, subscription: subscription)
         } then: { connection, outcomes in
             connection.settle(outcomes, of: requests, packetID: packetID)
-            connection.goOn(after: hooks, access)
+            connection.resumeInput(after: hooks, access)
         }
         return true
     }

@@ -95,7 +95,7 @@ extension Connection {
     }
 
     /// Resumes reading after the hook has returned, and first handles the packets that have waited.
-    func goOn(after hooks: ClientHooks, _ access: ClientAccess) {
+    func resumeInput(after hooks: ClientHooks, _ access: ClientAccess) {
         hooks.review = nil
         hooks.isRunning = false
         hooks.hasHeldBack = false

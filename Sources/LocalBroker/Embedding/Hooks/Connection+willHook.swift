@@ -13,7 +13,7 @@ extension Connection {
         then: @escaping (Connection, [TopicCheck: Bool], _ isComplete: Bool) -> Void
     ) {
         let ruling = request.topic.withUnsafeBytes {
-            access.ruling(topic: $0, qos: will.qos, retain: will.retain, now: self.shard.now)
+            access.ruleDecision(topic: $0, qos: will.qos, retain: will.retain, now: self.shard.now)
         }
         guard ruling == .unknown else { return self.runHook(about: will, request, access, then) }
         self.queryAuthorizer([request], access) { connection, responses, isComplete in

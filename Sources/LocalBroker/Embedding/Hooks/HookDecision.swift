@@ -7,7 +7,7 @@ struct HookDecision: Sendable {
     /// The message with the hook's changes, as a `MessageRecord`. Empty if it is not published.
     var record = ByteBuffer()
     /// What the hook did wrong, for the log.
-    var mistake: String?
+    var violation: String?
 }
 
 extension HookDecision {
@@ -46,7 +46,7 @@ extension HookDecision {
     static func accept(_ message: Message, arrival: UInt64, bytesMax: Int) -> HookDecision {
         let topic = Array(message.topic.utf8)
         guard topic.withUnsafeBytes({ TopicName.isValid($0) }) else {
-            return HookDecision(verdict: .refuse(.topicNameInvalid), mistake: "it produced an invalid topic")
+            return HookDecision(verdict: .refuse(.topicNameInvalid), violation: "it produced an invalid topic")
         }
         var properties = message.properties
         let interval = properties.messageExpiryInterval.take()
@@ -56,13 +56,13 @@ extension HookDecision {
         } catch {
             return HookDecision(
                 verdict: .refuse(.implementationSpecificError),
-                mistake: "it set an invalid property: \(error)"
+                violation: "it set an invalid property: \(error)"
             )
         }
         guard topic.count + propertyBytes.readableBytes + message.payload.readableBytes <= bytesMax else {
             return HookDecision(
                 verdict: .refuse(.quotaExceeded),
-                mistake: "it produced a message that exceeds the maximum packet size"
+                violation: "it produced a message that exceeds the maximum packet size"
             )
         }
         var decision = HookDecision(verdict: .accept)

@@ -8,7 +8,7 @@ struct HookFailure: Error {
 
 /// Calls a hook for several items of one client, sequentially in one task. The event loop receives the outcomes in
 /// order, normally in one batch, because switching threads costs more than a fast call. If the hook takes longer than
-/// `moment`, the available outcomes are delivered without waiting for the rest.
+/// `batchDelay`, the available outcomes are delivered without waiting for the rest.
 ///
 /// Each call has a timeout. After it, the task is abandoned and a new task handles the remaining items. An abandoned
 /// task keeps its slot in the pool until it ends, which bounds their number. If such tasks hold all slots, a series
@@ -17,15 +17,15 @@ final class HookSeries<Response: Sendable>: Sendable {
     typealias Outcome = Result<Response, HookFailure>
 
     /// How long outcomes may be held back for batching.
-    private static var moment: TimeAmount { .milliseconds(10) }
+    private static var batchDelay: TimeAmount { .milliseconds(10) }
 
     private struct State {
         /// Incremented when a task is abandoned, so that its later results are ignored.
         var round = 0
         var task: Task<Void, Never>?
-        /// The timer that delivers the available outcomes after `moment`.
+        /// The timer that delivers the available outcomes after `batchDelay`.
         var look: Scheduled<Void>?
-        /// The timer for the timeout. It starts only after `moment`, because most series have finished by then.
+        /// The timer for the timeout. It starts only after `batchDelay`, because most series have finished by then.
         var limit: Scheduled<Void>?
         /// The number of calls started, and the start of the latest one.
         var calls = 0
@@ -84,11 +84,11 @@ final class HookSeries<Response: Sendable>: Sendable {
     /// Starts the task. Must be called on the loop.
     func start() {
         let round = self.state.withLock { $0.round }
-        let task = Task { _ = await self.pool.hooks.turns.run(for: self.origin) { await self.work(round) } }
+        let task = Task { _ = await self.pool.hooks.scheduler.run(for: self.origin) { await self.work(round) } }
         self.state.withLock { state in
             if state.round == round { state.task = task }
         }
-        self.lookSoon()
+        self.schedulePoll()
     }
 
     /// Cancels the task and discards its outcomes. Must be called on the loop.
@@ -167,17 +167,17 @@ final class HookSeries<Response: Sendable>: Sendable {
         look?.cancel()
         limit?.cancel()
         guard !outcomes.isEmpty else { return }
-        if !isDone { self.lookSoon() }
+        if !isDone { self.schedulePoll() }
         self.then(outcomes)
     }
 
-    private func lookSoon() {
+    private func schedulePoll() {
         guard self.state.withLock({ $0.look == nil }) else { return }
-        let look = self.loop.scheduleTask(in: Self.moment) { self.onLook() }
+        let look = self.loop.scheduleTask(in: Self.batchDelay) { self.onPoll() }
         self.state.withLock { $0.look = look }
     }
 
-    private func onLook() {
+    private func onPoll() {
         let mustWatch = self.state.withLock { state in
             state.look = nil
             return state.limit == nil && state.completed < self.count

@@ -43,9 +43,9 @@ extension Broker {
         for message in messages {
             refusal = encoder.append(message, to: &records)
             if refusal != nil || receipt.isRefused { break }
-            guard records.readableBytes >= LocalEntrance.batchBytes else { continue }
+            guard records.readableBytes >= LocalInbox.batchBytes else { continue }
             await self.submit(records, of: name, receipt)
-            records = ByteBufferAllocator().buffer(capacity: LocalEntrance.batchBytes * 2)
+            records = ByteBufferAllocator().buffer(capacity: LocalInbox.batchBytes * 2)
         }
         if records.readableBytes > 0 { await self.submit(records, of: name, receipt) }
         try await receipt.result()
@@ -61,7 +61,7 @@ extension Broker {
         let shard = publisher.withBytes { Int(StableHash.hash($0) % UInt64(self.shared.shardCount)) }
         receipt?.begin()
         let batch = LocalBatch(publisher: publisher, records: records, receipt: receipt)
-        let isTaken = await self.shared.entrances[shard].submit(batch, self.shared.mailboxes[shard])
+        let isTaken = await self.shared.inboxes[shard].submit(batch, self.shared.mailboxes[shard])
         if !isTaken { receipt?.end(.stopped) }
         return isTaken
     }
@@ -85,8 +85,8 @@ extension Broker {
             let receipt = LocalReceipt()
             receipt.begin()
             let isHere: Bool? = await withCheckedContinuation { continuation in
-                let entrance = self.shared.entrances[location.shard]
-                let isOpen = entrance.post(to: self.shared.mailboxes[location.shard]) { shard in
+                let inbox = self.shared.inboxes[location.shard]
+                let isOpen = inbox.post(to: self.shared.mailboxes[location.shard]) { shard in
                     continuation.resume(returning: shard.delivery.send(record, to: id, location, receipt))
                 }
                 if !isOpen { continuation.resume(returning: nil) }

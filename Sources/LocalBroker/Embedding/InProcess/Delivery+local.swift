@@ -30,13 +30,13 @@ extension Delivery {
     /// The fixed overhead of a record, expressed as an equivalent number of payload bytes.
     private static let recordCost = 64
 
-    var entrance: LocalEntrance { self.shared.entrances[self.shard.index] }
+    var inbox: LocalInbox { self.shared.inboxes[self.shard.index] }
 
     /// Publishes the messages that are queued in the entrance, in slices.
     func publishLocal() {
         self.shard.beginTick()
-        var budget = self.local.isClosed ? Int.max : LocalEntrance.batchBytes
-        while !self.local.isStalled, let batch = self.local.batch.take() ?? self.entrance.next() {
+        var budget = self.local.isClosed ? Int.max : LocalInbox.batchBytes
+        while !self.local.isStalled, let batch = self.local.batch.take() ?? self.inbox.next() {
             guard budget > 0 else {
                 self.local.batch = batch
                 // Pause, because an event loop reads its sockets only when no task is ready.
@@ -51,7 +51,7 @@ extension Delivery {
     /// Completes calls once their messages have been sent to the other shards, as for a client's acknowledgements.
     private func endFinished() {
         guard !self.local.finished.isEmpty else { return }
-        self.postOutboxes()
+        self.postCrossShardBuffers()
         for receipt in self.local.finished { receipt.end() }
         self.local.finished = []
     }
@@ -119,7 +119,7 @@ extension Delivery {
     /// Returns a placeholder session, because share groups may choose a member by the publisher's name.
     private func session(standingFor name: ClientID) -> Session {
         if let last = self.local.publisher, last.clientID == name { return last }
-        let location = SessionDirectory.Location(shard: self.shard.index, token: 0)
+        let location = SessionShardMap.Location(shard: self.shard.index, token: 0)
         let session = Session(clientID: name, slot: .max, location: location, phase: .departing)
         session.isApplication = true
         self.local.publisher = session
@@ -134,7 +134,7 @@ extension Delivery {
     func send(
         _ records: ByteBuffer,
         to clientID: ClientID,
-        _ location: SessionDirectory.Location,
+        _ location: SessionShardMap.Location,
         _ receipt: LocalReceipt
     ) -> Bool {
         guard let session = self.shard.sessions[clientID], session.location == location, session.phase != .departing,
@@ -150,7 +150,7 @@ extension Delivery {
         records.withUnsafeReadableBytes { records in
             var at = 0
             guard let message = MessageRecord.next(in: records, at: &at) else { return }
-            let receiver = Outbox.Receiver(
+            let receiver = CrossShardBuffer.Receiver(
                 slot: session.slot,
                 kind: .session,
                 qos: message.qos,
@@ -215,11 +215,11 @@ extension Delivery {
 
     /// Refuses further messages, because the broker is stopping. Messages that were already submitted are published,
     /// regardless of backpressure.
-    func closeEntrance() {
+    func closeInbox() {
         guard !self.local.isClosed else { return }
         self.local.isClosed = true
         self.local.isStalled = false
-        self.entrance.close()
+        self.inbox.close()
         self.publishLocal()
     }
 

@@ -8,7 +8,7 @@ import Synchronization
 struct LocalEncoder {
     let maximumPacketSize: Int
     let topics: TopicLimits
-    let clock: SteadyClock
+    let clock: MonotonicClock
     let disallowedTopics: DisallowedTopics
     /// The publisher's name, for the log.
     var publisher: String = ""

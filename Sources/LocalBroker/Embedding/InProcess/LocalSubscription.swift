@@ -28,7 +28,7 @@ final class LocalSubscription: Sendable {
     deinit {
         let (session, filters) = (self.session, self.filters)
         // If the broker has stopped, there is nothing to clean up.
-        _ = self.shared.entrances[self.shard].post(to: self.shared.mailboxes[self.shard]) { shard in
+        _ = self.shared.inboxes[self.shard].post(to: self.shared.mailboxes[self.shard]) { shard in
             shard.close(session.value, filters)
         }
     }
@@ -60,7 +60,7 @@ extension Broker {
         // Any shard will do.
         let index = Int.random(in: 0..<self.shared.shardCount)
         let subscription: LocalSubscription? = await withCheckedContinuation { continuation in
-            let isOpen = self.shared.entrances[index].post(to: self.shared.mailboxes[index]) { shard in
+            let isOpen = self.shared.inboxes[index].post(to: self.shared.mailboxes[index]) { shard in
                 continuation.resume(returning: shard.open(feed, filters))
             }
             if !isOpen { continuation.resume(returning: nil) }

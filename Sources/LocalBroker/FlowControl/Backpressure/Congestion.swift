@@ -10,7 +10,7 @@ struct Congestion {
     static let takenMin = 64
 
     /// A receiver that has consumed nothing for this long counts as not reading at all.
-    static let silence = TimeAmount.milliseconds(250)
+    static let idleTimeout = TimeAmount.milliseconds(250)
 
     private var since: NIODeadline?
     private var takenBefore: UInt64 = 0
@@ -46,7 +46,7 @@ struct Congestion {
     ///   - lastTaken: when it last consumed anything.
     mutating func slowsPublishers(taken: UInt64, limit: Int, lastTaken: NIODeadline, now: NIODeadline) -> Bool {
         guard !self.isGivenUp else { return false }
-        guard self.since != nil || now - lastTaken < Self.silence else {
+        guard self.since != nil || now - lastTaken < Self.idleTimeout else {
             self.isGivenUp = true
             return false
         }

@@ -17,12 +17,14 @@ extension Connection {
     /// Whether reading pauses until a resumed session is replicated. If that takes long, its QoS 2 messages are delayed
     /// instead, so that the client's acknowledgements are still read.
     func stallsForReplica(of session: Session) -> Bool {
-        self.shard.now + SessionMigration.replicaTimeout - .milliseconds(500) < session.replicaAwaitedUntil && !self.isEnding
+        self.shard.now + SessionMigration.replicaTimeout - .milliseconds(500) < session.replicaAwaitedUntil
+            && !self.isEnding
     }
 
     @inline(__always)
     private func awaitsReplica(_ packet: PublishedPacket) -> Bool {
-        packet.qos == .exactlyOnce && self.shard.now < self.session?.replicaAwaitedUntil ?? .distantPast && !self.isEnding
+        packet.qos == .exactlyOnce && self.shard.now < self.session?.replicaAwaitedUntil ?? .distantPast
+            && !self.isEnding
     }
 
     /// Returns whether a new QoS 1 or 2 message may be routed now. Otherwise it is delayed or refused.
@@ -51,7 +53,7 @@ extension Connection {
             self.refuse(packet, because: refusal)
             return false
         }
-        self.delay(UnroutedMessage(message, packet, refusal, isKept: hasRoom))
+        self.delay(UnroutedMessage(message, packet, refusal, hasRecord: hasRoom))
         if self.acknowledgements.isOverfull || self.delayed?.unrouted.count ?? 0 > Int(UInt16.max) {
             self.onIdentifiersReused()
         }
@@ -147,7 +149,7 @@ extension Connection {
         self.releaseAcknowledgements()
         guard self.delayed === delayed else { return }
         let isOverdue: Bool = self.version != .v5 && self.shard.now - delayed.lastProgress >= self.closingDelay
-        if isOverdue || delayed.unrouted.first?.isKept == false && self.acknowledgements.isEmpty {
+        if isOverdue || delayed.unrouted.first?.hasRecord == false && self.acknowledgements.isEmpty {
             self.closeForRetransmission()
         } else {
             self.scheduleRetry()
@@ -156,7 +158,7 @@ extension Connection {
 
     private func retry(_ unrouted: UnroutedMessage, of session: Session) {
         let packet: PublishedPacket = unrouted.packet
-        guard unrouted.isKept else { return self.delay(unrouted) }
+        guard unrouted.hasRecord else { return self.delay(unrouted) }
         unrouted.withMessage { (message: MessageView) -> Void in
             if let refusal = self.delayed?.topics[unrouted.topicHash] ?? self.refusal(of: message, packet) {
                 return self.waits(for: refusal) ? self.delay(unrouted) : self.refuse(packet, because: refusal)

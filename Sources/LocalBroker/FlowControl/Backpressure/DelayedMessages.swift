@@ -10,14 +10,14 @@ final class UnroutedMessage {
     /// Empty if there was no room for the message, so that its client must retransmit it.
     private var record = ByteBuffer()
 
-    init(_ message: MessageView, _ packet: PublishedPacket, _ refusal: Delivery.Refusal, isKept: Bool) {
+    init(_ message: MessageView, _ packet: PublishedPacket, _ refusal: Delivery.Refusal, hasRecord: Bool) {
         self.packet = packet
         self.topicHash = StableHash.hash(message.topic)
         self.refusal = refusal
-        if isKept { MessageRecord.append(message, qos: message.qos, to: &self.record) }
+        if hasRecord { MessageRecord.append(message, qos: message.qos, to: &self.record) }
     }
 
-    var isKept: Bool { self.record.readableBytes > 0 }
+    var hasRecord: Bool { self.record.readableBytes > 0 }
     var byteCount: Int { self.record.capacity }
 
     /// Returns nil if the message was not kept. It is valid only within `body`.

@@ -33,8 +33,8 @@ final class PressureMonitor {
 
     /// Whether a full queue takes further messages, because publishers are being slowed down or rejected instead.
     func allowsExcess(in session: Session) -> Bool {
-        guard session.state.log.byteCount - Self.excessBytesMax < self.shard.bytesMax(of: session),
-            self.shard.limits.memoryLevel == 0 || session.state.log.tail.count > 0
+        guard session.state.queue.byteCount - Self.excessBytesMax < self.shard.bytesMax(of: session),
+            self.shard.limits.memoryLevel == 0 || session.state.queue.tail.count > 0
         else { return false }
         let hasPeers: Bool = self.shard.shared.peerCount.load(ordering: .relaxed) > 0
         return self.shard.rejectsWhenFull(session)

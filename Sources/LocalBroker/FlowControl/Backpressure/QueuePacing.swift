@@ -38,7 +38,7 @@ struct QueuePacing {
         now: NIODeadline
     ) {
         if exchange(&self.wasShort, with: false) {
-            if now - lastTaken < Congestion.silence { self.waitsUntil = max(self.waitsUntil, now + Self.interval) }
+            if now - lastTaken < Congestion.idleTimeout { self.waitsUntil = max(self.waitsUntil, now + Self.interval) }
             if queued.bytes >= Self.bulkAmount.bytes || queued.count >= Self.bulkAmount.count {
                 self.waitsUntil = max(self.waitsUntil, lastTaken + Self.bulkPauseMax)
             }

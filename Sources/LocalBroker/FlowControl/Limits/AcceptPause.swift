@@ -22,7 +22,7 @@ package final class AcceptPause: ChannelDuplexHandler {
     private static let pauseTime = TimeAmount.milliseconds(200)
 
     private let logger: Logger
-    private var isResting = false
+    private var isPaused = false
 
     package init(logger: Logger) {
         self.logger = logger
@@ -35,7 +35,7 @@ package final class AcceptPause: ChannelDuplexHandler {
     }
 
     package func read(context: ChannelHandlerContext) {
-        if !self.isResting { context.read() }
+        if !self.isPaused { context.read() }
     }
 
     package func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -43,13 +43,13 @@ package final class AcceptPause: ChannelDuplexHandler {
             return context.fireErrorCaught(error)
         }
         if AcceptShortage.isNew(now: context.eventLoop.now) { self.logger.error("\(shortage.text)") }
-        guard !self.isResting else { return }
-        self.isResting = true
+        guard !self.isPaused else { return }
+        self.isPaused = true
         // Not asking for the next read is not enough, as the failed one is still pending. Both calls throw only if the
         // listener has been closed.
         try? context.channel.syncOptions?.setOption(.autoRead, value: false)
         context.eventLoop.assumeIsolated().scheduleTask(in: Self.pauseTime) {
-            self.isResting = false
+            self.isPaused = false
             try? context.channel.syncOptions?.setOption(.autoRead, value: true)
         }
     }

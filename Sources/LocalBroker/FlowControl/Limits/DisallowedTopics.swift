@@ -17,7 +17,7 @@ final class DisallowedTopics: Sendable {
 
     let isStrict: Atomic<Bool>
     private let logger: Logger
-    private let lines: Mutex<Allowance> = Mutex(Allowance(in: .seconds(10)))
+    private let lines: Mutex<WindowedRateLimit> = Mutex(WindowedRateLimit(in: .seconds(10)))
 
     init(isStrict: Bool, logger: Logger) {
         self.isStrict = Atomic(isStrict)

@@ -3,7 +3,7 @@ import Protocol
 
 /// Discards the expired messages of a full queue, so that they do not displace live ones. Used on the shard's event loop.
 ///
-/// Nothing is examined unless `OutboundLog.earliestExpiry` has passed. Expired messages at the head of the queue are then
+/// Nothing is examined unless `SessionQueue.earliestExpiry` has passed. Expired messages at the head of the queue are then
 /// discarded at once. If that makes no room, the whole queue is searched. Its tail has to be read from storage, and a new
 /// message cannot wait for that, so the queue may exceed its limits by an allowance meanwhile. A pause after each search
 /// keeps a full queue whose messages expire one by one from being read continuously.
@@ -28,28 +28,29 @@ struct ExpiredMessages {
     @inline(never)
     func makeRoom(fits: (_ withAllowance: Bool) -> Bool) -> Bool {
         guard
-            self.session.state.log.hasUnknownExpiry
-                || self.session.state.log.earliestExpiry <= self.shard.nowMilliseconds
+            self.session.state.queue.hasUnknownExpiry
+                || self.session.state.queue.earliestExpiry <= self.shard.nowMilliseconds
         else { return false }
         self.discardOldest()
         self.shard.readTail(of: self.session)
         if fits(false) { return true }
         if self.shard.now >= self.session.nextExpirySearch, self.session.hasSettledQueue { self.beginSearch() }
         if fits(false) { return true }
-        let isReading = self.session.nextExpirySearch == .distantFuture || self.session.state.log.heldWaitingCount == 0
-        return isReading && self.session.state.log.tail.count > 0 && fits(true)
+        let isReading =
+            self.session.nextExpirySearch == .distantFuture || self.session.state.queue.heldWaitingCount == 0
+        return isReading && self.session.state.queue.tail.count > 0 && fits(true)
     }
 
     /// Discards the expired messages at the head of the queue, as far as it is in memory.
     func discardOldest() {
-        while let entry = self.session.state.log.nextWaiting() {
+        while let entry = self.session.state.queue.nextWaiting() {
             var expiry: UInt64 = 0
-            self.session.state.log.withBytes(of: entry) { expiry = MessageRecord.expiry(of: $0) }
+            self.session.state.queue.withBytes(of: entry) { expiry = MessageRecord.expiry(of: $0) }
             guard expiry != 0, expiry <= self.shard.expiryTime(ofMessage: entry.message) else { return }
             if let queue = BridgeQueue(self.session, shard: self.shard) {
                 queue.drop(entry)
             } else {
-                _ = self.session.state.log.dropOldestWaiting()
+                _ = self.session.state.queue.dropOldestWaiting()
                 self.shard.storeChanges(of: self.session)
             }
             self.countDiscarded(1)
@@ -60,8 +61,8 @@ struct ExpiredMessages {
     private func beginSearch() {
         self.session.nextExpirySearch = .distantFuture
         // The search finds the earliest expiry anew. If it is interrupted, the flag remains and causes another one.
-        self.session.state.log.hasUnknownExpiry = true
-        self.session.state.log.earliestExpiry = .max
+        self.session.state.queue.hasUnknownExpiry = true
+        self.session.state.queue.earliestExpiry = .max
         let part = QueueScanStep(self.scan(from: nil), of: self.session, on: self.shard) { _ in }.purgeMemoryOnly()
         self.onSearched(part)
     }
@@ -77,9 +78,9 @@ struct ExpiredMessages {
     private func onSearched(_ part: QueueScan.Part) {
         self.countDiscarded(part.deleted)
         guard self.isSearchable else { return self.endSearch() }
-        self.session.state.log.noteExpiry(part.earliestExpiry)
+        self.session.state.queue.noteExpiry(part.earliestExpiry)
         guard let next = part.next else {
-            self.session.state.log.hasUnknownExpiry = false
+            self.session.state.queue.hasUnknownExpiry = false
             return self.endSearch()
         }
         self.continueSearch(from: next, after: .zero)
@@ -104,7 +105,7 @@ struct ExpiredMessages {
     }
 
     private func endSearch() {
-        self.session.nextExpirySearch = self.shard.now + Self.pausePerMessage * self.session.state.log.waitingCount
+        self.session.nextExpirySearch = self.shard.now + Self.pausePerMessage * self.session.state.queue.waitingCount
     }
 
     private func countDiscarded(_ count: Int) {

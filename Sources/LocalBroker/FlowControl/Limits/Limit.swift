@@ -102,7 +102,7 @@ enum Limit: Int, CaseIterable {
         case .connectTime: \.connectTimeouts
         case .memory: \.refusedMemory
         case .flapping: \.refusedFlapping
-        case .sessions: \.sessionsNotKept
+        case .sessions: \.sessionsNotPersisted
         case .topic: \.refusedTopics
         case .subscriptions: \.refusedSubscriptions
         case .retained: \.refusedRetained

@@ -43,7 +43,7 @@ enum PacketShedding {
     }
 
     /// Releases the memory before the remaining bytes of a buffer.
-    static func giveBack(_ buffer: inout ByteBuffer) {
+    static func releaseMemory(_ buffer: inout ByteBuffer) {
         let moves = buffer.readerIndex > max(buffer.readableBytes, ProcessMemory.largeBlockBytes)
         if moves { buffer.discardReadBytes() }
         let (start, end) = (buffer.readerIndex, buffer.writerIndex)

@@ -29,7 +29,7 @@ extension Shard {
             )
             return false
         }
-        guard !self.shared.keptOut.withLock({ $0.contains(request.clientID, now: self.now) }) else {
+        guard !self.shared.temporaryBans.withLock({ $0.contains(request.clientID, now: self.now) }) else {
             connection.refuse(.banned, "client refused: temporarily banned", .info)
             return false
         }

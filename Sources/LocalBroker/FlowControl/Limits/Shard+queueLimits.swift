@@ -26,7 +26,7 @@ extension Shard {
             ? .max : self.configuration.maximumQueuedMessages
     }
 
-    /// The limit for `OutboundLog.byteCount`, unless memory is short.
+    /// The limit for `SessionQueue.byteCount`, unless memory is short.
     func bytesMax(of session: Session) -> Int {
         guard self.followsDisk(session) else { return self.configuration.maximumQueuedBytes }
         // A migrating queue temporarily takes twice its space.
@@ -38,13 +38,13 @@ extension Shard {
     private func diskBytesMax(of session: Session, isConnected: Bool) -> Int {
         // The sessions of a promoted replica are about to migrate.
         guard let bytes: Int = self.shared.storage?.space?.queueBytesMax(isConnected: isConnected) else { return .max }
-        return max(Self.shortQueueBytes, bytes - session.state.log.waitingCount * QueueSpace.rowBytes)
+        return max(Self.shortQueueBytes, bytes - session.state.queue.waitingCount * QueueSpace.rowBytes)
     }
 
     @inline(__always)
     func hasRoom(for size: Int, in session: Session) -> Bool {
-        let bytes: Int = session.state.log.byteCount + size
-        return session.state.log.waitingCount < self.configuration.maximumQueuedMessages
+        let bytes: Int = session.state.queue.byteCount + size
+        return session.state.queue.waitingCount < self.configuration.maximumQueuedMessages
             && bytes < self.limits.queuedBytesMax && (bytes < Self.shortQueueBytes || session.connection != nil)
             || self.hasRoomInLongQueue(for: size, in: session)
     }
@@ -57,7 +57,7 @@ extension Shard {
             bytes -= ExpiredMessages.allowance(forBytes: self.bytesMax(of: session))
         }
         // Messages of the tail take no memory, so a shortage of it is no reason to drop them.
-        let takesMemory: Bool = session.state.log.tail.count == 0 && !self.followsDisk(session)
+        let takesMemory: Bool = session.state.queue.tail.count == 0 && !self.followsDisk(session)
         return count < self.countMax(of: session)
             && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
     }
@@ -81,7 +81,8 @@ extension Shard {
             self.followsDisk(session)
             ? max(self.diskBytesMax(of: session, isConnected: false), self.configuration.maximumQueuedBytes / 4)
             : self.limits.queuedBytesMax / 4
-        return session.state.log.byteCount > bytes || session.state.log.waitingCount > self.countMax(of: session) / 4
+        return session.state.queue.byteCount > bytes
+            || session.state.queue.waitingCount > self.countMax(of: session) / 4
     }
 
     /// Whether publishers are refused while the session's queue is full.
@@ -100,14 +101,16 @@ extension Shard {
             self.dropOldest(of: session) { !self.hasRoom(for: size, in: session) }
             self.readTail(of: session)
             // The oldest messages may be in the storage. Then they are dropped when they are read.
-            if session.state.log.tail.count > 0 || session.displacement == (0, 0) { return true }
+            if session.state.queue.tail.count > 0 || session.displacement == (0, 0) { return true }
             session.displacement = (0, 0)
         case .disconnect:
             // It is not the client's fault if memory is short.
-            if self.limits.memoryLevel == 0 { session.connection?.condemn() }
+            if self.limits.memoryLevel == 0 { session.connection?.markForDisconnect() }
         }
         // A message that the client receives immediately holds memory only briefly.
-        if self.limits.memoryLevel > 0, session.state.log.waitingCount == 0, session.connection?.isTaking == true {
+        if self.limits.memoryLevel > 0, session.state.queue.waitingCount == 0,
+            session.connection?.acceptsMessages == true
+        {
             return true
         }
         self.statistics.droppedQueueFull += 1
@@ -127,9 +130,9 @@ extension Shard {
     /// New messages displace only their own number and size, so a limit that has fallen does not shorten the queue.
     private func dropOldest(of session: Session, while isFull: () -> Bool) {
         while session.displacement != (0, 0), isFull() {
-            let before: Int = session.state.log.byteCount
-            guard session.state.log.dropOldestWaiting() else { return }
-            let freed: Int = before - session.state.log.byteCount
+            let before: Int = session.state.queue.byteCount
+            guard session.state.queue.dropOldestWaiting() else { return }
+            let freed: Int = before - session.state.queue.byteCount
             session.displacement = (max(0, session.displacement.count - 1), max(0, session.displacement.bytes - freed))
             self.statistics.droppedQueueFull += 1
             self.storeChanges(of: session)
@@ -144,11 +147,11 @@ extension Shard {
     }
 
     fileprivate func fillingQueue(of session: Session) -> FillingQueue? {
-        guard session.state.log.waitingCount > 0, session.state.expirySeconds > 0 else { return nil }
+        guard session.state.queue.waitingCount > 0, session.state.expirySeconds > 0 else { return nil }
         var isFull = false
         if let queue = BridgeQueue(session, shard: self) {
             // Dead letters have an alert of their own.
-            guard !queue.bridge.holdsDeadLetters, session.state.log.byteCount > queue.bytesMax / 2 else { return nil }
+            guard !queue.bridge.holdsDeadLetters, session.state.queue.byteCount > queue.bytesMax / 2 else { return nil }
         } else {
             let (count, bytes): (Int, Int) = session.countedQueue
             guard count > self.countMax(of: session) / 2 || bytes > self.bytesMax(of: session) / 2 else { return nil }
@@ -157,7 +160,7 @@ extension Shard {
         return FillingQueue(
             clientID: session.clientID.text,
             isBridge: session.isBridge,
-            messages: session.state.log.waitingCount,
+            messages: session.state.queue.waitingCount,
             isFull: isFull,
             isRejecting: isFull && self.rejectsWhenFull(session)
         )
@@ -194,8 +197,8 @@ extension Session {
         let credit: RetainedCredit = self.state.retainedCredit
         let copies: Int = self.state.ledger?.mayHaveDuplicates == true ? 2 : 1
         return (
-            (self.state.log.waitingCount - Int(credit.count)) / copies,
-            (self.state.log.byteCount - credit.bytes) / copies
+            (self.state.queue.waitingCount - Int(credit.count)) / copies,
+            (self.state.queue.byteCount - credit.bytes) / copies
         )
     }
 }

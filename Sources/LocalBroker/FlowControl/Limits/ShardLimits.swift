@@ -22,12 +22,15 @@ struct ShardLimits {
     /// Whether stored queues are limited by the disk instead of by the default limits.
     private(set) var usesDisk: Bool = false
     /// The rate limit for log lines about each limit.
-    private var limitLines = [Allowance](repeating: Allowance(in: .seconds(10)), count: Limit.allCases.count)
+    private var limitLines = [WindowedRateLimit](
+        repeating: WindowedRateLimit(in: .seconds(10)),
+        count: Limit.allCases.count
+    )
     /// The rate limit for log lines about clients, shared by all of them.
-    var clientLines = Allowance(most: Self.clientLinesMax, in: .seconds(10))
+    var clientLines = WindowedRateLimit(limit: Self.clientLinesMax, in: .seconds(10))
     /// A separate rate limit for log lines about takeovers. Many clients reconnect after a network failure, and those
     /// lines must not crowd out others.
-    var takeoverLines = Allowance(most: Self.clientLinesMax, in: .seconds(10))
+    var takeoverLines = WindowedRateLimit(limit: Self.clientLinesMax, in: .seconds(10))
 
     var retainedQueueBudget = RetainedQueueBudget()
 

@@ -23,7 +23,7 @@ struct FailedPrimary: Hashable, Sendable {
 
     /// Records a retransmission, and describes the original that the failed node may have had; nil if it cannot have
     /// had one.
-    mutating func messageSentAgain(_ packetID: UInt16) -> MessageOrigin.Earlier? {
+    mutating func retransmittedMessage(_ packetID: UInt16) -> MessageOrigin.Earlier? {
         if let index = self.messages.firstIndex(where: { $0.packetID == packetID }) {
             let message = self.messages[index]
             guard !message.isRetransmitted else { return nil }

@@ -44,7 +44,7 @@ package struct MessageView {
 
     /// The message is a retransmission of one that was sent to a failed node, or has been redirected.
     @inline(__always)
-    var isSentAgain: Bool { MessageOrigin.hasEarlier(self.origin) }
+    var isRetransmitted: Bool { MessageOrigin.hasEarlier(self.origin) }
 
     /// Whether `origin` is a `PublicationTime`, as in a queue.
     @inline(__always)

@@ -3,7 +3,7 @@ extension MessageID {
     ///
     /// A message without an identity is described by its content and packet identifier. Different messages can share
     /// these, so the result is reliable only for comparing a session with its replica.
-    init(of message: MessageView, _ entry: OutboundLog.Entry, shares: ShareNumbers) {
+    init(of message: MessageView, _ entry: SessionQueue.Entry, shares: ShareNumbers) {
         self = message.id
         if self.isWill {
             // The other side of a network partition may have presumed a will that the client's own node also publishes.

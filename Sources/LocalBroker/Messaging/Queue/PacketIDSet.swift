@@ -10,7 +10,7 @@ struct PacketIDSet: Sendable {
     /// True if the identifier was not in the set.
     mutating func insert(_ packetID: UInt16) -> Bool {
         if self.pages.isEmpty { self.pages = Array(repeating: [], count: 16) }
-        let (page, word, bit) = Self.place(packetID)
+        let (page, word, bit) = Self.position(packetID)
         if self.pages[page].isEmpty { self.pages[page] = Array(repeating: 0, count: Self.wordsPerPage) }
         guard self.pages[page][word] & bit == 0 else { return false }
         self.pages[page][word] |= bit
@@ -21,7 +21,7 @@ struct PacketIDSet: Sendable {
     /// True if the identifier was in the set.
     mutating func remove(_ packetID: UInt16) -> Bool {
         guard self.contains(packetID) else { return false }
-        let (page, word, bit) = Self.place(packetID)
+        let (page, word, bit) = Self.position(packetID)
         self.pages[page][word] &= ~bit
         self.count -= 1
         return true
@@ -38,11 +38,11 @@ struct PacketIDSet: Sendable {
     }
 
     func contains(_ packetID: UInt16) -> Bool {
-        let (page, word, bit) = Self.place(packetID)
+        let (page, word, bit) = Self.position(packetID)
         return self.count > 0 && !self.pages[page].isEmpty && self.pages[page][word] & bit != 0
     }
 
-    private static func place(_ packetID: UInt16) -> (page: Int, word: Int, bit: UInt64) {
+    private static func position(_ packetID: UInt16) -> (page: Int, word: Int, bit: UInt64) {
         (Int(packetID >> 12), Int(packetID >> 6) & 63, 1 << UInt64(packetID & 63))
     }
 }

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 
 /// Messages that migrate with their session.
-extension OutboundLog {
+extension SessionQueue {
     /// Calls `body` for each message in memory that the client has not completed, in order. QoS 0 messages are skipped,
     /// because they do not migrate.
     func forEachUnfinished(_ body: (Entry, UnsafeRawBufferPointer) -> Void) {
@@ -52,10 +52,10 @@ extension OutboundLog {
     /// that follow them must not be stored yet.
     ///
     /// - Parameter filter: selects which of the following messages are kept.
-    mutating func insertWaiting(of other: OutboundLog, after count: Int, filter: (OutboundLog) -> OutboundLog) {
+    mutating func insertWaiting(of other: SessionQueue, after count: Int, filter: (SessionQueue) -> SessionQueue) {
         let index = self.inFlight + self.dropped + count
         guard index < self.entries.count else { return self.appendWaiting(of: other) }
-        var later = OutboundLog()
+        var later = SessionQueue()
         for entry in self.entries.dropFirst(index) {
             self.withBytes(of: entry) { _ = later.add(migrated: $0, entry) }
             if entry.qos == .atMostOnce { self.atMostOnce -= 1 }

@@ -27,7 +27,7 @@ extension Storage {
         var deliveries: [Stored.Delivery] = []
         var bytes = 0
         for delivery in try await self.deliveries(of: read.session, after: read.after, limit: read.countMax) {
-            bytes += (read.wantsRecord?(delivery) == false ? 0 : Int(delivery.size)) + OutboundLog.entryBytes
+            bytes += (read.wantsRecord?(delivery) == false ? 0 : Int(delivery.size)) + SessionQueue.entryBytes
             if bytes > read.bytesMax, !deliveries.isEmpty { break }
             deliveries.append(delivery)
         }

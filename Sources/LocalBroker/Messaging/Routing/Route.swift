@@ -16,7 +16,7 @@ package struct SubscriptionOptions: Hashable, Sendable {
     /// The options of a peer's route.
     init(_ interest: RouteInterest) {
         self.init(qos: min(interest.qos, 2))
-        self.isKept = interest.isKept
+        self.isPersistent = interest.isPersistent
     }
 
     /// The highest QoS at which the subscriber wants messages.
@@ -35,7 +35,7 @@ package struct SubscriptionOptions: Hashable, Sendable {
     }
 
     /// The session outlives its connection. For a peer: one of its sessions that want these messages does.
-    var isKept: Bool {
+    var isPersistent: Bool {
         get { self.rawValue & 0b10_0000 != 0 }
         set { self.rawValue = self.rawValue & ~0b10_0000 | (newValue ? 0b10_0000 : 0) }
     }
@@ -49,7 +49,7 @@ package struct SubscriptionOptions: Hashable, Sendable {
     /// Whether the session may lack a message that a publisher sent to an earlier process and now retransmits. A
     /// persistent session may have migrated here since, or may be new because its client's old session could not be
     /// found. A client without a persistent session may have received the message over an earlier connection.
-    var mayMissRepeated: Bool { self.isKept && !self.needsNoRepeated }
+    var mayMissRepeated: Bool { self.isPersistent && !self.needsNoRepeated }
 }
 
 /// One receiver of one filter. Sixteen bytes, so that the receivers of a filter are walked as a plain array.

@@ -14,24 +14,24 @@ package struct RouteInterest: Hashable, Sendable {
     package var qos: UInt8
     /// Whether a persistent session subscribes at QoS 1 or 2. It must receive every message that was acknowledged to
     /// its publisher.
-    package var isKept: Bool
+    package var isPersistent: Bool
     /// For a share group: about how many members have connected clients.
     package var online: UInt32
     package var offline: OfflineMembers
 
-    package init(qos: UInt8, isKept: Bool = false, online: UInt32 = 0, offline: OfflineMembers = .none) {
+    package init(qos: UInt8, isPersistent: Bool = false, online: UInt32 = 0, offline: OfflineMembers = .none) {
         self.qos = qos
-        self.isKept = isKept
+        self.isPersistent = isPersistent
         self.online = online
         self.offline = offline
     }
 
     /// The member count that is announced to peers: exact up to 15, and above that rounded down to four significant
     /// bits. Peers therefore need no update for every client that connects or disconnects in a large group.
-    static func told(_ count: Int) -> UInt32 {
+    static func reported(_ count: Int) -> UInt32 {
         guard count > 15 else { return UInt32(count) }
-        let cut = Int.bitWidth - count.leadingZeroBitCount - 4
-        return UInt32(clamping: (count >> cut) << cut)
+        let droppedBits = Int.bitWidth - count.leadingZeroBitCount - 4
+        return UInt32(clamping: (count >> droppedBits) << droppedBits)
     }
 }
 
@@ -66,7 +66,7 @@ package enum RouteOperation: Sendable {
     /// A session has moved to another shard: the route changes its subscriber and keeps its options.
     case retarget(filter: [UInt8], from: SubscriberID, to: SubscriberID)
     /// A member of a shared subscription has gone offline, or has reconnected.
-    case setAway(filter: [UInt8], SubscriberID, Bool)
+    case setOffline(filter: [UInt8], SubscriberID, Bool)
     /// Some of a peer's filters have changed.
     case updatePeer(SubscriberID, [RouteChange])
     /// Replaces all of the peer's routes. Readers see either the old or the new set, except in a single-copy table,

@@ -57,9 +57,9 @@ extension RouteTrie {
             budget -= 1
             self.retarget(filter, from: from, to: to, changes: &changes)
             return true
-        case .setAway(let filter, let subscriber, let isAway):
+        case .setOffline(let filter, let subscriber, let isOffline):
             budget -= 1
-            self.setAway(filter, subscriber, isAway: isAway, changes: &changes)
+            self.setOffline(filter, subscriber, isOffline: isOffline, changes: &changes)
             return true
         case .updatePeer(let peer, let updates):
             return self.update(peer, updates, mark: 0, cursor: &cursor, budget: &budget, changes: &changes)
@@ -76,12 +76,12 @@ extension RouteTrie {
             self.join(filter, of: topicFilter, route, changes: &changes)
             return
         }
-        guard let place = self.place(of: filter, making: true) else {
+        guard let location = self.location(of: filter, making: true) else {
             assertionFailure("An empty filter is not valid [MQTT-4.7.3-1]")
             return
         }
-        self.noting(filter, at: place, in: &changes) {
-            self.put(route, at: place)
+        self.noting(filter, at: location, in: &changes) {
+            self.put(route, at: location)
         }
     }
 
@@ -90,15 +90,15 @@ extension RouteTrie {
             self.leave(filter, of: topicFilter, subscriber, changes: &changes)
             return
         }
-        guard let place = self.place(of: filter, making: false),
-            let position = self.find(subscriber, in: self.run(at: place).pointee)
+        guard let location = self.location(of: filter, making: false),
+            let position = self.find(subscriber, in: self.run(at: location).pointee)
         else {
             return
         }
-        self.noting(filter, at: place, in: &changes) {
-            self.remove(position: position, at: place)
+        self.noting(filter, at: location, in: &changes) {
+            self.remove(position: position, at: location)
         }
-        self.removeIfBare(place.node)
+        self.removeIfBare(location.node)
     }
 
     private func retarget(
@@ -112,36 +112,36 @@ extension RouteTrie {
             self.retargetMember(filter, from: from, to: to)
             return
         }
-        guard let place = self.place(of: filter, making: false),
-            let position = self.find(from, in: self.run(at: place).pointee)
+        guard let location = self.location(of: filter, making: false),
+            let position = self.find(from, in: self.run(at: location).pointee)
         else {
             return
         }
-        self.noting(filter, at: place, in: &changes) {
-            var route = self.routes(of: self.run(at: place).pointee)[position]
+        self.noting(filter, at: location, in: &changes) {
+            var route = self.routes(of: self.run(at: location).pointee)[position]
             route.subscriber = to
-            self.put(route, at: place)
+            self.put(route, at: location)
             // Adding never moves a route within its run.
-            self.remove(position: position, at: place)
+            self.remove(position: position, at: location)
         }
     }
 
     /// Applies a change, and records it if it alters the interest of this node's sessions in the filter.
-    func noting(_ filter: [UInt8], at place: Place, in changes: inout [RouteChange]?, _ change: () -> Void) {
+    func noting(_ filter: [UInt8], at location: RunLocation, in changes: inout [RouteChange]?, _ change: () -> Void) {
         guard changes != nil else {
             change()
             return
         }
-        let before = self.ownInterest(at: place)
+        let before = self.ownInterest(at: location)
         change()
-        let after = self.ownInterest(at: place)
+        let after = self.ownInterest(at: location)
         if before != after {
             changes?.append(RouteChange(filter: filter, interest: after))
         }
     }
 
-    private func ownInterest(at place: Place) -> RouteInterest? {
-        place.isFilter ? self.interest(in: self.run(at: place).pointee) : self.interest(ofGroup: place.node)
+    private func ownInterest(at location: RunLocation) -> RouteInterest? {
+        location.isFilter ? self.interest(in: self.run(at: location).pointee) : self.interest(ofGroup: location.node)
     }
 
     // MARK: Peers
@@ -188,8 +188,8 @@ extension RouteTrie {
             budget -= 1
             let end = min(self.nodeCount, cursor.node + UInt32(Self.sweptNodesPerUnit))
             for node in cursor.node..<end where self.nodes[Int(node)].parent != RouteNode.freeParent {
-                self.sweep(peer, at: Place(kind: .exact, node: node))
-                self.sweep(peer, at: Place(kind: .multiLevel, node: node))
+                self.sweep(peer, at: RunLocation(kind: .exact, node: node))
+                self.sweep(peer, at: RunLocation(kind: .multiLevel, node: node))
                 self.removeIfBare(node)
             }
             cursor.node = end
@@ -205,14 +205,14 @@ extension RouteTrie {
         return true
     }
 
-    func sweep(_ peer: SubscriberID, at place: Place) {
-        let run = self.run(at: place).pointee
+    func sweep(_ peer: SubscriberID, at location: RunLocation) {
+        let run = self.run(at: location).pointee
         guard let position = self.find(peer, in: run) else {
             return
         }
         let routes = self.routes(of: run)
         if routes[position].mark == 0 {
-            self.remove(position: position, at: place)
+            self.remove(position: position, at: location)
         } else {
             routes[position].mark = 0
         }
@@ -224,10 +224,10 @@ extension RouteTrie {
     func ownRoutes() -> [RouteChange] {
         var own: [RouteChange] = []
         for node in 0..<self.nodeCount where self.nodes[Int(node)].parent != RouteNode.freeParent {
-            for kind in [Place.Kind.exact, .multiLevel] {
-                let place = Place(kind: kind, node: node)
-                if let interest = self.interest(in: self.run(at: place).pointee) {
-                    own.append(RouteChange(filter: self.filter(of: place), interest: interest))
+            for kind in [RunLocation.Kind.exact, .multiLevel] {
+                let location = RunLocation(kind: kind, node: node)
+                if let interest = self.interest(in: self.run(at: location).pointee) {
+                    own.append(RouteChange(filter: self.filter(of: location), interest: interest))
                 }
             }
         }

@@ -12,14 +12,14 @@
 extension RouteTrie {
     typealias RunPointer = UnsafeMutablePointer<RouteRun>
 
-    func run(at place: Place) -> RunPointer {
+    func run(at location: RunLocation) -> RunPointer {
         // Both a node and a group begin with their runs.
         let owner =
-            place.isFilter
-            ? UnsafeMutableRawPointer(self.nodes + Int(place.node))
-            : UnsafeMutableRawPointer(self.groups.base + Int(place.node))
+            location.isFilter
+            ? UnsafeMutableRawPointer(self.nodes + Int(location.node))
+            : UnsafeMutableRawPointer(self.groups.base + Int(location.node))
         let runs = owner.assumingMemoryBound(to: RouteRun.self)
-        return runs + place.kind.offset
+        return runs + location.kind.offset
     }
 
     func routes(of run: RouteRun) -> UnsafeMutablePointer<Route> {
@@ -48,22 +48,22 @@ extension RouteTrie {
         if run.isIndexed {
             let index = RunIndex(run, routes: routes, seed: self.seed)
             let highest = [2, 1, 0].first { index.sessions[$0] > 0 }
-            return highest.map { RouteInterest(qos: UInt8($0), isKept: index.sessions[3] > 0) }
+            return highest.map { RouteInterest(qos: UInt8($0), isPersistent: index.sessions[3] > 0) }
         }
         var interest: RouteInterest?
         for position in 0..<run.count where routes[position].subscriber.isSession {
             let options = routes[position].options
             interest = RouteInterest(
                 qos: max(interest?.qos ?? 0, options.qos),
-                isKept: interest?.isKept == true || (options.isKept && options.qos > 0)
+                isPersistent: interest?.isPersistent == true || (options.isPersistent && options.qos > 0)
             )
         }
         return interest
     }
 
     /// Adds the route, or replaces the one of the same subscriber.
-    func put(_ route: Route, at place: Place) {
-        let run = self.run(at: place)
+    func put(_ route: Route, at location: RunLocation) {
+        let run = self.run(at: location)
         if let position = self.find(route.subscriber, in: run.pointee) {
             let routes = self.routes(of: run.pointee)
             if run.pointee.isIndexed {
@@ -75,7 +75,7 @@ extension RouteTrie {
             return
         }
         if run.pointee.isEmpty {
-            if place.isFilter { self.filterCount += 1 }
+            if location.isFilter { self.filterCount += 1 }
             let offset = self.allocateBlock(class: 0)
             run.pointee.offset = offset
             run.pointee.sizeClass = 0
@@ -95,8 +95,8 @@ extension RouteTrie {
     }
 
     /// Removes the route at the position and moves the last route there. The node stays, even if it is now empty.
-    func remove(position: Int, at place: Place) {
-        let run = self.run(at: place)
+    func remove(position: Int, at location: RunLocation) {
+        let run = self.run(at: location)
         let last = run.pointee.count - 1
         precondition(position <= last, "No route \(position) in a run of \(last + 1)")
         let routes = self.routes(of: run.pointee)
@@ -114,7 +114,7 @@ extension RouteTrie {
         if last == 0 {
             self.pool.free(run.pointee.offset, class: run.pointee.sizeClass)
             run.pointee = RouteRun()
-            if place.isFilter { self.filterCount -= 1 }
+            if location.isFilter { self.filterCount -= 1 }
         } else if last * 4 <= run.pointee.capacity {
             // Shrinking at a quarter rather than a half keeps a run near a size boundary from moving at every change.
             self.move(run, toClass: run.pointee.sizeClass - 1)

@@ -22,21 +22,21 @@ extension RouteTrie {
 
     /// Adds a connected member, or replaces its existing route.
     func join(_ filter: [UInt8], of topicFilter: [UInt8], _ route: Route, changes: inout [RouteChange]?) {
-        guard let place = self.place(of: topicFilter, making: true) else {
+        guard let location = self.location(of: topicFilter, making: true) else {
             assertionFailure("A shared subscription without a filter is not valid [MQTT-4.8.2-2]")
             return
         }
-        let group = self.groups.number(of: filter) ?? self.addGroup(filter, at: place)
-        let members = Place(kind: route.subscriber.isPeer ? .peers : .present, node: group)
+        let group = self.groups.number(of: filter) ?? self.addGroup(filter, at: location)
+        let members = RunLocation(kind: route.subscriber.isPeer ? .peers : .present, node: group)
         self.noting(filter, at: members, in: &changes) {
-            self.removeMember(route.subscriber, from: Place(kind: .away, node: group))
+            self.removeMember(route.subscriber, from: RunLocation(kind: .offline, node: group))
             self.put(route, at: members)
         }
     }
 
-    private func addGroup(_ filter: [UInt8], at place: Place) -> UInt32 {
-        let group = self.groups.add(filter, node: place.node, isMultiLevel: place.isMultiLevel)
-        self.put(Route(subscriber: Self.subscriber(ofGroup: group), options: SubscriptionOptions(qos: 0)), at: place)
+    private func addGroup(_ filter: [UInt8], at location: RunLocation) -> UInt32 {
+        let group = self.groups.add(filter, node: location.node, isMultiLevel: location.isMultiLevel)
+        self.put(Route(subscriber: Self.subscriber(ofGroup: group), options: SubscriptionOptions(qos: 0)), at: location)
         return group
     }
 
@@ -47,74 +47,74 @@ extension RouteTrie {
     /// Removes a connected or offline member, or a peer.
     func leave(_ filter: [UInt8], of topicFilter: [UInt8], _ subscriber: SubscriberID, changes: inout [RouteChange]?) {
         guard let group = self.groups.number(of: filter) else { return }
-        self.noting(filter, at: Place(kind: .present, node: group), in: &changes) {
+        self.noting(filter, at: RunLocation(kind: .present, node: group), in: &changes) {
             if subscriber.isPeer {
-                self.removeMember(subscriber, from: Place(kind: .peers, node: group))
+                self.removeMember(subscriber, from: RunLocation(kind: .peers, node: group))
             } else {
-                self.removeMember(subscriber, from: Place(kind: .present, node: group))
-                self.removeMember(subscriber, from: Place(kind: .away, node: group))
+                self.removeMember(subscriber, from: RunLocation(kind: .present, node: group))
+                self.removeMember(subscriber, from: RunLocation(kind: .offline, node: group))
             }
         }
         self.endGroupIfEmpty(group, filter)
     }
 
     /// Records that a member has gone offline or has reconnected.
-    func setAway(_ filter: [UInt8], _ subscriber: SubscriberID, isAway: Bool, changes: inout [RouteChange]?) {
+    func setOffline(_ filter: [UInt8], _ subscriber: SubscriberID, isOffline: Bool, changes: inout [RouteChange]?) {
         guard let group = self.groups.number(of: filter) else { return }
-        let from = Place(kind: isAway ? .present : .away, node: group)
+        let from = RunLocation(kind: isOffline ? .present : .offline, node: group)
         guard let position = self.find(subscriber, in: self.run(at: from).pointee) else { return }
         let route = self.routes(of: self.run(at: from).pointee)[position]
         self.noting(filter, at: from, in: &changes) {
             self.remove(position: position, at: from)
-            self.put(route, at: Place(kind: isAway ? .away : .present, node: group))
+            self.put(route, at: RunLocation(kind: isOffline ? .offline : .present, node: group))
         }
     }
 
     /// A member's session has moved to another shard.
     func retargetMember(_ filter: [UInt8], from: SubscriberID, to: SubscriberID) {
         guard let group = self.groups.number(of: filter) else { return }
-        for kind in [Place.Kind.present, .away] {
-            let place = Place(kind: kind, node: group)
-            guard let position = self.find(from, in: self.run(at: place).pointee) else { continue }
-            var route = self.routes(of: self.run(at: place).pointee)[position]
+        for kind in [RunLocation.Kind.present, .offline] {
+            let location = RunLocation(kind: kind, node: group)
+            guard let position = self.find(from, in: self.run(at: location).pointee) else { continue }
+            var route = self.routes(of: self.run(at: location).pointee)[position]
             route.subscriber = to
-            self.remove(position: position, at: place)
-            self.put(route, at: place)
+            self.remove(position: position, at: location)
+            self.put(route, at: location)
         }
     }
 
-    private func removeMember(_ subscriber: SubscriberID, from place: Place) {
-        guard let position = self.find(subscriber, in: self.run(at: place).pointee) else { return }
-        self.remove(position: position, at: place)
+    private func removeMember(_ subscriber: SubscriberID, from location: RunLocation) {
+        guard let position = self.find(subscriber, in: self.run(at: location).pointee) else { return }
+        self.remove(position: position, at: location)
     }
 
     /// A group ends with the last of its members.
     private func endGroupIfEmpty(_ group: UInt32, _ filter: [UInt8]) {
         let members = self.groups.base[Int(group)]
         guard members.isEmpty else { return }
-        let place = Place(kind: members.isMultiLevel == 1 ? .multiLevel : .exact, node: members.node)
-        self.removeMember(Self.subscriber(ofGroup: group), from: place)
+        let location = RunLocation(kind: members.isMultiLevel == 1 ? .multiLevel : .exact, node: members.node)
+        self.removeMember(Self.subscriber(ofGroup: group), from: location)
         self.groups.remove(filter, number: group)
-        self.removeIfBare(place.node)
+        self.removeIfBare(location.node)
     }
 
     /// Removes a peer from a group if its route is unmarked, and otherwise clears the mark.
     func sweepGroup(_ group: UInt32, _ peer: SubscriberID) {
         guard let filter = self.groups.filter(of: group) else { return }
-        self.sweep(peer, at: Place(kind: .peers, node: group))
+        self.sweep(peer, at: RunLocation(kind: .peers, node: group))
         self.endGroupIfEmpty(group, filter)
     }
 
     /// The combined interest of this node's own members.
     func interest(ofGroup group: UInt32) -> RouteInterest? {
         let members = self.groups.base[Int(group)]
-        let interests = [members.present, members.away].compactMap { self.interest(in: $0) }
+        let interests = [members.present, members.offline].compactMap { self.interest(in: $0) }
         guard let qos = interests.map(\.qos).max() else { return nil }
         return RouteInterest(
             qos: qos,
-            isKept: interests.contains(where: \.isKept),
-            online: RouteInterest.told(members.present.count),
-            offline: members.away.isEmpty ? .none : .waiting
+            isPersistent: interests.contains(where: \.isPersistent),
+            online: RouteInterest.reported(members.present.count),
+            offline: members.offline.isEmpty ? .none : .waiting
         )
     }
 }

@@ -77,20 +77,20 @@ final class RouteTrie {
     // MARK: Filters
 
     /// The place of a run: a filter's last node, or a share group, and which of its runs.
-    struct Place {
+    struct RunLocation {
         enum Kind {
             case exact
             case multiLevel
             /// Members of a share group. `node` then holds the group's number.
             case present
-            case away
+            case offline
             case peers
 
             /// The index of the run within its node or group.
             var offset: Int {
                 switch self {
                 case .exact, .present: 0
-                case .multiLevel, .away: 1
+                case .multiLevel, .offline: 1
                 case .peers: 2
                 }
             }
@@ -104,7 +104,7 @@ final class RouteTrie {
     }
 
     /// Finds the filter's place, and creates missing nodes if `making` is true.
-    func place(of filter: [UInt8], making: Bool) -> Place? {
+    func location(of filter: [UInt8], making: Bool) -> RunLocation? {
         filter.withUnsafeBytes { bytes in
             guard let base = bytes.baseAddress, !bytes.isEmpty else {
                 return nil
@@ -115,7 +115,7 @@ final class RouteTrie {
             while true {
                 let segment = TopicSegment(base, from: start, count: bytes.count, seed: view.seed)
                 if segment.isMultiLevelWildcard {
-                    return Place(kind: .multiLevel, node: node)
+                    return RunLocation(kind: .multiLevel, node: node)
                 }
                 let child =
                     segment.isSingleLevelWildcard
@@ -126,7 +126,7 @@ final class RouteTrie {
                 }
                 node = child
                 if segment.end == bytes.count {
-                    return Place(kind: .exact, node: node)
+                    return RunLocation(kind: .exact, node: node)
                 }
                 start = segment.end + 1
             }
@@ -134,26 +134,26 @@ final class RouteTrie {
     }
 
     /// Creates the nodes for a filter's levels from `start` on. No lookups are needed below a new node.
-    private func extend(_ last: UInt32, by base: UnsafeRawPointer, from start: Int, count: Int) -> Place {
+    private func extend(_ last: UInt32, by base: UnsafeRawPointer, from start: Int, count: Int) -> RunLocation {
         var node = last
         var start = start
         while true {
             let segment = TopicSegment(base, from: start, count: count, seed: self.seed)
             if segment.isMultiLevelWildcard {
-                return Place(kind: .multiLevel, node: node)
+                return RunLocation(kind: .multiLevel, node: node)
             }
             node = self.addChild(of: node, segment: segment, base: base)
             if segment.end == count {
-                return Place(kind: .exact, node: node)
+                return RunLocation(kind: .exact, node: node)
             }
             start = segment.end + 1
         }
     }
 
     /// The filter that leads to the place.
-    func filter(of place: Place) -> [UInt8] {
+    func filter(of location: RunLocation) -> [UInt8] {
         var path: [UInt32] = []
-        var node = place.node
+        var node = location.node
         while node > Self.dollarRoot {
             path.append(node)
             node = self.nodes[Int(node)].parent
@@ -170,7 +170,7 @@ final class RouteTrie {
                 self.appendSegment(of: pointer, to: &filter)
             }
         }
-        if place.isMultiLevel {
+        if location.isMultiLevel {
             filter.append(contentsOf: path.isEmpty ? [0x23] : [0x2f, 0x23])
         }
         return filter
@@ -359,7 +359,7 @@ final class RouteTrie {
         }
         for number in self.groups.all {
             move(&self.groups.base[Int(number)].present)
-            move(&self.groups.base[Int(number)].away)
+            move(&self.groups.base[Int(number)].offline)
             move(&self.groups.base[Int(number)].peers)
         }
         old.destroy()

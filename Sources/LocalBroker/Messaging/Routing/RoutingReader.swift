@@ -84,7 +84,7 @@ package final class RoutingReader {
         let group = view.groups[Int(number)]
         return ShareMembers(
             present: view.routes(of: group.present),
-            away: view.routes(of: group.away),
+            offline: view.routes(of: group.offline),
             peers: view.routes(of: group.peers)
         )
     }

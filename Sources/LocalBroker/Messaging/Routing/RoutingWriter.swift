@@ -64,7 +64,7 @@ struct RoutingWriter {
     var changesSessions: Bool {
         self.operations.contains { operation in
             switch operation {
-            case .subscribe, .unsubscribe, .retarget, .setAway: true
+            case .subscribe, .unsubscribe, .retarget, .setOffline: true
             case .updatePeer, .replacePeer, .removePeer: false
             }
         }

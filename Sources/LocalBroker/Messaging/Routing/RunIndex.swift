@@ -32,7 +32,7 @@ struct RunIndex {
         if route.subscriber.isSession {
             let qos = Int(route.options.qos)
             self.sessions[qos] = UInt32(Int(self.sessions[qos]) + difference)
-            if qos > 0, route.options.isKept { self.sessions[3] = UInt32(Int(self.sessions[3]) + difference) }
+            if qos > 0, route.options.isPersistent { self.sessions[3] = UInt32(Int(self.sessions[3]) + difference) }
         }
     }
 

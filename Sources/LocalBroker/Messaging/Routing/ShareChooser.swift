@@ -63,7 +63,7 @@ struct ShareChooser {
         let peers = request.isOwnOnly ? UnsafeBufferPointer(start: nil, count: 0) : members.peers
         let online = peers.reduce(0) { $0 + Int($1.online) }
         guard !members.present.isEmpty || online > 0 else {
-            if let route = self.chooseOffline(members.away, peers, number) { return route }
+            if let route = self.chooseOffline(members.offline, peers, number) { return route }
             return request.isForwarded ? nil : peers.first(where: { $0.offline == .departed })
         }
         let choice = Choice(present: members.present, peers: peers, online: online)
@@ -95,30 +95,30 @@ struct ShareChooser {
         guard self.strategy == .local, !present.isEmpty else { return nil }
         let turn = Int(self.turn(of: number) % UInt32(truncatingIfNeeded: present.count))
         for step in 0..<min(present.count, Self.candidatesMax) {
-            var place = turn &+ step
-            if place >= present.count { place &-= present.count }
-            guard keepsUp(present[place]) else { continue }
-            if step > 0 { self.turns[Int(number)] = UInt32(truncatingIfNeeded: place &+ 1) }
-            return present[place]
+            var position = turn &+ step
+            if position >= present.count { position &-= present.count }
+            guard keepsUp(present[position]) else { continue }
+            if step > 0 { self.turns[Int(number)] = UInt32(truncatingIfNeeded: position &+ 1) }
+            return present[position]
         }
         return present[turn]
     }
 
     private mutating func inTurn(_ choice: Choice, _ number: UInt32, _ keepsUp: (Route) -> Bool) -> Route {
-        let place = choice.keepingUp(from: Int(self.turn(of: number)) % choice.count, keepsUp)
-        self.turns[Int(number)] = UInt32(truncatingIfNeeded: place + 1)
-        return choice[place]
+        let position = choice.keepingUp(from: Int(self.turn(of: number)) % choice.count, keepsUp)
+        self.turns[Int(number)] = UInt32(truncatingIfNeeded: position + 1)
+        return choice[position]
     }
 
     /// Chooses a member when none is connected. Local members come first, then those of reachable nodes, then those of
     /// unreachable nodes.
     private mutating func chooseOffline(
-        _ away: UnsafeBufferPointer<Route>,
+        _ offline: UnsafeBufferPointer<Route>,
         _ peers: UnsafeBufferPointer<Route>,
         _ number: UInt32
     ) -> Route? {
         let turn = Int(self.turn(of: number))
-        if !away.isEmpty { return away[turn % away.count] }
+        if !offline.isEmpty { return offline[turn % offline.count] }
         for state in [OfflineMembers.waiting, .unreachable] {
             let candidates = peers.filter { $0.offline == state }
             if !candidates.isEmpty { return candidates[turn % candidates.count] }
@@ -147,23 +147,23 @@ struct ShareChooser {
 
         var count: Int { self.present.count + self.online }
 
-        subscript(place: Int) -> Route {
-            if place < self.present.count { return self.present[place] }
-            var rest = place - self.present.count
+        subscript(position: Int) -> Route {
+            if position < self.present.count { return self.present[position] }
+            var rest = position - self.present.count
             for peer in self.peers {
                 if rest < Int(peer.online) { return peer }
                 rest -= Int(peer.online)
             }
-            preconditionFailure("place \(place) of \(self.count)")
+            preconditionFailure("place \(position) of \(self.count)")
         }
 
-        /// The first position from `place` on whose member keeps up; `place` itself if none of the next few does.
-        func keepingUp(from place: Int, _ keepsUp: (Route) -> Bool) -> Int {
+        /// The first position from `position` on whose member keeps up; `position` itself if none of the next few does.
+        func keepingUp(from position: Int, _ keepsUp: (Route) -> Bool) -> Int {
             for step in 0..<min(self.count, ShareChooser.candidatesMax) {
-                let candidate = (place + step) % self.count
+                let candidate = (position + step) % self.count
                 if candidate >= self.present.count || keepsUp(self.present[candidate]) { return candidate }
             }
-            return place
+            return position
         }
 
         func route(of subscriber: SubscriberID) -> Route? {
@@ -180,7 +180,7 @@ struct ShareChooser {
             let hashes = hashes()
             var best = own
             var bestScore =
-                own == nil ? Double.infinity : Self.score(key, hashes.own, RouteInterest.told(self.present.count))
+                own == nil ? Double.infinity : Self.score(key, hashes.own, RouteInterest.reported(self.present.count))
             for peer in self.peers where peer.online > 0 {
                 let slot = Int(peer.subscriber.slot)
                 let score = Self.score(key, slot < hashes.peers.count ? hashes.peers[slot] : 0, peer.online)

@@ -5,7 +5,7 @@ struct ShareGroup {
     /// Members whose client is connected.
     var present = RouteRun()
     /// Offline members. They are chosen only when no member is connected.
-    var away = RouteRun()
+    var offline = RouteRun()
     /// The peers that have members, with one route per peer.
     var peers = RouteRun()
     /// The node of the filter; in a free group the number of the next free one.
@@ -13,14 +13,14 @@ struct ShareGroup {
     /// 1 if the filter ends with `/#`.
     var isMultiLevel: UInt32
 
-    var isEmpty: Bool { self.present.isEmpty && self.away.isEmpty && self.peers.isEmpty }
+    var isEmpty: Bool { self.present.isEmpty && self.offline.isEmpty && self.peers.isEmpty }
 }
 
 /// The members of a group as a reader sees them. They point into the routing table, and are valid until the reader
 /// leaves.
 package struct ShareMembers {
     package var present: UnsafeBufferPointer<Route>
-    package var away: UnsafeBufferPointer<Route>
+    package var offline: UnsafeBufferPointer<Route>
     package var peers: UnsafeBufferPointer<Route>
 }
 

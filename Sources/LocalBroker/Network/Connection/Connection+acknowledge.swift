@@ -74,13 +74,13 @@ extension Connection {
 
     /// Sends all acknowledgements up to the first that still has to wait.
     func releaseAcknowledgements() {
-        self.releaseAcknowledgements()
+        self.releasePublishAcks()
         while self.isOpen, let entry = self.releases.popReady(storeAgain: { self.shard.awaitStorage(for: self) }) {
             self.acknowledge(entry.kind, entry.packetID, entry.reason)
         }
     }
 
-    private func releaseAcknowledgements() {
+    private func releasePublishAcks() {
         while self.isOpen,
             let (entry, hasFailed) = self.acknowledgements.popReady(
                 now: self.shard.now,

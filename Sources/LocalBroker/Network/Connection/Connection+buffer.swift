@@ -16,7 +16,7 @@ extension Connection {
     }
 
     /// Adds a packet unless it is larger than the client accepts. [MQTT-3.1.2-24]
-    func appendIfTaken(_ body: (inout ByteBuffer) -> Void) -> Bool {
+    func appendIfAccepted(_ body: (inout ByteBuffer) -> Void) -> Bool {
         let before: Int = self.outbound.count
         self.append(body)
         guard self.outbound.count - before > self.maximumPacketSize else { return true }
@@ -35,15 +35,15 @@ extension Connection {
     }
 
     /// Whether queued messages may be moved into the connection: the socket is writable, and the send buffer is small.
-    var isTaking: Bool {
+    var acceptsMessages: Bool {
         self.isWritable && self.outbound.count < Self.flushThreshold && self.core.phase == .connected
             && !self.isParked
     }
 
     /// Whether the next queued message may be moved into the connection. If not, `pump` is called later.
     @inline(__always)
-    func takesNextMessage(of session: Session) -> Bool {
-        self.isTaking ? self.linkHasRoom(for: session) : self.takesBehindUnpaced()
+    func acceptsNextMessage(of session: Session) -> Bool {
+        self.acceptsMessages ? self.linkHasRoom(for: session) : self.acceptsAfterUnpaced()
     }
 
     /// Whether the network keeps up, so that another message would not delay replies. If not, `pump` is called later.
@@ -55,7 +55,7 @@ extension Connection {
         self.measureLink()
         if self.pacer.room > 0 { return true }
         // A late reply is better than a dropped message.
-        if self.shard.limits.memoryLevel > 0 || session.state.log.waitingCount >= self.shard.countMax(of: session) {
+        if self.shard.limits.memoryLevel > 0 || session.state.queue.waitingCount >= self.shard.countMax(of: session) {
             return true
         }
         self.pauseForLink()
@@ -65,7 +65,7 @@ extension Connection {
     /// QoS 0 messages are appended even while the socket is full, so the buffer may never become empty. Queued messages
     /// can therefore join them, up to half of the undelivered bytes.
     @inline(never)
-    private func takesBehindUnpaced() -> Bool {
+    private func acceptsAfterUnpaced() -> Bool {
         guard self.core.phase == .connected, !self.isParked, !self.isBridgeLink,
             self.backlog < self.shard.limits.queuedBytesMax
         else { return false }

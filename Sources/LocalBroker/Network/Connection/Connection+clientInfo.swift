@@ -9,14 +9,14 @@ extension Connection {
     /// For a client to which no access rule applies, the object is created on first use. By then most of CONNECT may
     /// have been discarded, unless `AccessControl.keepsClientInfo` is set.
     func clientInfo() -> ClientInfo {
-        if let info = self.clientAccess?.proof.info { return info }
+        if let info = self.clientAccess?.identity.info { return info }
         let info = self.makeClientInfo(userName: self.clientAccess?.userName, attachment: nil)
         guard let access = self.clientAccess else {
             // This access restricts nothing, and only holds the object.
             let unrestricted = ClientAccess(
                 clientID: info.clientID,
                 client: AcceptedClient(userName: nil),
-                proof: ClientProof(means: .none, info: info),
+                identity: AuthenticatedIdentity(credential: .none, info: info),
                 expiry: .distantFuture,
                 rules: nil,
                 authorizer: nil,
@@ -25,15 +25,15 @@ extension Connection {
             self.authorization.grant(unrestricted)
             return info
         }
-        var proof: ClientProof = access.proof
-        proof.info = info
-        access.update(proof: proof, grant: access.grant, expiry: access.expiry, rules: access.rules)
+        var identity: AuthenticatedIdentity = access.identity
+        identity.info = info
+        access.update(identity: identity, grant: access.grant, expiry: access.expiry, rules: access.rules)
         return info
     }
 
     /// Creates a new object with the previous one's CONNECT data. The previous attachment is kept unless one is given.
     func makeClientInfo(userName: String?, attachment: (any Sendable)?) -> ClientInfo {
-        let earlier = self.clientAccess?.proof.info
+        let earlier = self.clientAccess?.identity.info
         return ClientInfo(
             clientID: self.clientAccess?.clientID ?? self.clientID,
             userName: userName,

@@ -9,12 +9,12 @@ extension Connection {
     func onConnect(_ connect: Connect) throws(ProtocolError) {
         self.version = connect.version
         self.shard.statistics.connectsReceived &+= 1
-        self.core.onConnectTaken()
+        self.core.onConnectAccepted()
         if let name = self.listener.bridgeName { return self.acceptBridge(named: name, connect) }
         self.inbound.packetSizeMax = self.shard.shared.configuration.maximumPacketSize
         // A local copy of the configuration would retain each of its many fields.
         let shared: BrokerShared = self.shard.shared
-        guard shared.takesClients.load(ordering: .relaxed) else {
+        guard shared.isAcceptingClients.load(ordering: .relaxed) else {
             self.refuse(.serverUnavailable, "client refused: the broker is not accepting new clients", of: connect)
             return
         }
@@ -190,14 +190,14 @@ extension Connection {
         if self.connect.grantedSessionExpiry != self.connect.requestedSessionExpiry {
             connAck.properties.sessionExpiryInterval = self.connect.grantedSessionExpiry
         }
-        guard self.appendIfTaken({ self.encode(.connAck(connAck), into: &$0) }) else {
+        guard self.appendIfAccepted({ self.encode(.connAck(connAck), into: &$0) }) else {
             // No DISCONNECT may come before CONNACK.
             self.shard.statistics.connectionsRefused += 1
             self.noteRefused(.packetTooLarge)
             self.log(.info, "disconnecting client: CONNACK exceeds the client's maximum packet size")
             self.will = nil
             self.ending = .ended(.packetTooLarge)
-            _ = self.appendIfTaken {
+            _ = self.appendIfAccepted {
                 ShortPackets.writeConnAck(.packetTooLarge, sessionPresent: false, version: .v5, into: &$0)
             }
             self.closeAfterFlush()

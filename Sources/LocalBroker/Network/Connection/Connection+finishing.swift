@@ -3,7 +3,7 @@ package import NIOCore
 /// Completes a connection's exchanges before a planned disconnection, so that neither side has to send a message again.
 extension Connection {
     /// How long a client may take to acknowledge the messages in flight.
-    private static let clientPatience: TimeAmount = .milliseconds(500)
+    private static let clientGracePeriod: TimeAmount = .milliseconds(500)
     /// How long this node's acknowledgements may wait for storage and peers.
     static let finishingTimeMax: TimeAmount = .seconds(2)
 
@@ -19,8 +19,8 @@ extension Connection {
             if !self.acknowledgements.isEmpty { self.shard.skipWriteDelay(atPeersToo: true) }
         }
         if !self.acknowledgements.isEmpty || !self.releases.isEmpty { return elapsed >= Self.finishingTimeMax }
-        let awaitsClient = session.state.log.unfinishedCount > 0 || session.state.received.count > 0
-        return !awaitsClient || elapsed >= Self.clientPatience
+        let awaitsClient = session.state.queue.unfinishedCount > 0 || session.state.received.count > 0
+        return !awaitsClient || elapsed >= Self.clientGracePeriod
     }
 }
 

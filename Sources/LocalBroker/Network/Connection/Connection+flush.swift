@@ -11,7 +11,7 @@ extension Connection {
     static let pace = TimeAmount.milliseconds(50)
 
     func flushAtEndOfTick() {
-        if self.descriptor < 0, self.putsOffFlush() { return }
+        if self.descriptor < 0, self.defersFlush() { return }
         self.isDirty = false
         self.flush()
         self.pump()
@@ -19,7 +19,7 @@ extension Connection {
 
     /// Postpones the flush of a web console's connection, and returns whether it did. Responses to a console that has
     /// just sent a packet are written at once.
-    private func putsOffFlush() -> Bool {
+    private func defersFlush() -> Bool {
         let due = self.progress.lastTaken + Self.pace
         guard self.listener.isPaced, self.shard.now < due, self.timer.lastPacket + Self.pace < self.shard.now,
             (1..<Self.flushThreshold).contains(self.backlog)
@@ -89,7 +89,9 @@ extension Connection {
     @inline(__always)
     private func traceSent(_ buffer: ByteBuffer, _ count: Int) {
         guard let trace = self.trace else { return }
-        buffer.withUnsafeReadableBytes { self.goOn(trace, sent: UnsafeRawBufferPointer(rebasing: $0.prefix(count))) }
+        buffer.withUnsafeReadableBytes {
+            self.continueTrace(trace, sent: UnsafeRawBufferPointer(rebasing: $0.prefix(count)))
+        }
     }
 
     /// The send buffer is large. If the client keeps up, it is flushed after the current publish.

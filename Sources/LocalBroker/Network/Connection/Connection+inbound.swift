@@ -227,7 +227,7 @@ extension Connection {
     private func deliverOnce(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
         guard !session.state.received.contains(packet.packetID) else {
             if session.state.unconfirmed.remove(packet.packetID) {
-                self.delivery.publishAgain(message, from: self)
+                self.delivery.publishRetransmission(message, from: self)
                 self.shard.storeReceipt(packet.packetID, of: session)
             }
             // The original may not have been acknowledged, because storage had failed or the peers had not confirmed
@@ -344,9 +344,9 @@ extension Connection {
         }
         switch ack.kind {
         case .pubAck:
-            if let message = session.state.log.finishFirst(ack.packetID) {
+            if let message = session.state.queue.finishFirst(ack.packetID) {
                 if message != 0 { self.shard.storeFinished(message, of: session) }
-            } else if !session.state.log.onAck(ack.packetID) {
+            } else if !session.state.queue.onAck(ack.packetID) {
                 return try self.checkKind(of: ack, session)
             }
             if !self.withheldJobs.isEmpty { self.retryWithheldJobs(of: session) }
@@ -354,7 +354,7 @@ extension Connection {
         case .pubRec:
             let isError = ack.reason.isError
             if !session.state.shares.isEmpty { self.shard.noteJobReceived(ack.packetID, by: session) }
-            if session.state.log.onReceived(ack.packetID, isError: isError) {
+            if session.state.queue.onReceived(ack.packetID, isError: isError) {
                 self.shard.storeChanges(of: session)
                 if isError {
                     self.pump()
@@ -370,7 +370,7 @@ extension Connection {
         case .pubComp:
             // A bridge's session reuses the identifiers of its other copies.
             if !session.isBridge { _ = session.state.ledger?.completed.insert(ack.packetID) }
-            if session.state.log.onComplete(ack.packetID) {
+            if session.state.queue.onComplete(ack.packetID) {
                 self.pumpIfNeeded(session)
             } else if self.releasedUnknown.remove(ack.packetID) {
                 OwedReleases(shard: self.shard, session: session).remove(ack.packetID)
@@ -387,7 +387,7 @@ extension Connection {
 
     /// Fails if the message waits for another kind of acknowledgement: the client would never finish it.
     private func checkKind(of ack: AckView, _ session: Session) throws(ProtocolError) {
-        guard let due = session.state.log.kindDue(insteadOf: ack.kind, ack.packetID) else { return }
+        guard let due = session.state.queue.kindDue(insteadOf: ack.kind, ack.packetID) else { return }
         throw ProtocolError(
             reason: .protocolError,
             requirement: due == .pubAck ? "MQTT-4.3.2-4" : due == .pubRec ? "MQTT-4.3.3-8" : "MQTT-4.3.3-11",

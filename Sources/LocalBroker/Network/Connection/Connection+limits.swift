@@ -74,7 +74,7 @@ extension Connection {
             self.shed(keepBytes: max(0, self.shard.limits.queuedBytesMax / 8 * 7 - size))
             if self.backlog + size <= self.shard.limits.queuedBytesMax { return true }
         case .disconnect:
-            if self.shard.limits.memoryLevel == 0 { self.condemn() }
+            if self.shard.limits.memoryLevel == 0 { self.markForDisconnect() }
         }
         self.shard.statistics.droppedSlowConsumer += 1
         self.noteDropped(.slow)
@@ -94,8 +94,8 @@ extension Connection {
     }
 
     /// Disconnects the client after the current publish, because its queue is full.
-    func condemn() {
-        guard !self.isBridgeLink, self.core.condemn() else { return }
+    func markForDisconnect() {
+        guard !self.isBridgeLink, self.core.markForDisconnect() else { return }
         self.shard.note(.queue, self.metadata)
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         self.shard.eventLoop.execute {

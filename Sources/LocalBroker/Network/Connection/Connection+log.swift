@@ -8,15 +8,15 @@ import Synchronization
 extension Connection {
     /// Logs what the client did, unless clients have caused too many lines.
     ///
-    /// - Parameter allowance: the budget for such lines.
+    /// - Parameter rateLimit: the budget for such lines.
     func log(
         _ level: Logger.Level,
         _ text: @autoclosure () -> String,
-        in allowance: WritableKeyPath<ShardLimits, Allowance> = \.clientLines,
+        in rateLimit: WritableKeyPath<ShardLimits, WindowedRateLimit> = \.clientLines,
         times: Int = 1
     ) {
         guard self.shard.logger.logLevel <= level,
-            let unsaid = self.shard.limits[keyPath: allowance].takeLine(self.shard.now)
+            let unsaid = self.shard.limits[keyPath: rateLimit].takeLine(self.shard.now)
         else { return }
         var metadata = self.metadata
         if times > 1 { metadata["times"] = "\(times)" }
@@ -42,7 +42,7 @@ extension Connection {
     }
 
     /// Logs a protocol error. If a packet was too large, the line names the setting that may be the cause.
-    func logMistake(_ error: ProtocolError) {
+    func logProtocolError(_ error: ProtocolError) {
         guard error.reason == .packetTooLarge else {
             self.log(.info, "disconnecting client: protocol error: \(error)")
             return

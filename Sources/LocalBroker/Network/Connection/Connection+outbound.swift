@@ -6,7 +6,7 @@ extension Connection {
     /// Sends a message that is encoded already, with a payload of `payloadCount` bytes.
     func send(encoded bytes: UnsafeRawBufferPointer, payloadCount: Int) {
         // If a message is larger than MQTT allows, nothing was encoded.
-        guard self.takes(bytes.isEmpty ? .max : bytes.count) else { return }
+        guard self.accepts(bytes.isEmpty ? .max : bytes.count) else { return }
         self.countSent(payloadCount)
         self.append { $0.writeBytes(bytes) }
     }
@@ -27,10 +27,10 @@ extension Connection {
             subscriptionIdentifier: subscriptionIdentifier
         )
         guard !self.topics.changesOutgoing else {
-            self.sendChanged(message, header) { self.takes($0) }
+            self.sendChanged(message, header) { self.accepts($0) }
             return
         }
-        guard self.takes(header.encodedLength(of: message)) else { return }
+        guard self.accepts(header.encodedLength(of: message)) else { return }
         self.countSent(message.payload.count)
         self.append { header.encode(message, into: &$0) }
     }
@@ -60,13 +60,13 @@ extension Connection {
     }
 
     @inline(__always)
-    private func takes(_ size: Int) -> Bool {
+    private func accepts(_ size: Int) -> Bool {
         size <= self.maximumPacketSize && self.backlog + size <= self.shard.limits.queuedBytesMax
-            || self.takesMore(size)
+            || self.acceptsOversized(size)
     }
 
     /// Decides whether to send a packet that exceeds the client's maximum packet size or the send buffer's limit.
-    private func takesMore(_ size: Int) -> Bool {
+    private func acceptsOversized(_ size: Int) -> Bool {
         guard size <= self.maximumPacketSize else {
             self.shard.statistics.droppedTooLarge += 1
             self.noteDropped(.tooLarge)
@@ -80,9 +80,9 @@ extension Connection {
     @inline(__always)
     func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
-            && message.expiry == 0 && !self.topics.changesOutgoing && self.isTaking
+            && message.expiry == 0 && !self.topics.changesOutgoing && self.acceptsMessages
             && self.authorization.queueFilter == nil
-            && session.state.ledger == nil && session.state.log.canSendAtOnce(window: session.window)
+            && session.state.ledger == nil && session.state.queue.canSendAtOnce(window: session.window)
             && header.encodedLength(of: message) <= self.maximumPacketSize && self.linkHasRoom(for: session)
     }
 
@@ -99,7 +99,7 @@ extension Connection {
         // A session that ends with its connection never sends a message again.
         let isNeededLater =
             session.state.expirySeconds > 0 || number != 0 || share != 0 || self.shard.notes(.acknowledged)
-        header.packetID = session.state.log.appendSent(
+        header.packetID = session.state.queue.appendSent(
             message,
             header,
             share: share,
@@ -115,7 +115,7 @@ extension Connection {
     /// Calls `pump` only if it may have work, which is not the case after most acknowledgements.
     @inline(__always)
     func pumpIfNeeded(_ session: Session) {
-        if session.state.log.hasUnsent || session.state.log.hasChanges || session.mayBeReplaying
+        if session.state.queue.hasUnsent || session.state.queue.hasChanges || session.mayBeReplaying
             || self.authorization.queueFilter != nil
         {
             self.pump()
@@ -127,18 +127,18 @@ extension Connection {
         guard let session = self.session, self.core.phase == .connected, !session.pausesForJobs,
             session.jobsInTransit == nil
         else { return }
-        while session.state.log.canSendAgain(window: session.window), self.takesNextMessage(of: session) {
-            session.state.log.sendNextAgain { entry, record in self.sendAgain(entry, record) }
+        while session.state.queue.canResend(window: session.window), self.acceptsNextMessage(of: session) {
+            session.state.queue.resendNext { entry, record in self.resend(entry, record) }
         }
         if session.mayBeReplaying { self.advanceWillGate(by: 0, of: session) }
-        if self.isBridgeLink { session.state.log.updateGaps() }
-        while session.state.log.canSend(window: session.window), self.takesNextMessage(of: session) {
-            session.state.log.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
-            if self.isBridgeLink { session.state.log.updateGaps() }
+        if self.isBridgeLink { session.state.queue.updateGaps() }
+        while session.state.queue.canSend(window: session.window), self.acceptsNextMessage(of: session) {
+            session.state.queue.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
+            if self.isBridgeLink { session.state.queue.updateGaps() }
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
         }
         if !self.withheldJobs.isEmpty { self.unblockQueue(of: session) }
-        if self.authorization.queueFilter != nil, !session.state.log.hasUnsent { self.authorization.onQueueDrained() }
+        if self.authorization.queueFilter != nil, !session.state.queue.hasUnsent { self.authorization.onQueueDrained() }
         if session.state.carriedIdentifiers.count > 0 { self.releaseCarriedIdentifiers(of: session) }
         self.shard.storeChanges(of: session)
         self.shard.readTail(of: session)
@@ -149,7 +149,7 @@ extension Connection {
     func sendOwedReleases() {
         guard let session = self.session, session.state.owedReleases.count > 0, !self.isParked else { return }
         for packetID in session.state.owedReleases.all {
-            if session.state.log.find(packetID) != nil {
+            if session.state.queue.find(packetID) != nil {
                 OwedReleases(shard: self.shard, session: session).remove(packetID)
             } else {
                 self.freePacketID(packetID)
@@ -159,7 +159,7 @@ extension Connection {
 
     /// Frees the packet identifiers of merged messages that were dropped or moved instead of being sent.
     private func releaseCarriedIdentifiers(of session: Session) {
-        guard !session.state.log.hasUnsent, session.sink == nil else { return }
+        guard !session.state.queue.hasUnsent, session.sink == nil else { return }
         let remaining: PacketIDSet = exchange(&session.state.carriedIdentifiers, with: PacketIDSet())
         for packetID in remaining.all { OwedReleases(shard: self.shard, session: session).insert(packetID) }
         self.sendOwedReleases()
@@ -176,7 +176,7 @@ extension Connection {
     /// this must access only other fields of its state.
     ///
     /// - Returns: false if the client has this message already, or another entry is delivering it.
-    private func passesLedger(_ message: MessageView, _ entry: OutboundLog.Entry, isDuplicate: Bool) -> Bool {
+    private func passesLedger(_ message: MessageView, _ entry: SessionQueue.Entry, isDuplicate: Bool) -> Bool {
         guard let session = self.session, let releasesFirst = session.state.ledger?.releasesFirst,
             entry.qos != .atMostOnce
         else { return true }
@@ -198,14 +198,14 @@ extension Connection {
 
     /// Retransmits a PUBLISH or PUBREL that an earlier connection left unfinished. Returns false if the message is not
     /// sent, for example because it is too large for this client. It then counts as delivered. [MQTT-3.1.2-25]
-    private func sendAgain(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
+    private func resend(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
         guard entry.state == .awaitingComplete else { return self.send(entry, record, isDuplicate: true) }
         self.release(entry.packetID, isStored: entry.message != 0)
         return true
     }
 
     /// Sends a queued message. False if it has expired, or is too large or forbidden for this client.
-    private func send(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer, isDuplicate: Bool) -> Bool {
+    private func send(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer, isDuplicate: Bool) -> Bool {
         guard let message = MessageRecord.read(record) else {
             preconditionFailure("a session's log holds only records that this process wrote")
         }
@@ -264,7 +264,7 @@ extension Connection {
             messageExpiryInterval: expiry,
             subscriptionIdentifier: entry.subscriptionIdentifier
         )
-        guard self.paced({ self.sendIfTaken(message, header) }) else {
+        guard self.paced({ self.sendIfAccepted(message, header) }) else {
             if let session {
                 session.deliveriesInFlight.remove(MessageID(of: message, entry, shares: session.state.shares))
             }
@@ -283,11 +283,11 @@ extension Connection {
         return true
     }
 
-    private func noteDiscarded(_ entry: OutboundLog.Entry, _ reason: DiscardReason) {
+    private func noteDiscarded(_ entry: SessionQueue.Entry, _ reason: DiscardReason) {
         if entry.qos != .atMostOnce, let session { self.shard.noteDiscarded(of: session, reason) }
     }
 
-    private func sendIfTaken(_ message: MessageView, _ header: PublishHeader) -> Bool {
+    private func sendIfAccepted(_ message: MessageView, _ header: PublishHeader) -> Bool {
         guard !self.topics.changesOutgoing else {
             return self.sendChanged(message, header) { $0 <= self.maximumPacketSize }
         }

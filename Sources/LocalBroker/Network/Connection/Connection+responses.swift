@@ -7,15 +7,15 @@ extension Connection {
     /// Sends a response, without its reason string if that would make the packet too large. If it is still too large,
     /// the connection ends with 0x95, because the client would otherwise wait forever. [MQTT-3.1.2-24]
     func respond(_ packet: Packet) {
-        if self.appendIfTaken({ self.encode(packet, into: &$0) }) { return }
+        if self.appendIfAccepted({ self.encode(packet, into: &$0) }) { return }
         let bare = packet.withoutReasonString
-        if bare != packet, self.appendIfTaken({ self.encode(bare, into: &$0) }) { return }
+        if bare != packet, self.appendIfAccepted({ self.encode(bare, into: &$0) }) { return }
         self.onResponseTooLarge()
     }
 
     /// Sends a response that `body` encodes.
     func respond(_ body: (inout ByteBuffer) -> Void) {
-        if !self.appendIfTaken(body) { self.onResponseTooLarge() }
+        if !self.appendIfAccepted(body) { self.onResponseTooLarge() }
     }
 
     private func onResponseTooLarge() {

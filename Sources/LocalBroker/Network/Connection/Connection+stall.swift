@@ -7,8 +7,8 @@ extension Connection {
     @discardableResult
     func updateCongestion(of session: Session) -> Bool {
         let isLong: Bool =
-            session.state.log.byteCount > self.shard.limits.queuedBytesMax / 4
-            || session.state.log.waitingCount > self.shard.configuration.maximumQueuedMessages / 4
+            session.state.queue.byteCount > self.shard.limits.queuedBytesMax / 4
+            || session.state.queue.waitingCount > self.shard.configuration.maximumQueuedMessages / 4
         if isLong { self.onLongQueue(of: session) } else { self.progress.pacing.onShortQueue() }
         return isLong && self.progress.pacing.isSlowing
     }
@@ -20,7 +20,7 @@ extension Connection {
         let lastTaken: NIODeadline = self.isWritable && self.backlog > 0 ? self.shard.now : self.progress.lastTaken
         let taken: QueuePacing.Amount = (Int(clamping: self.progress.bytes), Int(clamping: self.progress.messages))
         self.progress.pacing.onLongQueue(
-            (session.state.log.byteCount, session.state.log.waitingCount),
+            (session.state.queue.byteCount, session.state.queue.waitingCount),
             limit: (self.shard.limits.queuedBytesMax, self.shard.configuration.maximumQueuedMessages),
             isFull: !self.shard.hasRoom(for: 0, in: session),
             taken: taken,

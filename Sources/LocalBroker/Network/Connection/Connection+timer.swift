@@ -27,8 +27,8 @@ extension Connection {
         }
         // The keep alive does not run while reading is paused.
         if self.isStalled { self.timer.lastPacket = now }
-        switch self.core.checkSilence(since: self.timer.lastPacket, now: now) {
-        case .isAllowed: self.scheduleSilenceCheck()
+        switch self.core.checkIdle(since: self.timer.lastPacket, now: now) {
+        case .isAllowed: self.scheduleIdleCheck()
         case .isDoubtful: self.check(at: now)
         case .isTooLong:
             self.log(.info, "disconnecting client: keep alive timeout")
@@ -37,9 +37,9 @@ extension Connection {
     }
 
     /// Schedules a check for when the client has been silent too long or its credentials expire.
-    func scheduleSilenceCheck() {
+    func scheduleIdleCheck() {
         var due = self.clientAccess?.expiry ?? .distantFuture
-        if let limit = self.core.silenceLimit { due = min(due, self.timer.lastPacket + limit) }
+        if let limit = self.core.idleLimit { due = min(due, self.timer.lastPacket + limit) }
         guard due < .distantFuture else { return }
         self.check(at: due)
     }

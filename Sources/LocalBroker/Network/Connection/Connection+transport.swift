@@ -40,7 +40,7 @@ extension Connection {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard let reason = self.mistake(error) else {
+        guard let reason = self.clientError(error) else {
             // After a reset, a failed write or an unclean shutdown, the connection is unusable.
             context.close(promise: nil)
             return
@@ -54,28 +54,28 @@ extension Connection {
     }
 
     /// A client's error in a layer below MQTT.
-    private struct TransportMistake {
+    private struct TransportError {
         var text: String
         var counter: WritableKeyPath<ShardStatistics, UInt64>
         var level = Logger.Level.info
     }
 
     /// Nil for an error that is not the client's fault, such as a reset.
-    private func mistake(_ error: any Error) -> TransportMistake? {
+    private func clientError(_ error: any Error) -> TransportError? {
         switch error {
         case let error as WebSocketError:
             // The cause may be the broker's own limit, so this is logged as a warning.
             if case .violation(.messageTooBig, _) = error {
-                return TransportMistake(text: "\(error)", counter: \.webSocketFailures, level: .warning)
+                return TransportError(text: "\(error)", counter: \.webSocketFailures, level: .warning)
             }
-            return TransportMistake(text: "\(error)", counter: \.webSocketFailures)
+            return TransportError(text: "\(error)", counter: \.webSocketFailures)
         case let error as ProxyHeaderError:
-            return TransportMistake(text: "\(error)", counter: \.proxyHeaderFailures)
+            return TransportError(text: "\(error)", counter: \.proxyHeaderFailures)
         default:
             guard let reason = TLSFailure.reason(error) else { return nil }
             let foreign = ForeignProtocol(handshakeFailure: reason)
             let text = foreign?.advice(for: self.listener.configuration) ?? reason
-            return TransportMistake(text: text, counter: \.tlsFailures)
+            return TransportError(text: text, counter: \.tlsFailures)
         }
     }
 

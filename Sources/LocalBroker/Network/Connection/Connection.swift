@@ -17,7 +17,7 @@ final class Connection: ChannelInboundHandler {
     /// How many bytes of responses may be buffered for a client in addition to its messages.
     static let maximumResponseBytes = 1024 * 1024
     /// How much of an incomplete CONNECT is kept while memory is short.
-    static let maximumStrangerBytes = 8 * 1024
+    static let maximumUnauthenticatedBytes = 8 * 1024
 
     // The fields that every delivery uses, kept close together: a fan-out to a thousand clients is limited by cache
     // misses rather than by CPU time.
@@ -29,7 +29,7 @@ final class Connection: ChannelInboundHandler {
     var isDirty = false
     /// Whether the listener has a mount point, restricts the QoS or the retain flag, or belongs to a bridge.
     let checksMessages: Bool
-    /// It is the broker's end of a `BridgeLink`.
+    /// It is the broker's end of a `BridgeSessionConnection`.
     let isBridgeLink: Bool
     /// Its queued messages are not sent.
     @exclusivity(unchecked) var isParked: Bool = false
@@ -166,7 +166,7 @@ final class Connection: ChannelInboundHandler {
             self.timer.onSocketRead(bytes: buffer.readableBytes, now: self.shard.now)
         }
         self.shard.statistics.bytesReceived &+= UInt64(buffer.readableBytes)
-        if let trace = self.trace { self.goOn(trace, received: buffer) }
+        if let trace = self.trace { self.continueTrace(trace, received: buffer) }
         let before = self.shard.statistics.messagesReceived
         self.timer.lastReceived = self.shard.now
         if self.delayed != nil { self.retryDelayedIfAdmitted() }
@@ -207,7 +207,7 @@ final class Connection: ChannelInboundHandler {
             let end = self.parse(bytes, from: from)
             if end < bytes.count, self.core.handlesPackets { self.inbound.append(bytes[end...]) }
         }
-        self.checkStranger()
+        self.checkUnauthenticated()
     }
 
     /// Handles all complete packets. Returns the offset of the first packet that is incomplete or must wait.
@@ -256,8 +256,8 @@ final class Connection: ChannelInboundHandler {
     }
 
     /// While memory is short, closes a connection that has buffered too much of an incomplete CONNECT.
-    private func checkStranger() {
-        guard self.core.phase == .awaitingConnect, self.inbound.count > Self.maximumStrangerBytes,
+    private func checkUnauthenticated() {
+        guard self.core.phase == .awaitingConnect, self.inbound.count > Self.maximumUnauthenticatedBytes,
             self.shard.limits.refusesClients
         else { return }
         self.shard.note(.memory, self.metadata)
@@ -297,7 +297,7 @@ final class Connection: ChannelInboundHandler {
         self.session = session
         self.core.onConnected(
             keepAliveSeconds: self.connect.keepAlive,
-            mayAuthenticateAgain: self.clientAccess?.method != nil
+            mayReauthenticate: self.clientAccess?.method != nil
         )
         session.window = self.connect.window
         self.sendConnAck(isPresent: isPresent)
@@ -306,9 +306,9 @@ final class Connection: ChannelInboundHandler {
         let hasNewRules: Bool = self.login.take()?.hasNewRules == true
         guard self.isOpen else { return }
         self.logConnected()
-        self.scheduleSilenceCheck()
+        self.scheduleIdleCheck()
         self.resetRate()
-        session.state.log.onReconnect()
+        session.state.queue.onReconnect()
         PublisherReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)
         if hasNewRules { self.reauthorizeTopics() } else { self.beginCheckingMessages() }
@@ -331,12 +331,12 @@ final class Connection: ChannelInboundHandler {
     ///   [MQTT-3.1.3-9]
     func onTakenOver(_ session: Session, continues: Bool, by requester: SessionRequester) {
         self.logTakeover(of: session, by: requester)
-        self.giveUp(session, continues: continues, Farewell(.sessionTakenOver))
+        self.relinquish(session, continues: continues, DisconnectNotice(.sessionTakenOver))
     }
 
     /// Ends the connection, but leaves the session to the caller.
-    func giveUp(_ session: Session, continues: Bool, _ farewell: Farewell) {
-        self.ending = .ended(farewell.reason)
+    func relinquish(_ session: Session, continues: Bool, _ notice: DisconnectNotice) {
+        self.ending = .ended(notice.reason)
         self.logDisconnected()
         self.noteDisconnected()
         self.endReplay(of: session)
@@ -346,7 +346,7 @@ final class Connection: ChannelInboundHandler {
         self.shard.noteOpenReceipts(of: session, self.openReceipts)
         self.shard.wills.onClosing(self, of: session)
         if let will = self.will.take(), will.delaySeconds == 0 || !continues { self.shard.publish(will, of: session) }
-        self.disconnect(farewell)
+        self.disconnect(notice)
     }
 
     // MARK: Ending
@@ -357,7 +357,7 @@ final class Connection: ChannelInboundHandler {
         guard self.core.handlesPackets else { return }
         self.core.onFailure()
         self.shard.statistics.protocolErrors += 1
-        self.logMistake(error)
+        self.logProtocolError(error)
         if self.core.phase == .awaitingConnect || self.core.phase == .authenticating {
             self.refuseConnect(error)
         } else {
@@ -379,14 +379,14 @@ final class Connection: ChannelInboundHandler {
     ///
     /// - Parameter explanation: a reason string for the client, left out if the packet would be too large with it.
     func disconnect(_ reason: ReasonCode, _ explanation: String? = nil, server: String? = nil) {
-        self.disconnect(Farewell(reason, explanation, server: server))
+        self.disconnect(DisconnectNotice(reason, explanation, server: server))
     }
 
-    func disconnect(_ farewell: Farewell) {
+    func disconnect(_ notice: DisconnectNotice) {
         guard self.isOpen else { return }
-        self.ending = .ended(farewell.reason)
+        self.ending = .ended(notice.reason)
         if self.version == .v5, self.core.phase == .connected {
-            _ = farewell.forms.contains { form in self.appendIfTaken { self.encode(.disconnect(form), into: &$0) } }
+            _ = notice.forms.contains { form in self.appendIfAccepted { self.encode(.disconnect(form), into: &$0) } }
         }
         self.closeAfterFlush()
     }
@@ -437,7 +437,7 @@ final class Connection: ChannelInboundHandler {
         let will = self.will.take()
         guard let session = self.session.take() else { return }
         self.shard.onDisconnected(session, will: will)
-        if self.isEnding { self.shard.goOn(heldShardTransfersOf: session) }
+        if self.isEnding { self.shard.resume(heldShardTransfersOf: session) }
     }
 }
 

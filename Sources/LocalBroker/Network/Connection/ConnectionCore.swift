@@ -32,11 +32,11 @@ struct ConnectionCore {
 
     private(set) var phase = Phase.awaitingConnect
     /// The connection times out after this long without a packet; nil for never. [MQTT-3.1.2-22]
-    private(set) var silenceLimit: TimeAmount?
+    private(set) var idleLimit: TimeAmount?
     /// The time of the client's last packet when a check last returned `isDoubtful`.
     private var doubtfulSince: NIODeadline?
     /// CONNECT had an Authentication Method, so the client may re-authenticate. [MQTT-4.12.1-1]
-    private var mayAuthenticateAgain = false
+    private var mayReauthenticate = false
     /// The client has made a protocol error, so none of its further packets are handled.
     private var hasFailed: Bool = false
     /// The client has closed its side, so there is nothing left to slow down.
@@ -45,7 +45,7 @@ struct ConnectionCore {
     private(set) var isAnnounced: Bool = false
     /// The broker is about to disconnect the client, and leaves new QoS 1 and 2 messages unacknowledged.
     private(set) var isFinishing: Bool = false
-    private var isCondemned: Bool = false
+    private var isMarkedForDisconnect: Bool = false
 
     var handlesPackets: Bool { self.phase != .closed && !self.hasFailed }
 
@@ -63,13 +63,13 @@ struct ConnectionCore {
         case (.authenticating, _): return .refuse(.protocolError, requirement: "MQTT-3.1.2-30")
         case (.connected, .connect): return .refuse(.protocolError, requirement: "MQTT-3.1.0-2")
         // CONNECT had no Authentication Method, so re-authentication is not allowed.
-        case (.connected, .auth) where !self.mayAuthenticateAgain:
+        case (.connected, .auth) where !self.mayReauthenticate:
             return .refuse(.protocolError, requirement: "MQTT-4.12.0-7")
         case (.connected, _): return .handle
         }
     }
 
-    mutating func onConnectTaken() {
+    mutating func onConnectAccepted() {
         precondition(self.phase == .awaitingConnect)
         self.phase = .connecting
     }
@@ -87,19 +87,19 @@ struct ConnectionCore {
     }
 
     /// The client has its session. It may be silent for one and a half times its keep alive, or forever if that is 0.
-    mutating func onConnected(keepAliveSeconds seconds: UInt16, mayAuthenticateAgain: Bool = false) {
+    mutating func onConnected(keepAliveSeconds seconds: UInt16, mayReauthenticate: Bool = false) {
         precondition(self.phase == .connecting)
         self.phase = .connected
-        self.mayAuthenticateAgain = mayAuthenticateAgain
-        self.silenceLimit = seconds == 0 ? nil : .milliseconds(Int64(seconds) * 1500)
+        self.mayReauthenticate = mayReauthenticate
+        self.idleLimit = seconds == 0 ? nil : .milliseconds(Int64(seconds) * 1500)
     }
 
     /// Checks how long the client has been silent.
     ///
     /// If this process was delayed, by a busy machine or a pause, packets may still be unread when the keep alive
     /// expires. The connection therefore times out only if a second check finds no packet either.
-    mutating func checkSilence(since lastRead: NIODeadline, now: NIODeadline) -> IdleDecision {
-        guard let limit = self.silenceLimit, now - lastRead >= limit else { return .isAllowed }
+    mutating func checkIdle(since lastRead: NIODeadline, now: NIODeadline) -> IdleDecision {
+        guard let limit = self.idleLimit, now - lastRead >= limit else { return .isAllowed }
         guard self.doubtfulSince != lastRead else { return .isTooLong }
         self.doubtfulSince = lastRead
         return .isDoubtful
@@ -114,7 +114,9 @@ struct ConnectionCore {
     mutating func onEndOfInput() { self.isEnding = true }
 
     /// The client's queue is full. Returns whether a disconnection must be scheduled.
-    mutating func condemn() -> Bool { self.phase != .closed && !exchange(&self.isCondemned, with: true) }
+    mutating func markForDisconnect() -> Bool {
+        self.phase != .closed && !exchange(&self.isMarkedForDisconnect, with: true)
+    }
 
     mutating func onClosed() {
         self.phase = .closed

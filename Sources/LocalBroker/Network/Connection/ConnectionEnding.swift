@@ -40,7 +40,7 @@ enum SessionRequester: Sendable, CustomStringConvertible {
     /// The session had already migrated to another node, and the local one is a promoted replica's obsolete copy.
     case earlier
     /// No client has connected. The application requests an action on the session.
-    case application(ClientOrder)
+    case application(ClientAction)
 
     var description: String {
         switch self {

@@ -19,7 +19,7 @@ struct OutboundAliases {
         case known(UInt16)
     }
 
-    private struct Place {
+    private struct Slot {
         var topic: [UInt8] = []
         var candidate: UInt64 = 0
     }
@@ -27,32 +27,32 @@ struct OutboundAliases {
     /// For shorter topics an alias saves nothing; longer ones would cost much memory.
     static let topicBytes = 4...1024
 
-    private var places: [Place]
+    private var slots: [Slot]
 
     /// - Precondition: `count` > 0.
     init(count: Int) {
-        self.places = Array(repeating: Place(), count: count)
+        self.slots = Array(repeating: Slot(), count: count)
     }
 
     /// How to send the topic this time.
     mutating func choose(_ topic: UnsafeRawBufferPointer) -> Choice {
         guard Self.topicBytes.contains(topic.count) else { return .none }
         let hash = Self.hash(topic)
-        let index = Int(hash % UInt64(self.places.count))
+        let index = Int(hash % UInt64(self.slots.count))
         let alias = UInt16(index + 1)
-        if self.places[index].topic.isEmpty { return .new(alias) }
-        if Self.isEqual(self.places[index].topic, topic) {
-            self.places[index].candidate = 0
+        if self.slots[index].topic.isEmpty { return .new(alias) }
+        if Self.isEqual(self.slots[index].topic, topic) {
+            self.slots[index].candidate = 0
             return .known(alias)
         }
-        if self.places[index].candidate == hash { return .new(alias) }
-        self.places[index].candidate = hash
+        if self.slots[index].candidate == hash { return .new(alias) }
+        self.slots[index].candidate = hash
         return .none
     }
 
     /// The client was sent the topic with its new alias.
     mutating func commit(_ alias: UInt16, _ topic: UnsafeRawBufferPointer) {
-        self.places[Int(alias) - 1] = Place(topic: Array(topic))
+        self.slots[Int(alias) - 1] = Slot(topic: Array(topic))
     }
 
     private static func isEqual(_ known: [UInt8], _ topic: UnsafeRawBufferPointer) -> Bool {

@@ -62,8 +62,8 @@ struct PublisherPace: Sendable {
 
     private mutating func endCycle(now: NIODeadline) {
         let messages = Int64(exchange(&self.acknowledged, with: 0))
-        let silence: TimeAmount = self.lastRelease - self.lastArrival
-        guard self.cycleStart != .distantPast, messages > 0, silence * 2 > now - self.cycleStart else {
+        let idleTime: TimeAmount = self.lastRelease - self.lastArrival
+        guard self.cycleStart != .distantPast, messages > 0, idleTime * 2 > now - self.cycleStart else {
             self.streak = 0
             return
         }
@@ -72,7 +72,7 @@ struct PublisherPace: Sendable {
         let average: Int64 = self.streak == 0 ? sample : self.timePerMessage.nanoseconds
         self.timePerMessage = .nanoseconds(average + (sample - average) / 4)
         // An immediate message after a long wait is strong evidence, and eight such waits would take seconds.
-        let isClear: Bool = silence >= .milliseconds(50) && (now - self.lastRelease) * 20 < silence
+        let isClear: Bool = idleTime >= .milliseconds(50) && (now - self.lastRelease) * 20 < idleTime
         self.streak = min(self.streak + (isClear ? Self.streakMin / 2 : 1), Self.streakMin)
     }
 

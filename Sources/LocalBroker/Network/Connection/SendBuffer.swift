@@ -69,7 +69,7 @@ struct SendBuffer {
     mutating func shed(keepBytes: Int, version: ProtocolVersion) -> Int {
         let count: Int = PacketShedding.shed(&self.bytes, head: self.head, version: version, keepBytes: keepBytes)
         self.recentStart = self.head
-        if count > 0 { PacketShedding.giveBack(&self.bytes) }
+        if count > 0 { PacketShedding.releaseMemory(&self.bytes) }
         return count
     }
 }

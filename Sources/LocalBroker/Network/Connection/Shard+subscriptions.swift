@@ -56,7 +56,7 @@ extension Shard {
         var options = SubscriptionOptions(qos: 0, noLocal: isBridge, retainAsPublished: isBridge)
         options.isStored = session.state.storedNumber != 0
         options.isBridge = session.isBridge
-        options.isKept = session.state.expirySeconds > 0
+        options.isPersistent = session.state.expirySeconds > 0
         options.needsNoRepeated = session.state.needsNoRepeated
         return options
     }
@@ -98,8 +98,8 @@ extension Shard {
         }
         change.operations.append(.subscribe(filter: filter, route))
         session.wasSubscribed = true
-        if isShared, session.state.isAwayInGroups {
-            change.operations.append(.setAway(filter: filter, session.subscriberID, true))
+        if isShared, session.state.isOfflineInGroups {
+            change.operations.append(.setOffline(filter: filter, session.subscriberID, true))
         }
         self.noteSubscribed(session, request.subscription)
         return ReasonCode(granted: request.maximumQoS)
@@ -175,7 +175,7 @@ extension Shard {
             self.forgetSubscription(filter, of: session)
             self.noteUnsubscribed(session, filter)
         }
-        if let share = session.state.shares.number(of: filter), !session.state.log.holds(share: share) {
+        if let share = session.state.shares.number(of: filter), !session.state.queue.holds(share: share) {
             session.state.shares.release(filter)
         }
         change.reasons.append(isKnown ? .success : .noSubscriptionExisted)
@@ -255,23 +255,23 @@ extension Shard {
         let promise = session.state.storedNumber == 0 ? nil : self.awaitStorage(for: connection)
         if self.changeRoutesAtOnce(operations) {
             visibility?.onPublished()
-            return self.goOn(after: promise, for: connection, body)
+            return self.proceed(after: promise, for: connection, body)
         }
         let isPersistent: Bool = operations.contains {
-            if case .subscribe(_, let route) = $0 { route.options.isKept && route.options.qos > 0 } else { false }
+            if case .subscribe(_, let route) = $0 { route.options.isPersistent && route.options.qos > 0 } else { false }
         }
         self.awaitedRouteChanges += 1
         let waiting = (session: session, connection: connection, promise: promise, body: body)
         let bound = NIOLoopBound(waiting, eventLoop: self.eventLoop)
         let shared = self.shared
         let mailbox = shared.mailboxes[self.index]
-        let goOn: @Sendable (Bool) -> Void = { isConfirmed in
+        let proceed: @Sendable (Bool) -> Void = { isConfirmed in
             mailbox.post(
                 .command { shard in
                     let (session, connection, promise, body) = bound.value
                     shard.awaitedRouteChanges -= 1
                     if isPersistent, !isConfirmed { shard.note(.subscribeTime, shard.metadata(of: session)) }
-                    shard.goOn(after: promise, for: connection, body)
+                    shard.proceed(after: promise, for: connection, body)
                 }
             )
         }
@@ -282,8 +282,8 @@ extension Shard {
                 visibility.onPublished()
                 guard waitsForPeers, shared.peerCount.load(ordering: .relaxed) > 0,
                     let observer = shared.observer.withLock({ $0 })
-                else { return goOn(true) }
-                observer.whenPeersKnow(isPersistent: isPersistent, goOn)
+                else { return proceed(true) }
+                observer.whenPeersKnow(isPersistent: isPersistent, proceed)
             }
         )
         if !visibility.isPublished { connection?.stallUntilRoutesArePublished() }
@@ -297,11 +297,11 @@ extension Shard {
 
     /// Calls `body` when everything is stored. It retries after a failure, because SUBACK and UNSUBACK cannot report
     /// one.
-    private func goOn(after promise: StoragePromise?, for connection: Connection?, _ body: @escaping () -> Void) {
+    private func proceed(after promise: StoragePromise?, for connection: Connection?, _ body: @escaping () -> Void) {
         if let connection, !connection.isOpen { return }
         switch promise?.outcome {
-        case .open?: promise?.afterwards.append { self.goOn(after: promise, for: connection, body) }
-        case .failed?: self.goOn(after: self.awaitStorage(for: connection), for: connection, body)
+        case .open?: promise?.afterwards.append { self.proceed(after: promise, for: connection, body) }
+        case .failed?: self.proceed(after: self.awaitStorage(for: connection), for: connection, body)
         case .stored?, nil: body()
         }
     }

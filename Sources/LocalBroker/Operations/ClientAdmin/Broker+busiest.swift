@@ -126,7 +126,7 @@ extension Shard {
         var clients: [BusyClient] = []
         let next = self.walkSessions(from: start, stepsMax: Self.listingStep) { session in
             let traffic = self.traffic(of: session)
-            let queued = session.state.log.waitingCount + session.state.log.unfinishedCount
+            let queued = session.state.queue.waitingCount + session.state.queue.unfinishedCount
             let amount = BusyClient.amount(known.order, traffic, queuedMessages: queued)
             guard known.mayTake(amount, session.clientID), let client = self.describe(session, filter) else { return 0 }
             clients.append(BusyClient(client: client, traffic: traffic))

@@ -100,7 +100,7 @@ enum Found<Value: Sendable>: Sendable {
 final class ClientListing {
     /// The sessions created since the listing began. Each may replace a session in a slot that had not been searched
     /// yet.
-    var newcomers: [Session] = []
+    var newSessions: [Session] = []
 }
 
 @available(*, unavailable)
@@ -141,7 +141,7 @@ extension Shard {
     /// Ends a listing, and returns the matching clients whose sessions were created during it.
     func endListing(_ listing: ClientListing, _ filter: ClientSelection.Filter) -> [ClientStatus] {
         self.sessions.end(listing)
-        return listing.newcomers.compactMap { self.describe($0, filter) }
+        return listing.newSessions.compactMap { self.describe($0, filter) }
     }
 
     /// Describes a session's client; nil if it does not match or the session has ended. A client counts as offline
@@ -157,7 +157,7 @@ extension Shard {
         if isMatch == false { return nil }
         // An incoming migration is fetching this session for a client that already has one here.
         if session.cutover?.side == .arriving { return nil }
-        guard connection != nil || session.phase != .departing || self.goesOn(session) else { return nil }
+        guard connection != nil || session.phase != .departing || self.hasOtherSession(session) else { return nil }
         let exposure = self.exposure(of: session)
         if let cost = filter.search?.cost, cost != exposure.cost { return nil }
         var client: ClientStatus = ClientStatus(
@@ -171,7 +171,7 @@ extension Shard {
                 )
             },
             since: session.since,
-            queuedMessages: session.state.log.waitingCount + session.state.log.unfinishedCount
+            queuedMessages: session.state.queue.waitingCount + session.state.queue.unfinishedCount
         )
         client.subscriptionCount = session.state.subscriptions.count
         client.isPersistent = session.state.expirySeconds > 0
@@ -181,16 +181,16 @@ extension Shard {
     }
 
     /// Describes the client whose session this shard has or is about to get.
-    func describe(_ clientID: ClientID, _ location: SessionDirectory.Location) -> Found<ClientStatus> {
+    func describe(_ clientID: ClientID, _ location: SessionShardMap.Location) -> Found<ClientStatus> {
         guard let session = self.sessions.find(clientID, location) else { return .elsewhere }
         return .here(self.describe(session, ClientSelection.Filter()))
     }
 
     /// Whether the client of a departing session has another session on this node.
-    private func goesOn(_ session: Session) -> Bool {
+    private func hasOtherSession(_ session: Session) -> Bool {
         guard let location = self.shared.directory.location(of: session.clientID) else { return false }
         // A migrating session belongs to the source until the destination has it.
-        if let cutover = session.cutover { return !cutover.isLeft }
+        if let cutover = session.cutover { return !cutover.hasLeft }
         return location != session.location
     }
 

@@ -26,7 +26,9 @@ extension Broker {
     /// Takes one step through the queue of a client's session. Deletions have been written when it returns.
     package func step(_ scan: QueueScan, client: String) async -> QueueScan.Outcome {
         let clientID = ClientID(text: client)
-        guard let location: SessionDirectory.Location = self.shared.directory.location(of: clientID) else { return .missing }
+        guard let location: SessionShardMap.Location = self.shared.directory.location(of: clientID) else {
+            return .missing
+        }
         let outcome: QueueScan.Outcome? = await self.shared.requests.request { respond in
             self.shared.mailboxes[location.shard].post(
                 .command { shard in
@@ -49,9 +51,10 @@ extension Session {
         guard let connection: Connection = self.connection else { return 0 }
         var seconds: Int =
             connection.backlog > 0 ? Int((shard.now - connection.progress.lastTaken).nanoseconds / 1_000_000_000) : 0
-        if let entry: OutboundLog.Entry = self.state.log.entries.first(where: { $0.state != .done && $0.hasRecord }) {
+        if let entry: SessionQueue.Entry = self.state.queue.entries.first(where: { $0.state != .done && $0.hasRecord })
+        {
             var time: UInt64 = .max
-            self.state.log.withBytes(of: entry) { time = MessageRecord.read($0).flatMap(PublicationTime.of) ?? .max }
+            self.state.queue.withBytes(of: entry) { time = MessageRecord.read($0).flatMap(PublicationTime.of) ?? .max }
             seconds = max(seconds, Int((shard.wallMilliseconds - min(time, shard.wallMilliseconds)) / 1_000))
         }
         // Time spent offline does not count, so the delay is at most the age of the connection.
@@ -65,7 +68,7 @@ extension SessionReconciler {
         guard let provisional: ProvisionalSession = session.state.provisional, provisional.inherited.count > 0 else {
             return
         }
-        session.state.provisional = provisional.inheriting(OutboundLog())
+        session.state.provisional = provisional.inheriting(SessionQueue())
         self.storeMark(of: session)
     }
 }

@@ -24,7 +24,7 @@ extension Broker {
         text: String? = nil,
         server: String? = nil
     ) async -> Bool {
-        await self.carryOut(id, Farewell(checking: reason, text: text, server: server), isDeletion: false)
+        await self.perform(id, DisconnectNotice(checking: reason, text: text, server: server), isDeletion: false)
     }
 
     /// Deletes a client's session, with its subscriptions and queued messages, from memory and storage.
@@ -35,7 +35,7 @@ extension Broker {
     /// - Returns: `true` once the session is deleted, or `false` if it does not exist on this node.
     @discardableResult
     public func deleteSession(_ id: String) async -> Bool {
-        await self.carryOut(id, Farewell(.administrativeAction), isDeletion: true)
+        await self.perform(id, DisconnectNotice(.administrativeAction), isDeletion: true)
     }
 
     /// Sets whether the broker accepts new clients, as it does initially. Existing connections stay open.
@@ -43,7 +43,7 @@ extension Broker {
     /// Clients are refused with 0x88 (Server unavailable), or return code 3 in MQTT 3, so that they can try another
     /// server. The change applies to CONNECT packets that arrive after this method returns.
     public func setAccepting(_ isAccepting: Bool) async {
-        self.shared.takesClients.store(isAccepting, ordering: .relaxed)
+        self.shared.isAcceptingClients.store(isAccepting, ordering: .relaxed)
         // Waits for each loop, since one may have just read the old value.
         for shard in self.shards.indices { _ = await self.query(shard) { _ in true } }
     }

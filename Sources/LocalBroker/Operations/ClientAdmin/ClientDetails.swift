@@ -38,7 +38,7 @@ extension Broker {
 }
 
 extension Shard {
-    fileprivate func details(of clientID: ClientID, _ location: SessionDirectory.Location) -> Found<ClientDetails> {
+    fileprivate func details(of clientID: ClientID, _ location: SessionShardMap.Location) -> Found<ClientDetails> {
         guard let session = self.sessions.find(clientID, location) else { return .elsewhere }
         guard let client = self.describe(session, ClientSelection.Filter()) else { return .here(nil) }
         let held = session.state.subscriptions
@@ -51,8 +51,8 @@ extension Shard {
                 traffic: self.traffic(of: session),
                 keepAliveSeconds: session.connection.map { Int($0.connect.keepAlive) },
                 sessionExpirySeconds: session.state.expirySeconds,
-                queuedBytes: session.state.log.byteCount,
-                unacknowledgedMessages: session.state.log.unfinishedCount,
+                queuedBytes: session.state.queue.byteCount,
+                unacknowledgedMessages: session.state.queue.unfinishedCount,
                 willTopic: will.map { String(decoding: $0.topic, as: UTF8.self) },
                 subscriptionCount: held.count,
                 subscriptions: filters.compactMap { filter in held[filter].map { Subscription(filter, $0) } }

@@ -22,7 +22,7 @@ struct TrafficMeter {
     }
 
     /// The counts and rates at the last sample.
-    private final class Look {
+    private final class Sample {
         var counts = Counts()
         var at: NIODeadline
         var traffic = ClientTraffic()
@@ -33,13 +33,13 @@ struct TrafficMeter {
     }
 
     /// The minimum time between samples. Requests may come in quick succession, and a rate needs a longer interval.
-    private static let lookDistance = TimeAmount.seconds(1)
+    private static let sampleInterval = TimeAmount.seconds(1)
 
     private var messages: UInt64 = 0
     private var bytes: UInt64 = 0
     var droppedMessages: UInt64 = 0
-    private var look: Look?
-    private var dropLines = Allowance(in: .seconds(60))
+    private var sample: Sample?
+    private var dropLines = WindowedRateLimit(in: .seconds(60))
 
     /// True at most once a minute.
     mutating func mayLogDrop(now: NIODeadline) -> Bool { self.dropLines.take(now) }
@@ -55,18 +55,18 @@ struct TrafficMeter {
     ///   - sentBytes: the total bytes sent to the client.
     ///   - begin: when it connected.
     mutating func traffic(sentBytes: UInt64, since begin: NIODeadline, now: NIODeadline) -> ClientTraffic {
-        let look = self.look ?? Look(at: begin)
-        let isFirst = self.look == nil
-        self.look = look
-        if isFirst || now - look.at >= Self.lookDistance {
-            let seconds = max(0.001, Double((now - look.at).nanoseconds) / 1_000_000_000)
-            look.traffic.receivedMessages = Double(self.messages &- look.counts.messages) / seconds
-            look.traffic.receivedBytes = Double(self.bytes &- look.counts.bytes) / seconds
-            look.traffic.sentBytes = Double(sentBytes &- look.counts.sentBytes) / seconds
-            look.counts = Counts(messages: self.messages, bytes: self.bytes, sentBytes: sentBytes)
-            look.at = now
+        let sample = self.sample ?? Sample(at: begin)
+        let isFirst = self.sample == nil
+        self.sample = sample
+        if isFirst || now - sample.at >= Self.sampleInterval {
+            let seconds = max(0.001, Double((now - sample.at).nanoseconds) / 1_000_000_000)
+            sample.traffic.receivedMessages = Double(self.messages &- sample.counts.messages) / seconds
+            sample.traffic.receivedBytes = Double(self.bytes &- sample.counts.bytes) / seconds
+            sample.traffic.sentBytes = Double(sentBytes &- sample.counts.sentBytes) / seconds
+            sample.counts = Counts(messages: self.messages, bytes: self.bytes, sentBytes: sentBytes)
+            sample.at = now
         }
-        look.traffic.droppedMessages = self.droppedMessages
-        return look.traffic
+        sample.traffic.droppedMessages = self.droppedMessages
+        return sample.traffic
     }
 }

@@ -34,7 +34,8 @@ extension Shard {
     /// - Returns: a future that fails if the loop shuts down first.
     func inSlices<Result: Sendable>(_ slice: @escaping () -> Result?) -> EventLoopFuture<Result> {
         let promise = self.eventLoop.makePromise(of: Result.self)
-        SlicedWork(loop: self.eventLoop, slice: NIOLoopBound(slice, eventLoop: self.eventLoop), promise: promise).goOn()
+        SlicedWork(loop: self.eventLoop, slice: NIOLoopBound(slice, eventLoop: self.eventLoop), promise: promise)
+            .runSlice()
         return promise.futureResult
     }
 }
@@ -50,7 +51,7 @@ private final class SlicedWork<Result: Sendable>: NIOScheduledCallbackHandler, S
         self.promise = promise
     }
 
-    func goOn() {
+    func runSlice() {
         if let result = self.slice.value() { return self.promise.succeed(result) }
         do {
             try self.loop.scheduleCallback(in: LoopSlice.pause, handler: self)
@@ -59,7 +60,7 @@ private final class SlicedWork<Result: Sendable>: NIOScheduledCallbackHandler, S
         }
     }
 
-    func handleScheduledCallback(eventLoop: some EventLoop) { self.goOn() }
+    func handleScheduledCallback(eventLoop: some EventLoop) { self.runSlice() }
 
     func didCancelScheduledCallback(eventLoop: some EventLoop) { self.promise.fail(BrokerStopped()) }
 }

@@ -91,7 +91,7 @@ package struct QueuedMessage: Sendable {
     /// In milliseconds since the Unix epoch. Nil if it is unknown, as for messages that release 0.3.0 has queued.
     package let time: UInt64?
 
-    init(_ entry: OutboundLog.Entry, record: UnsafeRawBufferPointer) {
+    init(_ entry: SessionQueue.Entry, record: UnsafeRawBufferPointer) {
         let message: MessageView? = MessageRecord.read(record)
         self.isInFlight = entry.state != .waiting
         self.qos = entry.qos

@@ -27,7 +27,7 @@ final class QueueScanStep {
         self.shard = shard
         self.shares = QueueScan.isGroup(scan.queue) ? session.shares(ofGroup: scan.queue) : nil
         self.done = done
-        self.position = scan.position ?? QueueScan.Position(after: 0, through: session.state.log.lastMessage)
+        self.position = scan.position ?? QueueScan.Position(after: 0, through: session.state.queue.lastMessage)
     }
 
     private var isStored: Bool { self.session.state.storedNumber != 0 }
@@ -51,7 +51,7 @@ final class QueueScanStep {
 
     /// Returns whether the tail has messages to examine.
     private func advanceToTail() -> Bool {
-        let tail = self.session.state.log.tail
+        let tail = self.session.state.queue.tail
         self.position.after = max(self.position.after, tail.after)
         return tail.count > 0 && self.position.after < self.position.through
     }
@@ -72,7 +72,7 @@ final class QueueScanStep {
         if self.part.deleted > 0 { self.shard.storeChanges(of: self.session) }
     }
 
-    private func selects(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
+    private func selects(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer) -> Bool {
         guard entry.state != .done, self.shares?.contains(entry.share) != false else { return false }
         guard self.scan.makesRoom else { return self.scan.matches(record) }
         guard entry.state == .waiting else { return false }
@@ -85,11 +85,11 @@ final class QueueScanStep {
         return false
     }
 
-    private func isAhead(_ entry: OutboundLog.Entry) -> Bool {
+    private func isAhead(_ entry: SessionQueue.Entry) -> Bool {
         !self.isStored || entry.message > self.position.after && entry.message <= self.position.through
     }
 
-    private func list(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer) {
+    private func list(_ entry: SessionQueue.Entry, _ record: UnsafeRawBufferPointer) {
         let message = QueuedMessage(entry, record: record)
         self.part.messages.append(message)
         self.listedBytes += (message.topic?.utf8.count ?? 0) + message.payloadStart.count
@@ -99,7 +99,7 @@ final class QueueScanStep {
     // MARK: Memory
 
     private func listMemory() {
-        let log: OutboundLog = self.session.state.log
+        let log: SessionQueue = self.session.state.queue
         let skipped: Int = self.isStored ? 0 : Int(clamping: self.position.after)
         for entry in log.entries.lazy.filter({ $0.state != .done }).dropFirst(skipped) where self.isAhead(entry) {
             if self.isFull { return }
@@ -110,10 +110,10 @@ final class QueueScanStep {
 
     private func purgeMemory() {
         // A connected client is working on the messages that it has been sent, and they count against its window.
-        let sent: Int = self.session.connection == nil ? 0 : self.session.state.log.resendIndex
-        var released: [OutboundLog.Entry] = []
+        let sent: Int = self.session.connection == nil ? 0 : self.session.state.queue.resendIndex
+        var released: [SessionQueue.Entry] = []
         var last: UInt64 = self.position.after
-        var log: OutboundLog = exchange(&self.session.state.log, with: OutboundLog())
+        var log: SessionQueue = exchange(&self.session.state.queue, with: SessionQueue())
         log.removeAll { index, entry, record in
             guard self.isAhead(entry) else { return false }
             last = max(last, entry.message)
@@ -126,18 +126,18 @@ final class QueueScanStep {
             if self.mayBeHeldByClient(entry) { released.append(entry) }
             return true
         }
-        self.session.state.log = log
+        self.session.state.queue = log
         self.position.after = last
         self.onDeleted(releasing: released)
     }
 
     /// Whether the client may hold the packet identifier, and so would mistake a later message for a duplicate.
-    private func mayBeHeldByClient(_ entry: OutboundLog.Entry) -> Bool {
+    private func mayBeHeldByClient(_ entry: SessionQueue.Entry) -> Bool {
         guard entry.qos == .exactlyOnce, entry.packetID != 0 else { return false }
         return entry.state == .awaitingReceived || self.session.bridge?.mayHaveSentWaiting == true
     }
 
-    private func onDeleted(releasing entries: [OutboundLog.Entry]) {
+    private func onDeleted(releasing entries: [SessionQueue.Entry]) {
         guard self.part.deleted > 0 else { return }
         self.shard.reconciler.willRemoveMessages(of: self.session)
         if self.session.connection == nil, !self.scan.makesRoom { self.session.state.retainedCredit = RetainedCredit() }
@@ -177,15 +177,15 @@ final class QueueScanStep {
         guard self.session.hasSettledQueue, self.session.state.storedNumber == number else {
             return self.finish(hasMore: true)
         }
-        var released: [OutboundLog.Entry] = []
+        var released: [SessionQueue.Entry] = []
         for message in page where message.delivery.message <= self.position.through && !self.isFull {
             self.position.after = message.delivery.message
-            guard let entry = OutboundLog.Entry(message.delivery) else { continue }
+            guard let entry = SessionQueue.Entry(message.delivery) else { continue }
             // The pointer does not leave the closure.
             message.record.withUnsafeBytes { (record: UnsafeRawBufferPointer) -> Void in
                 guard self.selects(entry, record) else { return }
                 guard self.scan.purges else { return self.list(entry, record) }
-                self.session.state.log.removeInTail(entry)
+                self.session.state.queue.removeInTail(entry)
                 self.part.deleted += 1
                 if self.mayBeHeldByClient(entry) { released.append(entry) }
             }
@@ -209,12 +209,12 @@ extension Session {
     }
 }
 
-extension OutboundLog {
+extension SessionQueue {
     /// Removes unfinished messages from memory, without allocating for each of them.
     ///
     /// - Parameter isRemoved: gets the index that an entry had before the call. The record is valid only during the call.
     fileprivate mutating func removeAll(where isRemoved: (Int, Entry, UnsafeRawBufferPointer) -> Bool) {
-        func decide(_ offset: Int, in log: borrowing OutboundLog) -> Bool {
+        func decide(_ offset: Int, in log: borrowing SessionQueue) -> Bool {
             var result: Bool = false
             let entry: Entry = log.entry(offset)
             if entry.state != .done { log.withBytes(of: entry) { result = isRemoved(offset, entry, $0) } }

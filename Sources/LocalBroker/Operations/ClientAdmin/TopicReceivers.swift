@@ -58,11 +58,14 @@ extension Broker {
         by isWanted: @escaping @Sendable ([UInt8]) -> Bool
     ) async -> TopicReceivers {
         var receivers = TopicReceivers()
-        guard let found = await self.query(0, { $0.subscribers(to: topic, countMax: countMax) }) else { return receivers }
-        let places = Dictionary(grouping: found.prefix(countMax)) { Int($0.shard) }
-        for (shard, places) in places {
+        guard let found = await self.query(0, { $0.subscribers(to: topic, countMax: countMax) }) else {
+            return receivers
+        }
+        let byShard = Dictionary(grouping: found.prefix(countMax)) { Int($0.shard) }
+        for (shard, byShard) in byShard {
             receivers.clients +=
-                await self.query(shard) { $0.receivers(in: places, reading: isFilter ? nil : topic, by: isWanted) } ?? []
+                await self.query(shard) { $0.receivers(in: byShard, reading: isFilter ? nil : topic, by: isWanted) }
+                ?? []
         }
         receivers.clients.sort { $0.client.id < $1.client.id }
         receivers.hasMore = found.count > countMax || receivers.clients.count > TopicReceivers.countMax
@@ -89,7 +92,7 @@ extension Shard {
             for route in matches[index] where route.subscriber.isGroup {
                 let members = self.reader.members(ofGroup: route.subscriber.slot)
                 add(members.present)
-                add(members.away)
+                add(members.offline)
             }
         }
         return found
@@ -97,13 +100,13 @@ extension Shard {
 
     /// - Returns: at most one more receiver than can be listed.
     fileprivate func receivers(
-        in places: [SubscriberID],
+        in byShard: [SubscriberID],
         reading topic: [UInt8]?,
         by isWanted: ([UInt8]) -> Bool
     ) -> [TopicReceiver] {
         self.beginTick()
         var receivers: [TopicReceiver] = []
-        for place in places where receivers.count <= TopicReceivers.countMax {
+        for place in byShard where receivers.count <= TopicReceivers.countMax {
             // The session may have ended meanwhile.
             guard Int(place.slot) < self.sessions.slots.count, let session = self.sessions[slot: place.slot] else {
                 continue

@@ -19,22 +19,22 @@ extension Shard {
     /// Records the queue of a session that is ending, except for the jobs, which go to other members.
     func noteDiscardedQueue(of session: Session, _ reason: DiscardReason) {
         // Clients without persistent sessions commonly disconnect before they have acknowledged their last message.
-        let inFlight: Int = session.state.expirySeconds == 0 ? 0 : session.state.log.unfinishedCount
-        guard session.state.log.waitingCount + inFlight > 0 else { return }
-        var count: Int = session.state.log.entries.count {
+        let inFlight: Int = session.state.expirySeconds == 0 ? 0 : session.state.queue.unfinishedCount
+        guard session.state.queue.waitingCount + inFlight > 0 else { return }
+        var count: Int = session.state.queue.entries.count {
             $0.share == 0 && $0.qos != .atMostOnce && $0.state != .done && $0.state != .awaitingComplete
         }
         if !Self.hasOnlyJobs(session) {
-            count += session.state.log.tail.count
+            count += session.state.queue.tail.count
         }
         self.report(discarded: count, of: session, reason)
     }
 
     /// Records the jobs of a session that has ended, if no member is left to take them.
     func noteDiscardedJobs(of session: Session) {
-        let tail: Int = Self.hasOnlyJobs(session) ? session.state.log.tail.count : 0
+        let tail: Int = Self.hasOnlyJobs(session) ? session.state.queue.tail.count : 0
         self.report(
-            discarded: session.state.log.entries.count(where: { $0.isMovableJob }) + tail,
+            discarded: session.state.queue.entries.count(where: { $0.isMovableJob }) + tail,
             of: session,
             .groupEnded
         )
@@ -61,7 +61,7 @@ extension Shard {
 
     /// Reports everything that waits for a timer. Call it when the shard stops.
     func flushDiscards() {
-        self.tellDrops()
+        self.reportDrops()
         self.discards.logSummary(self.logger)
     }
 }

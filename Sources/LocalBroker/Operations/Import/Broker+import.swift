@@ -130,7 +130,7 @@ extension Broker {
         epoch: UInt64
     ) async throws(BrokerRefusal) -> ImportOutcome {
         let clientID = ClientID(text: imported.clientID)
-        let location: SessionDirectory.Location? = self.shared.directory.location(of: clientID)
+        let location: SessionShardMap.Location? = self.shared.directory.location(of: clientID)
         let shard: Int = location?.shard ?? Int(StableHash.hash(clientID.text) % UInt64(self.shards.count))
         let state: SessionState?
         do throws(BrokerRefusal) {
@@ -142,7 +142,13 @@ extension Broker {
             self.shared.mailboxes[shard].post(
                 .command { shard in
                     shard.beginTick()
-                    let step = SessionImport(shard: shard, imported: imported, location: location, mode: mode, epoch: epoch)
+                    let step = SessionImport(
+                        shard: shard,
+                        imported: imported,
+                        location: location,
+                        mode: mode,
+                        epoch: epoch
+                    )
                     if let state { step.apply(state, done: respond) } else { respond(step.appendBacklog()) }
                 }
             )

@@ -68,8 +68,8 @@ extension SessionState {
         guard self.expirySeconds > 0 else { throw .exceeds("max-session-expiry") }
         let remaining: UInt32 = min(imported.remainingSeconds, self.expirySeconds)
         let end: UInt64? = self.expirySeconds == .max ? nil : shared.nowMilliseconds + UInt64(remaining) * 1_000
-        self.absence = Absence(endsAt: end, will: nil, willDueAt: 0)
-        self.isAwayInGroups = true
+        self.offlineDeadlines = OfflineDeadlines(endsAt: end, will: nil, willDueAt: 0)
+        self.isOfflineInGroups = true
         self.needsNoRepeated = true
         for packetID in imported.receivedPacketIDs { _ = self.received.insert(packetID) }
         try self.add(imported.subscriptions, limits, shared.topicLimits)
@@ -82,7 +82,7 @@ extension SessionState {
         else {
             throw .exceeds("max-queued-bytes")
         }
-        self.log = try OutboundLog(importing: imported.deliveries, shared)
+        self.queue = try SessionQueue(importing: imported.deliveries, shared)
         self.importMark = ImportMark.of(imported)
     }
 
@@ -114,7 +114,7 @@ extension SessionState {
     }
 }
 
-extension OutboundLog {
+extension SessionQueue {
     init(importing deliveries: [ImportedSession.Delivery], _ shared: BrokerShared) throws(BrokerRefusal) {
         self.init()
         let encoder: LocalEncoder = shared.localEncoder(for: MessageView.importer)

@@ -6,7 +6,7 @@ struct SessionImport {
     let shard: Shard
     let imported: ImportedSession
     /// Nil if the client had no session when the shard was chosen.
-    let location: SessionDirectory.Location?
+    let location: SessionShardMap.Location?
     let mode: ImportMode
     let epoch: UInt64
 
@@ -49,7 +49,7 @@ struct SessionImport {
 
     /// - Returns: nil if the client has connected meanwhile.
     private func create(_ state: SessionState) -> Session? {
-        let directory: SessionDirectory = self.shard.shared.directory
+        let directory: SessionShardMap = self.shard.shared.directory
         guard let location = directory.claimFree(self.clientID, shard: self.shard.index, userName: self.userName) else {
             return nil
         }
@@ -60,8 +60,8 @@ struct SessionImport {
 
     /// Replaces a session's state. Messages that this broker has acknowledged are kept, after the imported ones.
     private func replace(_ session: Session, with state: SessionState) {
-        var kept = OutboundLog()
-        session.state.log.forEachUnfinished { entry, record in
+        var kept = SessionQueue()
+        session.state.queue.forEachUnfinished { entry, record in
             guard entry.qos != .atMostOnce, entry.state != .awaitingComplete,
                 let message: MessageView = MessageRecord.read(record), !message.id.isImported
             else { return }
@@ -72,7 +72,7 @@ struct SessionImport {
         (session.willDue, session.endDue) = (.distantFuture, .distantFuture)
         self.shard.forgetWill(of: session)
         self.shard.forgetStored(session, hasEnded: false)
-        session.state.log = kept
+        session.state.queue = kept
         self.shard.shared.directory.setUser(self.userName, of: session.clientID, location: session.location)
         self.install(state, in: session)
     }
@@ -100,10 +100,10 @@ struct SessionImport {
         let mark: UInt64? = self.existing?.state.importMark
         let first: Int = all.lastIndex { ImportMark.of($0) == mark }.map { $0 + 1 } ?? 0
         guard first < all.count || self.location == nil else { return .exists }
-        let messages: OutboundLog
+        let messages: SessionQueue
         do throws(BrokerRefusal) {
-            messages = try OutboundLog(importing: all[first...].map(self.forwardable), self.shard.shared)
-            guard messages.byteCount + (self.existing?.state.log.byteCount ?? 0) <= policy.queueBytes else {
+            messages = try SessionQueue(importing: all[first...].map(self.forwardable), self.shard.shared)
+            guard messages.byteCount + (self.existing?.state.queue.byteCount ?? 0) <= policy.queueBytes else {
                 throw .exceeds("the bridge's queue-size")
             }
         } catch {
@@ -124,7 +124,7 @@ struct SessionImport {
     private var emptyBridgeState: SessionState {
         var state = SessionState()
         state.expirySeconds = .max
-        state.absence = Absence(endsAt: nil, will: nil, willDueAt: 0)
+        state.offlineDeadlines = OfflineDeadlines(endsAt: nil, will: nil, willDueAt: 0)
         for packetID in self.imported.receivedPacketIDs { _ = state.received.insert(packetID) }
         return state
     }

@@ -62,6 +62,6 @@ final class ClientEventPublisher: Sendable {
             }
         }
         let batch: LocalBatch = LocalBatch(publisher: ClientID(text: "$SYS"), records: records, receipt: nil)
-        return shared.entrances[0].offer(batch, bytesMax: bytesMax, shared.mailboxes[0])
+        return shared.inboxes[0].offer(batch, bytesMax: bytesMax, shared.mailboxes[0])
     }
 }

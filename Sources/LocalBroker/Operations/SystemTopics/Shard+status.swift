@@ -27,8 +27,8 @@ extension ShardStatus {
     ///
     /// - Returns: how many filters were counted.
     fileprivate mutating func add(_ session: Session) -> Int {
-        self.queuedMessages += session.state.log.waitingCount + session.state.log.unfinishedCount
-        self.queuedBytes += session.state.log.byteCount
+        self.queuedMessages += session.state.queue.waitingCount + session.state.queue.unfinishedCount
+        self.queuedBytes += session.state.queue.byteCount
         guard !session.isBridge else { return 0 }
         if session.connection != nil {
             self.clientsConnected += 1

@@ -23,7 +23,7 @@ final class ClientTrace: Sendable {
     }
 
     /// The trace ends if it is not polled for this long.
-    static let patience = TimeAmount.seconds(15)
+    static let pollTimeout = TimeAmount.seconds(15)
     /// The maximum numbers of packets recorded per second, kept, and returned per request.
     static let rateMax = 200
     static let keptMax = 1000
@@ -35,7 +35,7 @@ final class ClientTrace: Sendable {
         self.state = Mutex(State(polledAt: now))
     }
 
-    func isWanted(now: NIODeadline) -> Bool { self.state.withLock { now - $0.polledAt < Self.patience } }
+    func isWanted(now: NIODeadline) -> Bool { self.state.withLock { now - $0.polledAt < Self.pollTimeout } }
 
     func add(_ packet: TracedPacket, now: NIODeadline) {
         self.state.withLock { state in

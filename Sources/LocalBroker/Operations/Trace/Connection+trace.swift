@@ -30,15 +30,15 @@ extension Connection {
     }
 
     /// Records input before it is handled, so that responses appear after their requests.
-    func goOn(_ trace: ConnectionTrace, received buffer: ByteBuffer) {
-        buffer.withUnsafeReadableBytes { self.goOn(trace, \.fromClient, $0) }
+    func continueTrace(_ trace: ConnectionTrace, received buffer: ByteBuffer) {
+        buffer.withUnsafeReadableBytes { self.continueTrace(trace, \.fromClient, $0) }
     }
 
-    func goOn(_ trace: ConnectionTrace, sent bytes: UnsafeRawBufferPointer) {
-        self.goOn(trace, \.toClient, bytes)
+    func continueTrace(_ trace: ConnectionTrace, sent bytes: UnsafeRawBufferPointer) {
+        self.continueTrace(trace, \.toClient, bytes)
     }
 
-    private func goOn(
+    private func continueTrace(
         _ trace: ConnectionTrace,
         _ reader: ReferenceWritableKeyPath<ConnectionTrace, PacketReader>,
         _ bytes: UnsafeRawBufferPointer

@@ -2,7 +2,7 @@ extension Broker {
     /// Takes time proportional to the size of the files, so it must not be called on an event loop.
     package func accessFileReport() -> AccessFileReport {
         let access: AccessControl = self.shared.access
-        let files: (passwords: [String: PasswordBook], rules: [String: ACLFile]) = access.files
+        let files: (passwords: [String: PasswordTable], rules: [String: ACLFile]) = access.files
         var computed: [[String?]: AccessFileDigests] = [:]
         func digests(_ passwords: AccessFile, _ acl: AccessFile) -> AccessFileDigests {
             let passwordPath: String? = passwords.resolved(access.configuration.passwordFile)

@@ -35,7 +35,7 @@ extension Broker {
             // This fails only if the loop is gone, and its clients with it.
             try? await promise.futureResult.get()
         } onCancel: {
-            drain.whenSuccess { $0.value.isHurried = true }
+            drain.whenSuccess { $0.value.isForced = true }
         }
     }
 }
@@ -53,7 +53,7 @@ private final class Drain {
     /// The positions in `connections` of the clients that are completing their exchanges, and since when.
     private var finishing: [(index: Int, since: NIODeadline)] = []
     /// Whether to redirect all remaining clients immediately.
-    var isHurried = false
+    var isForced = false
     private let done: () -> Void
 
     init(_ shard: Shard, time: TimeAmount, servers: [String: [String]], done: @escaping () -> Void) {
@@ -72,18 +72,18 @@ private final class Drain {
         let now = self.shard.eventLoop.now
         while self.next < self.connections.count {
             let due = self.time.nanoseconds / Int64(self.connections.count) * Int64(self.next)
-            guard self.isHurried || due <= (now - self.start).nanoseconds else { break }
+            guard self.isForced || due <= (now - self.start).nanoseconds else { break }
             self.finishing.append((self.next, now))
             self.next += 1
         }
-        self.finishing = self.finishing.filter { !self.sendAwayIfFinished($0.index, elapsed: now - $0.since) }
+        self.finishing = self.finishing.filter { !self.redirectIfFinished($0.index, elapsed: now - $0.since) }
         guard self.next < self.connections.count || !self.finishing.isEmpty else { return self.done() }
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.pause) { self.step() }
     }
 
-    private func sendAwayIfFinished(_ index: Int, elapsed: TimeAmount) -> Bool {
+    private func redirectIfFinished(_ index: Int, elapsed: TimeAmount) -> Bool {
         guard let connection = self.shard.connections[self.connections[index]] else { return true }
-        guard self.isHurried || connection.finishExchanges(elapsed: elapsed) else { return false }
+        guard self.isForced || connection.finishExchanges(elapsed: elapsed) else { return false }
         let servers = self.servers[connection.listener.configuration.name] ?? []
         if servers.isEmpty {
             connection.disconnect(.serverShuttingDown)

@@ -14,7 +14,7 @@ extension Broker {
     ///   - epoch: the primary's boot epoch.
     ///   - freed: when the clients' QoS 2 packet identifiers became free, as seen by the replica.
     ///   - batch: the last batch in the replica.
-    ///   - turn: how many of the primary's replica nodes come before this one.
+    ///   - rank: how many of the primary's replica nodes come before this one.
     ///   - lastContact: when the replica last heard from the primary; nil if that is not known.
     package func makePromotedReplica(
         name: String,
@@ -24,12 +24,12 @@ extension Broker {
         epoch: UInt64,
         freed: FreedIdentifiers,
         batch: UInt64 = 0,
-        turn: Int = 0,
+        rank: Int = 0,
         lastContact: NIODeadline? = nil
     ) async throws -> Broker {
         // NIO traps if it cannot create an event loop, and the new broker also needs a listener and links.
         guard FileDescriptors.areAvailable(32) else { throw StorageError.failed(reason: "too many open files") }
-        let clock = StoredClock(.now, steadyMilliseconds: nowMilliseconds)
+        let clock = StoredClock(.now, monotonicMilliseconds: nowMilliseconds)
         try await storage.write([.put(.setting(clock.setting))], isDurable: false)
         let failedPrimaries = freed.failedPrimaries(epoch)
         let promoted: Broker = try await Broker.make(
@@ -39,7 +39,7 @@ extension Broker {
                 willsHeldSeconds,
                 failedPrimaries,
                 batch: batch,
-                turn: turn,
+                rank: rank,
                 lastContact: lastContact
             )
         )
@@ -85,7 +85,7 @@ extension Broker {
         _ willsHeldSeconds: UInt32,
         _ failedPrimaries: FailedPrimaries,
         batch: UInt64 = 0,
-        turn: Int = 0,
+        rank: Int = 0,
         lastContact: NIODeadline? = nil
     ) -> BrokerConfiguration {
         var configuration = self.shared.current.withLock { $0 }
@@ -98,14 +98,14 @@ extension Broker {
         configuration.memoryMark = .off
         configuration.systemIntervalSeconds = 0
         configuration.promotion = PromotionSettings(
-            turn: turn,
+            rank: rank,
             willsHeldSeconds: willsHeldSeconds,
             failedPrimaries: failedPrimaries,
             batch: batch,
             unconfirmedDowntime: lastContact == nil ? self.shared.downtime.unconfirmedMilliseconds : 0,
             lastContactStamp: lastContact.map { contact in
-                let silence = UInt64(max(0, (self.linkLoop.now - contact).nanoseconds / 1_000_000))
-                return HybridTimestamp(milliseconds: max(self.shared.wallClock(), silence) - silence).rawValue
+                let elapsed = UInt64(max(0, (self.linkLoop.now - contact).nanoseconds / 1_000_000))
+                return HybridTimestamp(milliseconds: max(self.shared.wallClock(), elapsed) - elapsed).rawValue
             },
             hasDisk: self.shared.storage?.space != nil,
             bridges: self.shared.bridges,
@@ -123,7 +123,7 @@ struct PromotionSettings: Sendable {
     static let clockError: Int64 = 5_000
 
     /// How many of the primary's replicas come before this one.
-    var turn: Int
+    var rank: Int
     /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelaySeconds` is set; 0 for none.
     var willsHeldSeconds: UInt32
     /// The sessions' state at the failed primary, which migrates with them.

@@ -14,14 +14,14 @@ extension Broker {
     /// - Parameters:
     ///   - taken: the last batch of the replica that another node has promoted; nil if none has. If that replica was
     ///     complete, the stored sessions are discarded here.
-    ///   - isOld: whether that replica may lack acknowledged writes. It then counts as complete only if it has every
+    ///   - mayBeStale: whether that replica may lack acknowledged writes. It then counts as complete only if it has every
     ///     batch that is stored here.
     /// - Returns: the number of discarded sessions.
     /// - Throws: `BrokerError` if they cannot be read.
-    package func loadSessions(taken: UInt64?, isOld: Bool = false) async throws -> Int {
+    package func loadSessions(taken: UInt64?, mayBeStale: Bool = false) async throws -> Int {
         guard let storage = self.storage?.host else { return 0 }
         defer { storage.writer.release() }
-        let needed = storage.lastPosition.map { isOld ? $0.number : $0.acknowledged }
+        let needed = storage.lastPosition.map { mayBeStale ? $0.number : $0.acknowledged }
         let areGone = if let taken, let needed { taken >= needed } else { false }
         return try await storage.loadSessions(
             into: self.shards,

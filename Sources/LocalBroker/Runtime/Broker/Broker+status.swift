@@ -23,11 +23,11 @@ extension Broker {
 
     /// Adds statistics from outside the broker to the topics under `$SYS/broker`. Must be called before
     /// `acceptClients`. The names must be few and constant.
-    package func addSystemFigures(_ figures: @escaping @Sendable () async -> [(name: String, value: Int)]) {
-        self.addSystemTopics { await figures().map { ($0.name, "\($0.value)") } }
+    package func addSystemTopicValues(_ values: @escaping @Sendable () async -> [(name: String, value: Int)]) {
+        self.addSystemTopics { await values().map { ($0.name, "\($0.value)") } }
     }
 
-    /// Like `addSystemFigures`, for text values.
+    /// Like `addSystemTopicValues`, for text values.
     package func addSystemTopics(_ topics: @escaping @Sendable () async -> [(name: String, value: String)]) {
         self.shared.systemTopics.withLock { $0.append(topics) }
     }

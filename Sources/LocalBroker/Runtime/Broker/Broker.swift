@@ -55,7 +55,7 @@ public final class Broker: Sendable {
             )
         }
         if let storage, shared.configuration.showsStorage {
-            shared.systemTopics.withLock { $0.append { storage.systemFigures.map { ($0.name, "\($0.value)") } } }
+            shared.systemTopics.withLock { $0.append { storage.systemTopicValues.map { ($0.name, "\($0.value)") } } }
         }
         self.shards = shards
         self.group = group
@@ -114,13 +114,13 @@ public final class Broker: Sendable {
             access: access,
             storage: storage?.writer,
             eventLoops: loops,
-            clock: storage?.clock ?? SteadyClock(startMilliseconds: start.wallMilliseconds, at: start.uptime)
+            clock: storage?.clock ?? MonotonicClock(startMilliseconds: start.wallMilliseconds, at: start.uptime)
         )
         let directoryKeys: [DirectoryKey]
         var shards: [NIOLoopBound<Shard>] = []
         do {
             try await storage?.loadRetained(into: shared)
-            storage?.loadKeptOut(into: shared, now: start.uptime)
+            storage?.loadTemporaryBans(into: shared, now: start.uptime)
             directoryKeys = try await storage?.loadDirectory(into: access.directory.contents) ?? []
             access.watchFiles(shared.reloader) { [mailboxes = shared.mailboxes] in
                 for mailbox in mailboxes { mailbox.post(.command { $0.reauthorizeClients() }) }
@@ -162,7 +162,7 @@ public final class Broker: Sendable {
         let shard = NIOLoopBound(Shard(index: index, eventLoop: loop, shared: shared), eventLoop: loop)
         guard index == 0 else { return shard }
         shard.value.awaitSecond()
-        shared.routes.limitSteps(changesMax: 1000) { [turns = shard.value.turns] in
+        shared.routes.limitSteps(changesMax: 1000) { [turns = shard.value.jobScheduler] in
             turns.schedule(for: shared.routes) { shared.routes.poll() }
         }
         return shard
@@ -244,7 +244,7 @@ public final class Broker: Sendable {
         try? await self.publishStatus()
         if let shard = self.shards.first {
             await self.onLoop(shard) { shard in
-                shard.publishLeftWills()
+                shard.publishOrphanedWills()
                 shard.delivery.releaseWithheldShares()
             }
         }
@@ -257,7 +257,7 @@ public final class Broker: Sendable {
 
     /// Whether clients can connect. Safe on any thread.
     package var acceptsClients: Bool {
-        self.isAccepting.load(ordering: .relaxed) && self.shared.takesClients.load(ordering: .relaxed)
+        self.isAccepting.load(ordering: .relaxed) && self.shared.isAcceptingClients.load(ordering: .relaxed)
     }
 
     /// The listeners' addresses in configuration order, with port 0 replaced by the assigned port.

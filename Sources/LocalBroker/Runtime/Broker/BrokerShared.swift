@@ -16,7 +16,7 @@ final class BrokerShared: Sendable {
     let current: Mutex<BrokerConfiguration>
     let mailboxes: [ShardMailbox]
     /// Each shard's queue of requests from the embedding application.
-    let entrances: [LocalEntrance]
+    let inboxes: [LocalInbox]
     let routes: RoutingTable
     let retained: RetainedStore
     /// This node's topics under `$SYS`. Peers do not get them.
@@ -24,7 +24,7 @@ final class BrokerShared: Sendable {
     /// Sources of `$SYS` topics from outside the broker.
     let systemTopics = Mutex<[@Sendable () async -> [(name: String, value: String)]]>([])
     let startedAt = NIODeadline.now()
-    let directory = SessionDirectory()
+    let directory = SessionShardMap()
     let laggingPeers = LaggingPeers()
     let bridges: BridgeRegistry
     /// The bridge sessions whose state is being transferred to a new slot, by bridge name.
@@ -77,14 +77,14 @@ final class BrokerShared: Sendable {
     let access: AccessControl
     let admission: Admission
     /// Whether new clients are accepted.
-    let takesClients = Atomic(true)
+    let isAcceptingClients = Atomic(true)
     let events = EventReaders()
     let clientEvents: ClientEventPublisher = ClientEventPublisher()
     let requests = PendingLoopRequests()
     /// Nil if clients may connect as often as they like.
     let flapping: Mutex<FlapDetector?>
     let disallowedTopics: DisallowedTopics
-    let keptOut = Mutex(KeptOutClients())
+    let temporaryBans = Mutex(TemporaryBans())
     let traces = ClientTraces()
     let discards = Mutex(DiscardLog())
     let writeRate = Mutex(WriteRate())
@@ -96,7 +96,7 @@ final class BrokerShared: Sendable {
     /// The highest number of a stored session.
     let lastSessionNumber = Atomic<UInt64>(0)
     /// The clock for everything that expires.
-    let clock: SteadyClock
+    let clock: MonotonicClock
     /// The wall clock, in milliseconds since the Unix epoch.
     let wallClock: @Sendable () -> UInt64
     /// Identifies the machine's current boot; nil if the system does not report it.
@@ -115,7 +115,7 @@ final class BrokerShared: Sendable {
         access: AccessControl,
         storage: StorageWriter?,
         eventLoops: [any EventLoop],
-        clock: SteadyClock = SteadyClock(startMilliseconds: BrokerShared.wallClock(), at: .now()),
+        clock: MonotonicClock = MonotonicClock(startMilliseconds: BrokerShared.wallClock(), at: .now()),
         wallClock: @escaping @Sendable () -> UInt64 = { BrokerShared.wallClock() },
         boot: String? = ClockReading.bootID,
         seed: UInt64 = .random(in: 0 ... .max)
@@ -135,7 +135,7 @@ final class BrokerShared: Sendable {
         self.disallowedTopics = DisallowedTopics(isStrict: configuration.hasStrictTopics, logger: configuration.logger)
         self.flapping = Mutex(configuration.flapLimit.map { FlapDetector($0) })
         self.mailboxes = eventLoops.map { ShardMailbox(eventLoop: $0) }
-        self.entrances = eventLoops.map { _ in LocalEntrance() }
+        self.inboxes = eventLoops.map { _ in LocalInbox() }
         self.routes = Self.makeRoutes(eventLoops, seed: seed)
         self.retained = RetainedStore(limits: configuration.retainedLimits, notesRemovals: storage != nil)
         self.assignedPrefix = String(UInt64.random(in: SpecialClientID.assignedPrefixes), radix: 36) + "-"

@@ -14,9 +14,9 @@ struct ClockWatch: Sendable {
     private var lead: Int64
     private var storedAt: UInt64
 
-    init(wallMilliseconds: UInt64, steadyMilliseconds: UInt64) {
-        self.lead = Self.lead(wallMilliseconds, steadyMilliseconds)
-        self.storedAt = steadyMilliseconds
+    init(wallMilliseconds: UInt64, monotonicMilliseconds: UInt64) {
+        self.lead = Self.lead(wallMilliseconds, monotonicMilliseconds)
+        self.storedAt = monotonicMilliseconds
     }
 
     struct Outcome: Hashable, Sendable {
@@ -25,23 +25,23 @@ struct ClockWatch: Sendable {
         var isStoringDue = false
     }
 
-    mutating func look(wallMilliseconds: UInt64, steadyMilliseconds: UInt64) -> Outcome {
+    mutating func look(wallMilliseconds: UInt64, monotonicMilliseconds: UInt64) -> Outcome {
         var outcome = Outcome()
-        let lead = Self.lead(wallMilliseconds, steadyMilliseconds)
+        let lead = Self.lead(wallMilliseconds, monotonicMilliseconds)
         let step = lead - self.lead
         if abs(step) >= Self.stepMin {
             outcome.step = step
             self.lead = lead
         }
-        if outcome.step != nil || steadyMilliseconds >= self.storedAt + Self.storingInterval {
+        if outcome.step != nil || monotonicMilliseconds >= self.storedAt + Self.storingInterval {
             outcome.isStoringDue = true
-            self.storedAt = steadyMilliseconds
+            self.storedAt = monotonicMilliseconds
         }
         return outcome
     }
 
-    private static func lead(_ wall: UInt64, _ steady: UInt64) -> Int64 {
-        Int64(clamping: wall) - Int64(clamping: steady)
+    private static func lead(_ wall: UInt64, _ monotonic: UInt64) -> Int64 {
+        Int64(clamping: wall) - Int64(clamping: monotonic)
     }
 }
 
@@ -50,7 +50,7 @@ extension Shard {
     func watchClocks() {
         // Both clocks are read now: after a long tick the time at which it began would look like a step.
         let now = self.eventLoop.now
-        let steady = self.shared.clock.milliseconds(at: now)
+        let monotonic = self.shared.clock.milliseconds(at: now)
         let reading = ClockReading(
             boot: self.shared.boot,
             uptime: now,
@@ -63,10 +63,11 @@ extension Shard {
                 metadata: ["by": "\(step / 1_000) s"]
             )
         }
-        guard let date: UInt64 = self.reviewDowntime(date: reading.wallMilliseconds, steadyMilliseconds: steady) else {
+        guard let date: UInt64 = self.reviewDowntime(date: reading.wallMilliseconds, monotonicMilliseconds: monotonic)
+        else {
             return
         }
-        let setting: Stored.Setting = StoredClock(reading, date: date, steadyMilliseconds: steady).setting
+        let setting: Stored.Setting = StoredClock(reading, date: date, monotonicMilliseconds: monotonic).setting
         self.shared.storage?.includeInNextWrite(setting)
         if outcome.isStoringDue { self.store(.put(.setting(setting))) }
     }

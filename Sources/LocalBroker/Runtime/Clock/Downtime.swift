@@ -30,7 +30,7 @@ struct Downtime: Sendable {
     /// The downtime by which the broker's clock has advanced.
     private(set) var assumedMilliseconds: UInt64 = 0
     /// The rest of the downtime that the date claimed at startup.
-    private(set) var disbelievedMilliseconds: UInt64 = 0
+    private(set) var untrustedMilliseconds: UInt64 = 0
 
     /// For a start without a reboot.
     init() {}
@@ -40,7 +40,7 @@ struct Downtime: Sendable {
         self.lastDate = (Self.dateMin..<Self.unknownDate).contains(lastDate) ? lastDate : nil
         self.claim.milliseconds = claimed
         self.assumedMilliseconds = claimed <= Self.moderateMax ? claimed : self.lastDate == nil ? 0 : Self.briefMax
-        self.disbelievedMilliseconds = claimed - self.assumedMilliseconds
+        self.untrustedMilliseconds = claimed - self.assumedMilliseconds
         self.counted = Increase(
             messages: self.assumedMilliseconds,
             sessions: min(self.assumedMilliseconds, Self.briefMax)

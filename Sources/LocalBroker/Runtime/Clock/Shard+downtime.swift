@@ -50,8 +50,8 @@ extension Shard {
     /// Call it every second on one shard.
     ///
     /// - Returns: the date to store; nil until the sessions are loaded.
-    func reviewDowntime(date: UInt64, steadyMilliseconds: UInt64) -> UInt64? {
-        let elapsed: UInt64 = steadyMilliseconds - self.shared.clock.startMilliseconds
+    func reviewDowntime(date: UInt64, monotonicMilliseconds: UInt64) -> UInt64? {
+        let elapsed: UInt64 = monotonicMilliseconds - self.shared.clock.startMilliseconds
         let (increase, stored): (Downtime.Increase?, UInt64?) = self.shared.downtime.state.withLock { state in
             let peers: [UInt64] = state.peerLeads.map { min(date.shifted(by: $0), Downtime.unknownDate) }
             return (
@@ -87,7 +87,7 @@ extension Shard {
             self.onTimer(of: session)
         }
         guard increase.messages > 0 else { return }
-        self.purgeExpired(self.sessions.values.filter { $0.state.log.waitingCount > 0 }.map(\.clientID)[...])
+        self.purgeExpired(self.sessions.values.filter { $0.state.queue.waitingCount > 0 }.map(\.clientID)[...])
     }
 
     /// Deletes the loaded messages that have expired, one page at a time. A migration or restart would revive them.

@@ -34,16 +34,16 @@ struct StoredClock: Sendable, Hashable {
     static let settingName = "clock"
 
     var reading: ClockReading
-    var steadyMilliseconds: UInt64
+    var monotonicMilliseconds: UInt64
 
     /// - Parameter date: replaces the wall clock's time.
-    init(_ reading: ClockReading, date: UInt64? = nil, steadyMilliseconds: UInt64) {
+    init(_ reading: ClockReading, date: UInt64? = nil, monotonicMilliseconds: UInt64) {
         self.reading = ClockReading(
             boot: reading.boot,
             uptime: reading.uptime,
             wallMilliseconds: date ?? reading.wallMilliseconds
         )
-        self.steadyMilliseconds = steadyMilliseconds
+        self.monotonicMilliseconds = monotonicMilliseconds
     }
 
     /// Nil if the setting is another one.
@@ -51,19 +51,19 @@ struct StoredClock: Sendable, Hashable {
         guard setting.name == Self.settingName else { return nil }
         let parts = setting.value.split(separator: " ")
         guard parts.count == 4, let uptime = UInt64(parts[1]), let wall = UInt64(parts[2]),
-            let steady = UInt64(parts[3])
+            let monotonic = UInt64(parts[3])
         else { return nil }
         // A boot without a name cannot be recognised.
         let boot = parts[0] == "-" ? nil : String(parts[0])
         self.init(
             ClockReading(boot: boot, uptime: .uptimeNanoseconds(uptime), wallMilliseconds: wall),
-            steadyMilliseconds: steady
+            monotonicMilliseconds: monotonic
         )
     }
 
     var setting: Stored.Setting {
         let reading = self.reading
-        let numbers = "\(reading.uptime.uptimeNanoseconds) \(reading.wallMilliseconds) \(self.steadyMilliseconds)"
+        let numbers = "\(reading.uptime.uptimeNanoseconds) \(reading.wallMilliseconds) \(self.monotonicMilliseconds)"
         return Stored.Setting(name: Self.settingName, value: "\(reading.boot ?? "-") \(numbers)")
     }
 
@@ -77,14 +77,14 @@ struct StoredClock: Sendable, Hashable {
     }
 
     /// The clock of a broker that starts now.
-    func clock(goingOnAt now: ClockReading) -> SteadyClock {
-        let away: UInt64
+    func clock(resumingAt now: ClockReading) -> MonotonicClock {
+        let elapsed: UInt64
         if self.isSameBoot(now) {
-            away = UInt64((now.uptime - self.reading.uptime).nanoseconds) / 1_000_000
+            elapsed = UInt64((now.uptime - self.reading.uptime).nanoseconds) / 1_000_000
         } else {
-            away = self.downtime(until: now).assumedMilliseconds
+            elapsed = self.downtime(until: now).assumedMilliseconds
         }
-        let (milliseconds, isOver) = self.steadyMilliseconds.addingReportingOverflow(away)
-        return SteadyClock(startMilliseconds: isOver ? self.steadyMilliseconds : milliseconds, at: now.uptime)
+        let (milliseconds, isOver) = self.monotonicMilliseconds.addingReportingOverflow(elapsed)
+        return MonotonicClock(startMilliseconds: isOver ? self.monotonicMilliseconds : milliseconds, at: now.uptime)
     }
 }

@@ -37,7 +37,7 @@ final class BufferPool {
     }
 
     func recycle(read buffer: ByteBuffer, isEncrypted: Bool) {
-        if isEncrypted { self.encryptedReads.value.give(buffer) } else { self.plainReads.value.give(buffer) }
+        if isEncrypted { self.encryptedReads.value.checkIn(buffer) } else { self.plainReads.value.checkIn(buffer) }
     }
 
     /// Lends an empty buffer for the payloads of one WebSocket read.

@@ -28,7 +28,7 @@ struct ReadBufferPool {
     }
 
     /// Returns a buffer. NIO still refers to it until the current read ends, so it is emptied only when taken again.
-    mutating func give(_ buffer: ByteBuffer) {
+    mutating func checkIn(_ buffer: ByteBuffer) {
         guard buffer.storageCapacity == self.capacity else { return }
         self.spare = buffer
     }

@@ -48,7 +48,7 @@ import Protocol
 final class Shard {
     let index: Int
     let eventLoop: any EventLoop
-    let turns: LoopTurns
+    let jobScheduler: LoopJobScheduler
     let shared: BrokerShared
     let logger: Logger
 
@@ -119,7 +119,7 @@ final class Shard {
         eventLoop.preconditionInEventLoop()
         self.index = index
         self.eventLoop = eventLoop
-        self.turns = LoopTurns(loop: eventLoop)
+        self.jobScheduler = LoopJobScheduler(loop: eventLoop)
         self.shared = shared
         self.logger = shared.configuration.logger
         self.configuration = shared.configuration
@@ -210,16 +210,16 @@ final class Shard {
         self.tick = .scheduled
         self.delivery.tickWork = 0
         self.submitEvents()
-        self.delivery.postOutboxes()
+        self.delivery.postCrossShardBuffers()
         self.flushes.flushOutlets()
         self.acknowledgeDelivered()
         self.flushes.flushOverdue()
         self.flushes.flushDirty()
-        self.goOnFanningOut()
+        self.continueFanOut()
         self.submitJournal()
         self.requestPeerPromise()
         if self.flushes.hasLate { self.flushes.flushLate(until: self.turnEnd(), on: self.eventLoop) }
-        if self.isInTable, self.delivery.outboxesTouched == 0 {
+        if self.isInTable, self.delivery.touchedBuffers == 0 {
             self.isInTable = false
             self.reader.leave()
         }
@@ -236,7 +236,7 @@ final class Shard {
     }
 
     /// Delivers some messages of the fan-out queue. Their receivers are written to last.
-    private func goOnFanningOut() {
+    private func continueFanOut() {
         guard !self.delivery.fanOuts.isEmpty else { return }
         self.flushes.writeLater { self.delivery.deliverFanOuts(until: self.turnEnd()) }
     }

@@ -3,7 +3,7 @@ import NIOCore
 
 /// An item in a shard's mailbox.
 enum ShardMessage: Sendable {
-    /// Messages with their receivers, as shard `from` wrote them in its `Outbox`.
+    /// Messages with their receivers, as shard `from` wrote them in its `CrossShardBuffer`.
     case deliveries(ByteBuffer, from: Int, StorageTie?, forPeers: [PeerRecords])
     /// Work to carry out on the receiving shard's loop.
     case command(@Sendable (Shard) -> Void)

@@ -55,7 +55,7 @@ package struct ShardStatistics: Sendable, Equatable {
     /// How often a listener paused accepting because connections arrived too fast.
     package var acceptPauses: UInt64 = 0
     /// Clients that were denied a persistent session because the session limit was reached.
-    package var sessionsNotKept: UInt64 = 0
+    package var sessionsNotPersisted: UInt64 = 0
     /// Messages and subscriptions refused because the topic had too many levels or bytes.
     package var refusedTopics: UInt64 = 0
     /// Subscriptions refused because the client's subscription limit was reached.
@@ -110,7 +110,7 @@ package struct ShardStatistics: Sendable, Equatable {
         sum.refusedFlapping += part.refusedFlapping
         sum.connectTimeouts += part.connectTimeouts
         sum.acceptPauses += part.acceptPauses
-        sum.sessionsNotKept += part.sessionsNotKept
+        sum.sessionsNotPersisted += part.sessionsNotPersisted
         sum.refusedTopics += part.refusedTopics
         sum.refusedSubscriptions += part.refusedSubscriptions
         sum.refusedRetained += part.refusedRetained

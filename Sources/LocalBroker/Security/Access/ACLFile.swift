@@ -30,7 +30,7 @@ import Support
 /// A client receives only messages that it may read. A subscription is refused if it covers no readable topic. A shared
 /// subscription is also refused if the filter after its group name covers an unreadable one.
 public struct ACLFile: Sendable {
-    private enum Right: UInt8, Sendable {
+    private enum Permission: UInt8, Sendable {
         case read
         case write
         case readwrite
@@ -48,7 +48,7 @@ public struct ACLFile: Sendable {
     }
 
     private struct Rule: Sendable {
-        var right: Right
+        var permission: Permission
         var filter: [UInt8]
     }
 
@@ -58,7 +58,7 @@ public struct ACLFile: Sendable {
         var bytes: [UInt8] = []
 
         mutating func append(_ rule: Rule) {
-            self.bytes.append(rule.right.rawValue)
+            self.bytes.append(rule.permission.rawValue)
             self.bytes.append(contentsOf: rule.filter)
             self.bytes.append(0x0A)
         }
@@ -66,8 +66,8 @@ public struct ACLFile: Sendable {
         func visit(_ body: (Rule) -> Void) {
             var start: Int = 0
             while let end: Int = self.bytes[start...].firstIndex(of: 0x0A) {
-                let right: Right = Right(rawValue: self.bytes[start]) ?? .deny
-                body(Rule(right: right, filter: Array(self.bytes[(start + 1)..<end])))
+                let permission: Permission = Permission(rawValue: self.bytes[start]) ?? .deny
+                body(Rule(permission: permission, filter: Array(self.bytes[(start + 1)..<end])))
                 start = end + 1
             }
         }
@@ -169,9 +169,9 @@ public struct ACLFile: Sendable {
     private static func rule(_ text: ArraySlice<UInt8>) throws(AccessFileError) -> Rule {
         let (word, rest) = FileLines.firstWord(text)
         guard !text.isEmpty else { throw AccessFileError("the rule has no topic filter") }
-        if let right = Right(word: word) {
+        if let permission = Permission(word: word) {
             guard !rest.isEmpty else { throw AccessFileError("'\(word)' requires a topic filter") }
-            return Rule(right: right, filter: Array(rest))
+            return Rule(permission: permission, filter: Array(rest))
         }
         // A misspelt permission must not become part of the filter, where it would allow what it should deny. Only
         // spaces and tabs are checked, since other whitespace may belong to the filter.
@@ -183,7 +183,7 @@ public struct ACLFile: Sendable {
                 """
             )
         }
-        return Rule(right: .readwrite, filter: Array(text))
+        return Rule(permission: .readwrite, filter: Array(text))
     }
 
     /// Compiles the rules for one client.
@@ -196,16 +196,16 @@ public struct ACLFile: Sendable {
         var own: RuleList? = self.anonymous
         if let userName { own = self.users[UserName(userName)] }
         for list in [own, self.clients[UserName(clientID)]] {
-            list?.visit { rule in Self.add(rule.filter, rule.right, to: &rules, allows: grant == nil) }
+            list?.visit { rule in Self.add(rule.filter, rule.permission, to: &rules, allows: grant == nil) }
         }
         self.patterns.visit { rule in
             let filter = TopicPattern.filter(
                 rule.filter,
                 clientID: names.client,
                 userName: names.user,
-                isDeny: rule.right == .deny
+                isDeny: rule.permission == .deny
             )
-            if let filter { Self.add(filter, rule.right, to: &rules, allows: grant == nil) }
+            if let filter { Self.add(filter, rule.permission, to: &rules, allows: grant == nil) }
         }
         guard let grant else { return rules }
         func filter(_ text: String) -> [UInt8]? {
@@ -216,8 +216,8 @@ public struct ACLFile: Sendable {
         return rules
     }
 
-    private static func add(_ filter: [UInt8], _ right: Right, to rules: inout TopicRules, allows: Bool) {
-        switch right {
+    private static func add(_ filter: [UInt8], _ permission: Permission, to rules: inout TopicRules, allows: Bool) {
+        switch permission {
         case .deny: rules.denied.append(filter)
         case .read where allows: rules.subscribe.append(filter)
         case .write where allows: rules.publish.append(filter)

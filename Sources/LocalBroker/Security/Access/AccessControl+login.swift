@@ -110,7 +110,7 @@ extension AccessControl {
     /// The decision of the embedder's authenticator; nil if there is none or it leaves the decision to others.
     func authenticatorResult(_ request: AuthenticationRequest) async -> LoginResult? {
         guard let authenticator = self.configuration.authenticator else { return nil }
-        let decision = await PasswordTurns.$origin.withValue(request.origin) {
+        let decision = await PasswordHashPool.$origin.withValue(request.origin) {
             await authenticator.authenticate(request)
         }
         switch decision {

@@ -61,7 +61,7 @@ extension AccessControl {
             try? await Task.sleep(for: .microseconds(Int.random(in: 20_000...60_000)))
             return false
         }
-        let isRight = await self.turns.run(for: origin) {
+        let isRight = await self.scheduler.run(for: origin) {
             // This throws if the client has disconnected or the broker is stopping. The result is then not needed.
             try? await pool.runIfActive {
                 if !hashes.isEmpty, hashes.allSatisfy({ $0.matches(password: password) }) { return true }

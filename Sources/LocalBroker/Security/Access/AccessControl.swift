@@ -10,7 +10,7 @@ import Synchronization
 final class AccessControl: Sendable {
     struct State {
         /// The contents of the files, by path.
-        var passwords: [String: PasswordBook] = [:]
+        var passwords: [String: PasswordTable] = [:]
         var rules: [String: ACLFile] = [:]
     }
 
@@ -29,7 +29,7 @@ final class AccessControl: Sendable {
     let authenticatesSomeClients: Bool
     /// Checks passwords, on threads of its own.
     let pool: NIOThreadPool?
-    let turns: FairTurns
+    let scheduler: FairScheduler
     let logins: DecisionPool
     /// A separate pool for logins through the authentication service, so that they cannot crowd out local users.
     let serviceLogins: DecisionPool
@@ -51,7 +51,7 @@ final class AccessControl: Sendable {
         let listeners: ListenerAccess = ListenerAccess(configuration)
         for path in listeners.passwordPaths {
             state.passwords[path] = try Self.read("password file", path) { path throws(AccessFileError) in
-                PasswordBook(try Self.readPasswords(path, configuration.logger))
+                PasswordTable(try Self.readPasswords(path, configuration.logger))
             }
         }
         for path in listeners.aclPaths {
@@ -68,7 +68,7 @@ final class AccessControl: Sendable {
         self.authenticatesSomeClients = demandsCertificates || !listeners.passwordPaths.isEmpty
         self.logger = configuration.logger
         let threads = Self.passwordThreads(cores: ProcessorCores.available)
-        self.turns = FairTurns(count: threads)
+        self.scheduler = FairScheduler(count: threads)
         self.pool = state.passwords.isEmpty && !access.usesDirectory ? nil : NIOThreadPool(numberOfThreads: threads)
         self.state = Mutex(state)
         self.pool?.start()
@@ -103,7 +103,7 @@ final class AccessControl: Sendable {
     static func passwordThreads(cores: Int) -> Int { max(1, cores > 2 ? cores - 1 : cores) }
 
     /// The contents of the files that are in force, by path.
-    var files: (passwords: [String: PasswordBook], rules: [String: ACLFile]) {
+    var files: (passwords: [String: PasswordTable], rules: [String: ACLFile]) {
         self.state.withLock { ($0.passwords, $0.rules) }
     }
 
@@ -113,7 +113,7 @@ final class AccessControl: Sendable {
     func watchFiles(_ reloader: FileReloader, onChange: @escaping @Sendable () -> Void) {
         for path in self.listeners.passwordPaths {
             reloader.add("password file", files: [path]) {
-                let book = PasswordBook(try Self.readPasswords(path, self.logger))
+                let book = PasswordTable(try Self.readPasswords(path, self.logger))
                 self.state.withLock { $0.passwords[path] = book }
                 onChange()
             }
@@ -178,21 +178,25 @@ final class AccessControl: Sendable {
         let account: DirectoryAccount? = self.directory.account(named: userName)
         // A missing role might deny what the file or the grant allows.
         if let account, account.isDeleted || self.directory.lacksRole(of: account) { return TopicRules() }
-        let rights: DirectoryRights? = self.directory.rights(of: account, userName: userName, clientID: clientID)
-        guard file != nil || grant != nil || rights != nil else { return nil }
+        let permissions: DirectoryPermissions? = self.directory.permissions(
+            of: account,
+            userName: userName,
+            clientID: clientID
+        )
+        guard file != nil || grant != nil || permissions != nil else { return nil }
         var rules: TopicRules = (file ?? ACLFile()).rules(clientID: clientID, userName: userName, grant: grant)
-        guard let rights else { return rules }
-        for filter in rights.deny { rules.denied.append(filter) }
+        guard let permissions else { return rules }
+        for filter in permissions.deny { rules.denied.append(filter) }
         // As with the ACL file, a grant replaces the rules that allow.
         guard grant == nil else { return rules }
-        for filter in rights.read { rules.subscribe.append(filter) }
-        for filter in rights.write { rules.publish.append(filter) }
+        for filter in permissions.read { rules.subscribe.append(filter) }
+        for filter in permissions.write { rules.publish.append(filter) }
         return rules
     }
 
     /// Whether the credentials with which a client authenticated are still valid.
-    func isInForce(_ proof: ClientProof, userName: String?, passwords: AccessFile) -> Bool {
-        switch proof.means {
+    func isInForce(_ identity: AuthenticatedIdentity, userName: String?, passwords: AccessFile) -> Bool {
+        switch identity.credential {
         case .none: return true
         case .password(let matched):
             // The source does not matter, so importing a password file disconnects nobody.

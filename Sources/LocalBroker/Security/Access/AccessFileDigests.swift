@@ -13,7 +13,7 @@ package struct AccessFileDigests: Codable, Equatable, Sendable {
     /// Nil without an ACL file.
     package var rules: String?
 
-    init(passwords: PasswordBook?, rules: ACLFile?) {
+    init(passwords: PasswordTable?, rules: ACLFile?) {
         if let hashes: [UserName: PasswordHash] = passwords?.hashes {
             self.users = Self.digest(of: hashes.keys.map { Array($0.text.utf8) })
             self.passwords = Self.digest(of: hashes.map { Array("\($0.key.text):\($0.value)".utf8) })

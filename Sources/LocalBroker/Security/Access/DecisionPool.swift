@@ -8,7 +8,7 @@ import Synchronization
 /// address may use all places while nobody else needs them. A decision that loses its place, or finds none, immediately
 /// gets the `busy` outcome.
 final class DecisionPool: Sendable {
-    private struct Place {
+    private struct Slot {
         var origin: AddressOrigin?
         var task: Task<Void, Never>
         /// Notifies the waiting caller that the decision has lost its place.
@@ -18,24 +18,24 @@ final class DecisionPool: Sendable {
     private struct State {
         var lastNumber: UInt64 = 0
         /// By number. Later ones have higher numbers.
-        var places: [UInt64: Place] = [:]
+        var slots: [UInt64: Slot] = [:]
         var counts: [AddressOrigin?: Int] = [:]
         /// Places that were given up although their work has not ended yet.
         var givenUp: Set<UInt64> = []
 
         /// The place to give up for a new decision; nil unless some address has at least two more places than `origin`.
-        func placeToGiveUp(for origin: AddressOrigin?) -> UInt64? {
+        func slotToEvict(for origin: AddressOrigin?) -> UInt64? {
             guard let (most, count) = self.counts.max(by: { $0.value < $1.value }),
                 count > self.counts[origin, default: 0] + 1
             else { return nil }
-            return self.places.filter { $0.value.origin == most }.keys.max()
+            return self.slots.filter { $0.value.origin == most }.keys.max()
         }
 
-        mutating func remove(_ number: UInt64) -> Place? {
-            guard let place = self.places.removeValue(forKey: number) else { return nil }
-            let count = self.counts[place.origin, default: 0]
-            self.counts[place.origin] = count > 1 ? count - 1 : nil
-            return place
+        mutating func remove(_ number: UInt64) -> Slot? {
+            guard let slot = self.slots.removeValue(forKey: number) else { return nil }
+            let count = self.counts[slot.origin, default: 0]
+            self.counts[slot.origin] = count > 1 ? count - 1 : nil
+            return slot
         }
     }
 
@@ -47,13 +47,13 @@ final class DecisionPool: Sendable {
     private let isOpen = Mutex(true)
     private let hasClosed = Atomic(false)
     /// Hooks have their own places. A hook call that finds none waits instead of being refused.
-    let hooks: HookPlaces
+    let hooks: HookTaskLimit
 
     init(pendingMax: Int, timeout: TimeAmount, timer: DecisionTimer = DecisionTimer()) {
         self.pendingMax = pendingMax
         self.timeout = timeout
         self.timer = timer
-        self.hooks = HookPlaces(count: pendingMax)
+        self.hooks = HookTaskLimit(count: pendingMax)
     }
 
     /// Runs `work`, and calls `then` once on the loop with its outcome.
@@ -90,7 +90,7 @@ final class DecisionPool: Sendable {
                 post(value)
             }
         }
-        let task = self.takePlace(origin, isLimited: isLimited, begin: begin, onGivenUp: { post(busy) })
+        let task = self.acquireSlot(origin, isLimited: isLimited, begin: begin, onGivenUp: { post(busy) })
         guard let task else {
             loop.execute { then(busy) }
             return nil
@@ -105,17 +105,17 @@ final class DecisionPool: Sendable {
     }
 
     /// Begins the work if there is a place for it.
-    private func takePlace(
+    private func acquireSlot(
         _ origin: AddressOrigin?,
         isLimited: Bool,
         begin: (UInt64) -> Task<Void, Never>,
         onGivenUp: @escaping @Sendable () -> Void
     ) -> Task<Void, Never>? {
-        let (task, givenUp) = self.state.withLock { state -> (Task<Void, Never>?, Place?) in
-            var givenUp: Place?
-            if isLimited, state.places.count >= self.pendingMax {
+        let (task, givenUp) = self.state.withLock { state -> (Task<Void, Never>?, Slot?) in
+            var givenUp: Slot?
+            if isLimited, state.slots.count >= self.pendingMax {
                 // Work may continue after it is cancelled, so the number of given-up places is bounded too.
-                guard state.givenUp.count < self.pendingMax, let number = state.placeToGiveUp(for: origin) else {
+                guard state.givenUp.count < self.pendingMax, let number = state.slotToEvict(for: origin) else {
                     return (nil, nil)
                 }
                 givenUp = state.remove(number)
@@ -124,7 +124,7 @@ final class DecisionPool: Sendable {
             state.lastNumber += 1
             // The task's end waits for this lock.
             let task = begin(state.lastNumber)
-            state.places[state.lastNumber] = Place(origin: origin, task: task, onGivenUp: onGivenUp)
+            state.slots[state.lastNumber] = Slot(origin: origin, task: task, onGivenUp: onGivenUp)
             state.counts[origin, default: 0] += 1
             return (task, givenUp)
         }
@@ -143,7 +143,7 @@ final class DecisionPool: Sendable {
     }
 
     /// How many decisions are pending.
-    var pendingCount: Int { self.state.withLock { $0.places.count } }
+    var pendingCount: Int { self.state.withLock { $0.slots.count } }
 
     /// Runs a closure on the loop, such as the handler of an outcome.
     ///

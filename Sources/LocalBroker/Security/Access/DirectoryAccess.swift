@@ -140,19 +140,19 @@ final class DirectoryAccess: Sendable {
     }
 
     /// Whether a user's permissions may depend on records that this node has yet to receive.
-    func awaitsRights(of user: String?) -> Bool {
+    func awaitsPermissions(of user: String?) -> Bool {
         guard self.hasUsers else { return false }
         return self.account(named: user).map { self.lacksRole(of: $0) } ?? self.contents.read { $0.isEmpty }
     }
 
     /// What a client's roles allow and deny; nil if roles do not apply to it.
-    func rights(of account: DirectoryAccount?, userName: String?, clientID: String) -> DirectoryRights? {
+    func permissions(of account: DirectoryAccount?, userName: String?, clientID: String) -> DirectoryPermissions? {
         guard self.hasUsers, account != nil || (userName ?? "").isEmpty else { return nil }
         // Large roles are compiled outside the lock.
         let directory: Directory = self.contents.read { $0 }
-        guard let account else { return directory.anonymousRights(clientID: Array(clientID.utf8)) }
+        guard let account else { return directory.anonymousPermissions(clientID: Array(clientID.utf8)) }
         if directory.isUnrestricted(account) { return nil }
-        return directory.rights(of: account, clientID: Array(clientID.utf8))
+        return directory.permissions(of: account, clientID: Array(clientID.utf8))
     }
 
     // MARK: Passwords

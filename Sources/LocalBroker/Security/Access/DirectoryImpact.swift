@@ -8,9 +8,11 @@ struct DirectoryImpact: Sendable {
     /// Clients that were admitted only because no authentication is configured must be disconnected.
     var endsOpenAccess: Bool = false
 
-    var affectsRights: Bool { self.hasRoles || !self.users.isEmpty }
+    var affectsPermissions: Bool { self.hasRoles || !self.users.isEmpty }
 
-    func affectsRights(of user: UserName?) -> Bool { self.hasRoles || user.map { self.users.contains($0) } == true }
+    func affectsPermissions(of user: UserName?) -> Bool {
+        self.hasRoles || user.map { self.users.contains($0) } == true
+    }
 
     func deletes(_ user: UserName?) -> Bool { user.map { self.deletedUsers.contains($0) } == true }
 }

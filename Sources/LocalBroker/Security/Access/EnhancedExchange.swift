@@ -72,7 +72,7 @@ final class EnhancedExchange {
                 busy: Outcome.decided(.refused(.serverBusy, "too many authentication requests in progress"), data: nil),
                 late: { .decided(.refused(.notAuthorized, "the authenticator timed out"), data: nil) },
                 work: {
-                    Self.outcome(await PasswordTurns.$origin.withValue(origin) { await exchange.onData(data) })
+                    Self.outcome(await PasswordHashPool.$origin.withValue(origin) { await exchange.onData(data) })
                 },
                 then: { outcome in
                     let (exchange, then) = bound.value

@@ -1,9 +1,9 @@
 import Protocol
 
 /// How a client authenticated, and the details that came with that.
-struct ClientProof: Sendable {
+struct AuthenticatedIdentity: Sendable {
     /// How a client proved its user name. Checked again when the files have changed.
-    enum Means: Hashable, Sendable {
+    enum Credential: Hashable, Sendable {
         /// No file is involved. The client is anonymous, or was accepted by an authenticator or by its certificate.
         case none
         /// By a password that matches these hashes. Only a directory user with conflicting versions has several.
@@ -14,24 +14,30 @@ struct ClientProof: Sendable {
         case token(keyID: String)
     }
 
-    var means: Means
+    var credential: Credential
     /// The client as hooks see it; nil until it is needed or expected to be.
     var info: ClientInfo?
     /// The external service that authorizes the client's topics.
     var topics: (any TopicService)?
 
-    static let none = ClientProof(means: .none)
+    static let none = AuthenticatedIdentity(credential: .none)
 
-    static func password(_ hashes: [PasswordHash]) -> ClientProof { ClientProof(means: .password(hashes)) }
+    static func password(_ hashes: [PasswordHash]) -> AuthenticatedIdentity {
+        AuthenticatedIdentity(credential: .password(hashes))
+    }
 
-    static func service(topics: (any TopicService)?) -> ClientProof { ClientProof(means: .service, topics: topics) }
+    static func service(topics: (any TopicService)?) -> AuthenticatedIdentity {
+        AuthenticatedIdentity(credential: .service, topics: topics)
+    }
 
-    static func token(keyID: String) -> ClientProof { ClientProof(means: .token(keyID: keyID)) }
+    static func token(keyID: String) -> AuthenticatedIdentity {
+        AuthenticatedIdentity(credential: .token(keyID: keyID))
+    }
 }
 
 /// The result of authentication.
 enum LoginResult: Sendable {
-    case accepted(AcceptedClient, ClientProof)
+    case accepted(AcceptedClient, AuthenticatedIdentity)
     /// The reason for the client, and the text for the log.
     case refused(ReasonCode, String)
     /// Like `refused`, with an explanation for the client.

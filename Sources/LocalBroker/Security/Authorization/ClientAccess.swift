@@ -22,7 +22,7 @@ final class ClientAccess {
 
     let clientID: String
     let userName: String?
-    private(set) var proof: ClientProof
+    private(set) var identity: AuthenticatedIdentity
     private(set) var grant: TopicGrant?
     /// When the credentials expire.
     private(set) var expiry: NIODeadline
@@ -68,7 +68,7 @@ final class ClientAccess {
     init(
         clientID: String,
         client: AcceptedClient,
-        proof: ClientProof,
+        identity: AuthenticatedIdentity,
         expiry: NIODeadline,
         rules: TopicRules?,
         authorizer: (any Authorizer)?,
@@ -76,18 +76,18 @@ final class ClientAccess {
     ) {
         self.clientID = clientID
         self.userName = client.userName
-        self.proof = proof
+        self.identity = identity
         self.grant = client.grant
         self.expiry = expiry
         self.rules = rules
         self.hasOrderedRules = rules?.ordered != nil
         self.authorizer = authorizer
         self.method = method
-        let checksTopics: Bool = authorizer != nil || proof.topics != nil
-        self.service = proof.topics.map { ServiceAccess($0) }
+        let checksTopics: Bool = authorizer != nil || identity.topics != nil
+        self.service = identity.topics.map { ServiceAccess($0) }
         self.checksTopics = checksTopics
         self.hasRules = rules != nil || checksTopics
-        self.mayHaveHooks = proof.info != nil
+        self.mayHaveHooks = identity.info != nil
     }
 
     func topicAuthorization(isSparkplugAware: Bool = false) -> TopicAuthorization {
@@ -109,8 +109,8 @@ final class ClientAccess {
     var isRestricted: Bool { self.hasRules || self.mayHaveHooks || self.hooks != nil }
 
     /// The client has authenticated again, or the files were read again.
-    func update(proof: ClientProof, grant: TopicGrant?, expiry: NIODeadline, rules: TopicRules?) {
-        self.proof = proof
+    func update(identity: AuthenticatedIdentity, grant: TopicGrant?, expiry: NIODeadline, rules: TopicRules?) {
+        self.identity = identity
         self.grant = grant
         self.expiry = expiry
         self.rules = rules
@@ -131,13 +131,13 @@ final class ClientAccess {
 
     /// Whether the client may have a will.
     func decision(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Decision {
-        let decision = self.ruling(topic: topic, qos: qos, retain: retain, now: now)
+        let decision = self.ruleDecision(topic: topic, qos: qos, retain: retain, now: now)
         return decision == .allowed && (self.mayHaveHooks || self.hooks?.publish != nil) ? .unknown : decision
     }
 
     /// Whether the rules and the authorizer let the client publish a message. Needs no allocation for a topic that it
     /// published to before.
-    func ruling(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Decision {
+    func ruleDecision(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Decision {
         let kind = self.checksTopics || self.hasOrderedRules ? TopicCheck.kind(qos, retain) : 0
         if self.lastKind == kind, now < self.lastUntil, Self.equals(self.lastTopic, topic) { return .allowed }
         if let rules, !rules.allowsPublish(to: topic, qos: qos, retain: retain) { return .denied }
@@ -151,7 +151,8 @@ final class ClientAccess {
             if response.isAllowed { self.rememberLast(topic, kind, until: response.until) }
             return response.isAllowed ? .allowed : .denied
         }
-        for response in self.responses where response.kind == kind && now < response.until && Self.equals(response.topic, topic) {
+        for response in self.responses
+        where response.kind == kind && now < response.until && Self.equals(response.topic, topic) {
             if response.isAllowed { self.rememberLast(topic, kind, until: response.until) }
             return response.isAllowed ? .allowed : .denied
         }
@@ -191,7 +192,9 @@ final class ClientAccess {
     func check(about filter: [UInt8], qos: UInt8) -> TopicCheck? {
         let part: ArraySlice<UInt8> = TopicRules.matchingPart(of: filter)
         // The pointer does not escape.
-        guard self.needsAuthorizer(unless: { rules in part.withUnsafeBytes { rules.allowsSubscription(to: $0, qos: qos) } })
+        guard
+            self.needsAuthorizer(unless: { rules in part.withUnsafeBytes { rules.allowsSubscription(to: $0, qos: qos) }
+                })
         else { return nil }
         return TopicCheck(kind: TopicCheck.subscribe, topic: Array(part), subscriptionQoS: qos)
     }

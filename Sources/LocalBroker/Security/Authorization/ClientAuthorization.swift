@@ -62,7 +62,7 @@ struct ClientAuthorization {
         // check.
         let needsApproval: Bool = hasUnapproved || access.service != nil
         self.queueFilter =
-            session.state.log.hasUnsent
+            session.state.queue.hasUnsent
             ? access.suspension.filter(access.rules, of: session, needsApproval: needsApproval) : nil
         return filter
     }

@@ -35,7 +35,12 @@ extension Connection {
         _ access: ClientAccess,
         _ hooks: ClientHooks?
     ) -> Permission {
-        let ruling = access.ruling(topic: message.topic, qos: message.qos, retain: message.retain, now: self.shard.now)
+        let ruling = access.ruleDecision(
+            topic: message.topic,
+            qos: message.qos,
+            retain: message.retain,
+            now: self.shard.now
+        )
         if ruling == .allowed { return .passes }
         if let hooks, hooks.isBusy {
             self.holdBack(behind: hooks)
@@ -95,7 +100,7 @@ extension Connection {
         self.shard.statistics.subscriptionsDenied += 1
         let text: String = String(decoding: filter, as: UTF8.self).logged
         self.log(.info, "client is not authorized to subscribe to '\(text)'")
-        self.shard.tell(.subscriptionRefused(filter: text), of: self.clientID)
+        self.shard.notify(.subscriptionRefused(filter: text), of: self.clientID)
         return false
     }
 
@@ -139,7 +144,7 @@ extension Connection {
         _ access: ClientAccess,
         then: @escaping (Connection, [TopicCheck: Bool], _ isComplete: Bool) -> Void
     ) {
-        self.inquire(checks, access) { results, isComplete in
+        self.checkTopics(checks, access) { results, isComplete in
             // A denial caused by a timeout applies only to the current packet, so it is not cached.
             access.hold(results, until: self.shard.now + (isComplete ? self.cacheTime(access) : .zero))
             access.isUndecided = !isComplete
@@ -148,18 +153,22 @@ extension Connection {
     }
 
     func cacheTime(_ access: ClientAccess) -> TimeAmount {
-        access.topicAuthorization().cacheTime(authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds)
+        access.topicAuthorization().cacheTime(
+            authorizerSeconds: self.shard.shared.access.configuration.decisionCacheSeconds
+        )
     }
 
     /// Like `queryAuthorizer`, but keeps no decisions, so the client's packets need not wait for it.
-    func inquire(
+    func checkTopics(
         _ checks: [TopicCheck],
         _ access: ClientAccess,
         then: @escaping ([TopicCheck: Bool], _ isComplete: Bool) -> Void
     ) {
         let results = AuthorizationResults()
         let bound = NIOLoopBound((shard: self.shard, then: then), eventLoop: self.shard.eventLoop)
-        let topicAuthorization: TopicAuthorization = access.topicAuthorization(isSparkplugAware: self.delivery.isSparkplugAware)
+        let topicAuthorization: TopicAuthorization = access.topicAuthorization(
+            isSparkplugAware: self.delivery.isSparkplugAware
+        )
         _ = self.shard.shared.access.checks.decide(
             for: self.remote.origin,
             on: self.shard.eventLoop,
@@ -182,7 +191,7 @@ extension Connection {
         self.checkRevocation()
         guard self.isOpen, let access = self.clientAccess else { return }
         let control = self.shard.shared.access
-        guard control.isInForce(access.proof, userName: access.userName, passwords: self.passwordFile) else {
+        guard control.isInForce(access.identity, userName: access.userName, passwords: self.passwordFile) else {
             if self.core.phase == .connected {
                 self.endForAccess(.notAuthorized, "its credentials are no longer valid")
             } else {
@@ -198,7 +207,7 @@ extension Connection {
         )
         guard rules != access.rules else { return }
         self.login?.hasNewRules = true
-        access.update(proof: access.proof, grant: access.grant, expiry: access.expiry, rules: rules)
+        access.update(identity: access.identity, grant: access.grant, expiry: access.expiry, rules: rules)
         self.reauthorizeTopics()
     }
 

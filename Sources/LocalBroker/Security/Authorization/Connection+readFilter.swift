@@ -59,7 +59,7 @@ extension Shard {
         let access = self.shared.access
         // Permissions that come with credentials are known only when the client reconnects.
         guard session.feed == nil, !session.clientID.isReserved, !access.mayGrant else { return nil }
-        if access.directory.awaitsRights(of: session.state.userName?.text) { return nil }
+        if access.directory.awaitsPermissions(of: session.state.userName?.text) { return nil }
         // The listener of a restored or migrated session is not known. It queues what any listener's ACL allows, and
         // the queue is filtered when the client reconnects.
         let acls: [AccessFile] = session.listener.map { [$0.configuration.aclFile] } ?? access.listeners.possibleACLs

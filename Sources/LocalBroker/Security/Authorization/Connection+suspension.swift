@@ -54,7 +54,7 @@ extension Connection {
             if access.rules?.coverage(of: filter.bytes, qos: qos) != .nothing { checks[filter] = check }
         }
         guard !checks.isEmpty else { return body(true) }
-        self.inquire(Array(checks.values), access) { (responses: [TopicCheck: Bool], isComplete: Bool) in
+        self.checkTopics(Array(checks.values), access) { (responses: [TopicCheck: Bool], isComplete: Bool) in
             for (filter, check) in checks where responses[check] == true { access.suspension.approve(filter) }
             body(isComplete)
         }
@@ -110,7 +110,7 @@ extension Shard {
                 share: share
             )
             operations.append(.subscribe(filter: filter.bytes, route))
-            operations.append(.setAway(filter: filter.bytes, session.subscriberID, session.state.isAwayInGroups))
+            operations.append(.setOffline(filter: filter.bytes, session.subscriberID, session.state.isOfflineInGroups))
         }
         if !operations.isEmpty { self.shared.routes.apply(operations) }
         if !filters.isEmpty, session.connection != nil { self.jobs.review(session) }

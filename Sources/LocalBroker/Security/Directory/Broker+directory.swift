@@ -35,7 +35,7 @@ extension Broker {
     /// wait for storage. Call it after every update of `directory`, including the initial load.
     package func directoryDidChange(_ keys: some Sequence<DirectoryKey>) async {
         let impact: DirectoryImpact = self.shared.access.directory.onChanged(keys)
-        guard impact.affectsRights || impact.hasBans || impact.endsOpenAccess else { return }
+        guard impact.affectsPermissions || impact.hasBans || impact.endsOpenAccess else { return }
         if impact.endsOpenAccess { self.shared.access.warnAboutIgnoredUsers() }
         defer { self.shared.access.directory.onDeletionsApplied() }
         let remaining: NIOLockedValueBox<Int> = NIOLockedValueBox(self.shared.shardCount)

@@ -28,7 +28,7 @@ final class DirectorySweep: Sendable {
             if let connection: Connection = shard.connections[id] { steps += self.check(connection) }
         }
         guard rest.isEmpty else { return self.resume(on: shard) { [rest] in self.checkConnections(rest, $0) } }
-        guard self.impact.affectsRights else { return self.done() }
+        guard self.impact.affectsPermissions else { return self.done() }
         self.checkSessions(from: 0, shard)
     }
 
@@ -46,7 +46,7 @@ final class DirectorySweep: Sendable {
         } else if self.impact.endsOpenAccess, user == nil, connection.isOpenByDefault {
             connection.will = nil
             connection.revoke(Revocation(.notAuthorized, AccessControl.ignoredUsers))
-        } else if self.impact.affectsRights(of: user) {
+        } else if self.impact.affectsPermissions(of: user) {
             steps = Self.stepsPerChange * (1 + (connection.session?.state.subscriptions.count ?? 0))
             let lock: Revocation? = shared.access.directory.lock(clientID: connection.clientID, userName: userName)
             if let lock { connection.revoke(lock) } else { connection.reauthorize() }
@@ -68,7 +68,7 @@ final class DirectorySweep: Sendable {
         shard.beginTick()
         var deleted: [Session] = []
         let next: Int? = shard.walkSessions(from: slot, stepsMax: Self.stepsMax) { (session: Session) -> Int in
-            guard self.impact.affectsRights(of: session.state.userName) else { return 0 }
+            guard self.impact.affectsPermissions(of: session.state.userName) else { return 0 }
             if session.connection == nil { shard.onRulesChanged(for: session) }
             guard self.impact.deletes(session.state.userName) else { return 0 }
             deleted.append(session)
@@ -82,7 +82,7 @@ final class DirectorySweep: Sendable {
     /// Continues after the loop has served its sockets.
     private func resume(on shard: Shard, _ step: @escaping @Sendable (Shard) -> Void) {
         let mailbox: ShardMailbox = shard.shared.mailboxes[shard.index]
-        shard.turns.schedule(for: self) { mailbox.post(.command(step)) }
+        shard.jobScheduler.schedule(for: self) { mailbox.post(.command(step)) }
     }
 
     /// Ends an offline session whose user was deleted before it was restored, adopted or migrated.
@@ -103,7 +103,7 @@ final class DirectorySweep: Sendable {
             previous: session.location,
             target: session.subscriberID,
             discards: false,
-            requester: .application(ClientOrder(farewell: Farewell(.notAuthorized), isDeletion: true, done: {})),
+            requester: .application(ClientAction(notice: DisconnectNotice(.notAuthorized), isDeletion: true, done: {})),
             reply: { _ in }
         )
     }

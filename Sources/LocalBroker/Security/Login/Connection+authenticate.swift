@@ -26,7 +26,8 @@ extension Connection {
             self.resume()
         case .refuse(let reason, let text, let level, nil): self.refuse(reason, text, level)
         case .refuse(let reason, let text, _, let explanation?): self.refuse(reason, text, explanation)
-        case .accept(let client, let proof, let method): self.onAccepted(client, proof, method, login.request.clientID)
+        case .accept(let client, let identity, let method):
+            self.onAccepted(client, identity, method, login.request.clientID)
         }
     }
 
@@ -51,7 +52,12 @@ extension Connection {
         self.refuse(reason, text)
     }
 
-    private func onAccepted(_ client: AcceptedClient, _ proof: ClientProof, _ method: String?, _ clientID: String) {
+    private func onAccepted(
+        _ client: AcceptedClient,
+        _ identity: AuthenticatedIdentity,
+        _ method: String?,
+        _ clientID: String
+    ) {
         if self.listener.configuration.usesUserNameAsClientID {
             if self.connect.assignedClientID != nil { self.connect.assignedClientID = clientID }
             // A bridge may report its state under its own identifier only.
@@ -69,17 +75,17 @@ extension Connection {
             grant: client.grant,
             acl: self.aclFile
         )
-        var proof = proof
+        var identity = identity
         if client.attachment != nil || self.access.keepsClientInfo.load(ordering: .relaxed) {
-            proof.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
+            identity.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
         }
         if client.userName != nil || rules != nil || authorizer != nil || method != nil
-            || proof.info != nil || proof.topics != nil || client.expiresAt != nil
+            || identity.info != nil || identity.topics != nil || client.expiresAt != nil
         {
             let access = ClientAccess(
                 clientID: clientID,
                 client: client,
-                proof: proof,
+                identity: identity,
                 expiry: self.expiry(client.expiresAt),
                 rules: rules,
                 authorizer: authorizer,
@@ -88,7 +94,7 @@ extension Connection {
             self.authorization.grant(access)
         }
         self.authorizeWill { connection, isAllowed in
-            guard isAllowed || connection.goesOnWithoutWill() else {
+            guard isAllowed || connection.continuesWithoutWill() else {
                 connection.refuse(.notAuthorized, "client refused: not authorized to publish to its will topic")
                 return
             }
@@ -135,7 +141,7 @@ extension Connection {
 
     /// Drops a forbidden will if it only reports a bridge's state, so that the bridge can connect, as with mosquitto.
     /// Any other client relies on its will, and is refused.
-    private func goesOnWithoutWill() -> Bool {
+    private func continuesWithoutWill() -> Bool {
         guard let will = self.will, will.isConnectionState else { return false }
         self.will = nil
         let topic = String(decoding: will.topic, as: UTF8.self).logged
@@ -152,11 +158,11 @@ extension Connection {
         guard let access = self.clientAccess, let method = access.method else {
             preconditionFailure("the core let AUTH through where no method was agreed on")
         }
-        try self.onAuthAgain(auth, access, method)
+        try self.onReauth(auth, access, method)
     }
 
     /// Re-authenticates a connected client. Its messages continue meanwhile. [MQTT-4.12.1-1]
-    private func onAuthAgain(_ auth: Auth, _ access: ClientAccess, _ method: String) throws(ProtocolError) {
+    private func onReauth(_ auth: Auth, _ access: ClientAccess, _ method: String) throws(ProtocolError) {
         let exchange: EnhancedExchange
         if let going = access.exchange {
             try going.validate(auth)
@@ -173,7 +179,7 @@ extension Connection {
                 certificateName: self.remote.certificateName,
                 certificate: self.certificate,
                 authenticationMethod: method,
-                connect: access.proof.info?.connect
+                connect: access.identity.info?.connect
             )
             guard let begun = self.access.beginExchange(method, request, passwords: self.passwordFile) else {
                 self.endForAccess(.notAuthorized, "its authentication method is no longer available")
@@ -190,11 +196,11 @@ extension Connection {
         ) { outcome in
             guard self.isOpen, access.exchange === exchange else { return }
             self.shard.beginTick()
-            self.onOutcomeAgain(outcome, access, method)
+            self.onReauthOutcome(outcome, access, method)
         }
     }
 
-    private func onOutcomeAgain(_ outcome: EnhancedExchange.Outcome, _ access: ClientAccess, _ method: String) {
+    private func onReauthOutcome(_ outcome: EnhancedExchange.Outcome, _ access: ClientAccess, _ method: String) {
         switch outcome {
         case .challenge(let data): self.sendAuth(.continueAuthentication, method, data)
         case .decided(.refused(let reason, let explanation), _),
@@ -202,19 +208,19 @@ extension Connection {
             // [MQTT-4.12.1-2]
             let isAllowed = reason.isAllowed(in: .disconnect, from: .server)
             self.endForAccess(isAllowed ? reason : .notAuthorized, explanation)
-        case .decided(.accepted(let client, let proof), let data):
+        case .decided(.accepted(let client, let identity), let data):
             guard client.userName.map({ UserName($0) }) == access.userName.map({ UserName($0) }) else {
                 self.endForAccess(.notAuthorized, "it re-authenticated as a different user")
                 return
             }
             access.exchange = nil
             self.sendAuth(.success, method, data)
-            var proof = proof
-            if access.proof.info != nil || client.attachment != nil {
-                proof.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
+            var identity = identity
+            if access.identity.info != nil || client.attachment != nil {
+                identity.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
             }
             access.update(
-                proof: proof,
+                identity: identity,
                 grant: client.grant,
                 expiry: self.expiry(client.expiresAt),
                 rules: self.access.rules(
@@ -224,7 +230,7 @@ extension Connection {
                     acl: self.aclFile
                 )
             )
-            self.scheduleSilenceCheck()
+            self.scheduleIdleCheck()
             self.reauthorizeTopics()
         }
     }

@@ -11,7 +11,7 @@ final class Login {
         /// - Parameter text: for the log.
         case refuse(ReasonCode, text: String, level: Logger.Level = .warning, RefusalExplanation? = nil)
         /// - Parameter method: the method of enhanced authentication, if any.
-        case accept(AcceptedClient, ClientProof, method: String?)
+        case accept(AcceptedClient, AuthenticatedIdentity, method: String?)
     }
 
     /// Its client ID changes if the listener uses the user name instead.
@@ -93,13 +93,13 @@ final class Login {
         switch result {
         case .refused(let reason, let text): self.onStep?(.refuse(reason, text: text))
         case .explained(let reason, let text, let explanation): self.onStep?(.refuse(reason, text: text, explanation))
-        case .accepted(let client, let proof): self.accept(client, proof)
+        case .accepted(let client, let identity): self.accept(client, identity)
         }
     }
 
-    private func accept(_ client: AcceptedClient, _ proof: ClientProof) {
+    private func accept(_ client: AcceptedClient, _ identity: AuthenticatedIdentity) {
         // The files may have been reloaded in the meantime.
-        guard self.access.isInForce(proof, userName: client.userName, passwords: self.passwords) else {
+        guard self.access.isInForce(identity, userName: client.userName, passwords: self.passwords) else {
             return self.refuse(.notAuthorized, "its credentials are no longer valid")
         }
         if self.listener.configuration.usesUserNameAsClientID {
@@ -116,7 +116,7 @@ final class Login {
             self.ban(clientID: clientID, userName: client.userName)
             ?? self.access.directory.lock(clientID: clientID, userName: client.userName)
         if let revocation { return self.refuse(revocation) }
-        self.onStep?(.accept(client, proof, method: self.exchange.take()?.method))
+        self.onStep?(.accept(client, identity, method: self.exchange.take()?.method))
     }
 
     private func ban(clientID: String?, userName: String?) -> Revocation? {
@@ -191,8 +191,8 @@ final class Login {
             let claimed: String = self.request.certificateUser ?? self.request.userName, !claimed.isEmpty,
             client.userName.map({ UserName($0) }) != UserName(claimed)
         else { return self.onLoginResult(result) }
-        let place: String = self.request.certificateUser == nil ? "CONNECT" : "its certificate"
-        self.refuse(.notAuthorized, "the user name in \(place) does not match the authenticated user")
+        let source: String = self.request.certificateUser == nil ? "CONNECT" : "its certificate"
+        self.refuse(.notAuthorized, "the user name in \(source) does not match the authenticated user")
     }
 }
 

@@ -27,7 +27,7 @@ struct FanOut {
     /// `MessageRecord`s, each preceded by its length in four bytes: the largest would not fit a variable byte integer.
     var records: ByteBuffer
     var count = 1
-    let receivers: [Outbox.Receiver]
+    let receivers: [CrossShardBuffer.Receiver]
     /// Lists that the receivers' `furtherIdentifiers` point into.
     let identifiers: [(identifier: UInt32, next: UInt32)]
     /// Its part of `fanOutWork`.
@@ -157,10 +157,10 @@ extension Delivery {
     /// Delivers until `end`, but at least to one receiver.
     func deliverFanOuts(until end: NIODeadline) {
         // A stopping shard calls this before it disconnects its clients.
-        if self.shard.isStopping { self.closeEntrance() }
+        if self.shard.isStopping { self.closeInbox() }
         while var fanOut = self.fanOuts.popFirst() {
             var context = PublishContext(node: fanOut.node, fanOut: fanOut.number)
-            self.goOn(with: &fanOut, until: end, &context)
+            self.resume(with: &fanOut, until: end, &context)
             let isDone = fanOut.next == fanOut.receivers.count
             if isDone { self.fanOutWork -= fanOut.work } else { self.fanOuts.prepend(fanOut) }
             if let reason = context.stall { self.stall(fanOut.origin, reason) }
@@ -171,7 +171,7 @@ extension Delivery {
         }
     }
 
-    private func goOn(with fanOut: inout FanOut, until end: NIODeadline, _ context: inout PublishContext) {
+    private func resume(with fanOut: inout FanOut, until end: NIODeadline, _ context: inout PublishContext) {
         fanOut.records.withUnsafeReadableBytes { records in
             let messages = FanOut.messages(in: records)
             self.beginMessage()
@@ -191,7 +191,7 @@ extension Delivery {
     private func deliver(
         _ messages: [MessageView],
         numberedFrom first: UInt64,
-        to receiver: Outbox.Receiver,
+        to receiver: CrossShardBuffer.Receiver,
         _ context: inout PublishContext
     ) {
         guard let session = self.sessions[slot: receiver.slot] else { return }

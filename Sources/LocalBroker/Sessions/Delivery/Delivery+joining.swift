@@ -10,7 +10,7 @@ extension Delivery {
     }
 
     /// Adds a receiver of the current message, or merges it with the session's existing receiver.
-    func join(_ receiver: Outbox.Receiver, session: Session) {
+    func join(_ receiver: CrossShardBuffer.Receiver, session: Session) {
         guard session.lastPublish == self.publishSerial else {
             session.lastPublish = self.publishSerial
             session.lastReceiver = self.receivers.count
@@ -38,7 +38,7 @@ extension Delivery {
 
     func deliverJoined(
         _ message: MessageView,
-        to receiver: Outbox.Receiver,
+        to receiver: CrossShardBuffer.Receiver,
         isShared: Bool,
         _ context: inout PublishContext
     ) {
@@ -54,7 +54,7 @@ extension Delivery {
 
     /// Adds all identifiers but the first to the message's properties, so that they are queued with it.
     private func withFurtherIdentifiers(
-        of receiver: Outbox.Receiver,
+        of receiver: CrossShardBuffer.Receiver,
         _ message: MessageView,
         _ body: (MessageView) -> Void
     ) {

@@ -7,7 +7,8 @@ extension Delivery {
     /// Adds a `MessageOrigin` to a client's QoS 2 message, by which other nodes can recognize a retransmission.
     @inline(__always)
     func withOrigin(_ message: MessageView, _ packet: PublishedPacket, of session: Session) -> MessageView {
-        guard session.state.storedNumber != 0 || session.state.failedPrimary != nil, let storage = self.shared.storage else {
+        guard session.state.storedNumber != 0 || session.state.failedPrimary != nil, let storage = self.shared.storage
+        else {
             return message
         }
         return self.addOrigin(message, packet, of: session, batch: storage.cutBatch.load(ordering: .relaxed))
@@ -28,7 +29,7 @@ extension Delivery {
         // A bridge's remote broker may have reused the identifier with another copy of the session.
         if session.isBridge { origin.publisher ^= session.state.fingerprints?[packet.packetID] ?? 0 }
         if packet.isRepeated {
-            origin.earlier = session.state.failedPrimary?.messageSentAgain(packet.packetID)
+            origin.earlier = session.state.failedPrimary?.retransmittedMessage(packet.packetID)
         } else {
             // A client retransmits all unacknowledged messages before it sends a new one.
             session.state.failedPrimary?.endRepetition()
@@ -68,7 +69,7 @@ extension Delivery {
 
     /// Whether a session must skip a retransmitted or redirected message, because it has it already or is not meant to
     /// get it.
-    func hasHad(_ message: MessageView, _ session: Session) -> Bool {
+    func shouldSkip(_ message: MessageView, _ session: Session) -> Bool {
         guard let origin = MessageOrigin(message.origin), let earlier = origin.earlier else { return false }
         if let redirection = Redirection(origin) {
             let node: UInt64 = self.shared.nodeEpoch.load(ordering: .relaxed)
@@ -79,7 +80,9 @@ extension Delivery {
             session.state.updateLedger { $0.mayHaveDuplicates = true }
             return false
         }
-        if let failedPrimary = session.state.failedPrimary, failedPrimary.node == earlier.node { return earlier.isReplicated }
+        if let failedPrimary = session.state.failedPrimary, failedPrimary.node == earlier.node {
+            return earlier.isReplicated
+        }
         return session.state.subscriptionStarts.precede(
             message: earlier.takenAs,
             matching: session.state.subscriptions.keys.lazy.filter { (filter: FilterKey) -> Bool in

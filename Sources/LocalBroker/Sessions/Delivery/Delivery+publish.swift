@@ -123,7 +123,7 @@ extension Delivery {
                 self.deliverToPeerOrGroup(message, by: route, collects: false, &context)
                 continue
             }
-            let receiver = Outbox.Receiver(route, message: message)
+            let receiver = CrossShardBuffer.Receiver(route, message: message)
             guard let session: Session = self.dispatch(message, by: route, to: receiver, &context) else { continue }
             self.deliver(message, to: session, receiver: receiver, isShared: isShared, &context)
         }
@@ -143,7 +143,7 @@ extension Delivery {
                     continue
                 }
                 if refusing?.contains(route.subscriber) == true { continue }
-                let receiver = Outbox.Receiver(route, message: message)
+                let receiver = CrossShardBuffer.Receiver(route, message: message)
                 guard let session: Session = self.dispatch(message, by: route, to: receiver, &context) else { continue }
                 if isOnly {
                     self.receivers.append(receiver)
@@ -162,7 +162,7 @@ extension Delivery {
     private func dispatch(
         _ message: MessageView,
         by route: Route,
-        to receiver: Outbox.Receiver,
+        to receiver: CrossShardBuffer.Receiver,
         _ context: inout PublishContext
     ) -> Session? {
         let shard = Int(route.subscriber.shard)
@@ -187,18 +187,22 @@ extension Delivery {
 
     func deliverToPeer(_ message: MessageView, by route: Route, _ context: inout PublishContext) {
         guard context.scope == .everyone else { return }
-        if self.shared.stalledPeers.isAny, !route.options.isKept,
+        if self.shared.stalledPeers.isAny, !route.options.isPersistent,
             self.shared.stalledPeers.contains(route.subscriber.slot)
         {
             return
         }
-        self.add(Outbox.Receiver(route, message: message), of: message, toShard: Shard.linkShard, &context)
+        self.add(CrossShardBuffer.Receiver(route, message: message), of: message, toShard: Shard.linkShard, &context)
     }
 
     /// Adds a receiver on another shard, or a peer. On the link shard, a peer gets the message at once. `finish` must
     /// follow.
-    func add(_ receiver: Outbox.Receiver, of message: MessageView, toShard shard: Int, _ context: inout PublishContext)
-    {
+    func add(
+        _ receiver: CrossShardBuffer.Receiver,
+        of message: MessageView,
+        toShard shard: Int,
+        _ context: inout PublishContext
+    ) {
         if receiver.kind != .session, message.qos != .atMostOnce {
             self.noteForwarding(message, to: receiver, &context)
         }
@@ -225,31 +229,35 @@ extension Delivery {
         }
         let isFirst = context.touchedShards & bit == 0
         context.touchedShards |= bit
-        self.outbox(shard) { outbox in
-            if isFirst { outbox.begin(publisher: context.connection) }
-            outbox.add(receiver)
+        self.withCrossShardBuffer(shard) { buffer in
+            if isFirst { buffer.begin(publisher: context.connection) }
+            buffer.add(receiver)
         }
     }
 
     /// - Returns: false if the message must go through the link shard's outbox instead.
-    private func encode(_ message: MessageView, for peer: Outbox.Receiver) -> Bool {
+    private func encode(_ message: MessageView, for peer: CrossShardBuffer.Receiver) -> Bool {
         // Another filter of the peer may ask for a higher QoS.
         let qos: QoS = self.matches.runCount == 1 ? self.qos(of: message, for: peer) : message.qos
         guard self.peerEncoder.add(message, qos: qos, for: peer, serial: self.publishSerial) else { return false }
         // The records are posted with this outbox, even if it is empty.
-        self.outbox(Shard.linkShard) { _ in }
+        self.withCrossShardBuffer(Shard.linkShard) { _ in }
         return true
     }
 
     /// At QoS 0, a message would overtake its predecessors while they wait in the outbox.
     @inline(__always)
-    private func qos(of message: MessageView, for peer: Outbox.Receiver) -> QoS {
+    private func qos(of message: MessageView, for peer: CrossShardBuffer.Receiver) -> QoS {
         guard peer.qos == .atMostOnce, message.qos != .atMostOnce, message.groups.isEmpty else { return peer.qos }
         return self.shared.reconciliation.delaysForMerges.load(ordering: .relaxed) ? message.qos : peer.qos
     }
 
     /// Notes that a QoS 1 or 2 message goes to a peer.
-    private func noteForwarding(_ message: MessageView, to receiver: Outbox.Receiver, _ context: inout PublishContext) {
+    private func noteForwarding(
+        _ message: MessageView,
+        to receiver: CrossShardBuffer.Receiver,
+        _ context: inout PublishContext
+    ) {
         if receiver.isAwaited {
             context.awaits.peers = true
             self.shard.awaitPeer(receiver)
@@ -266,7 +274,7 @@ extension Delivery {
     /// Adds the message to the outboxes that have receivers for it.
     func finish(_ message: MessageView, _ context: inout PublishContext) {
         while context.touchedShards != 0 {
-            self.outbox(context.touchedShards.trailingZeroBitCount) { $0.finish(message) }
+            self.withCrossShardBuffer(context.touchedShards.trailingZeroBitCount) { $0.finish(message) }
             context.touchedShards &= context.touchedShards - 1
         }
     }
@@ -277,7 +285,7 @@ extension Delivery {
     ///
     /// - Parameter node: where they were published. It matters only to migrating sessions, which are on the link shard.
     func deliverPosted(_ buffer: ByteBuffer, from sender: Int, node: PeerSlot = MigrationCutover.ownOrigin) {
-        Outbox.forEach(in: buffer) { message, receivers, publisher in
+        CrossShardBuffer.forEach(in: buffer) { message, receivers, publisher in
             // A peer's messages come from the link shard, and may have overtaken a will from any other shard.
             if message.id.isWill, sender != Shard.linkShard, self.shard.wills.drops(message.id) { return }
             let origin = FanOut.Origin(shard: sender, connection: publisher)
@@ -296,15 +304,15 @@ extension Delivery {
     ) {
         self.publishSerial &+= 1
         self.beginMessage()
-        let count = receivers.count / Outbox.receiverSize
+        let count = receivers.count / CrossShardBuffer.receiverSize
         let mustQueue = self.isForTurns(message.qos, count) || (!self.fanOuts.isEmpty && self.isBehind(origin))
         if count == 1, !mustQueue {
-            self.deliverAlone(message, to: Outbox.receiver(0, in: receivers), &context)
+            self.deliverAlone(message, to: CrossShardBuffer.receiver(0, in: receivers), &context)
             return
         }
         self.beginJoining()
         for index in 0..<count {
-            let receiver = Outbox.receiver(index, in: receivers)
+            let receiver = CrossShardBuffer.receiver(index, in: receivers)
             if receiver.kind != .session {
                 self.forward(message, to: receiver, isOnly: false)
             } else if let session = self.sessions[slot: receiver.slot] {
@@ -324,7 +332,11 @@ extension Delivery {
         }
     }
 
-    private func deliverAlone(_ message: MessageView, to receiver: Outbox.Receiver, _ context: inout PublishContext) {
+    private func deliverAlone(
+        _ message: MessageView,
+        to receiver: CrossShardBuffer.Receiver,
+        _ context: inout PublishContext
+    ) {
         if receiver.kind == .session {
             guard let session = self.sessions[slot: receiver.slot] else { return }
             self.deliver(message, to: session, receiver: receiver, isShared: false, &context)
@@ -336,7 +348,7 @@ extension Delivery {
     // MARK: To peers
 
     /// - Parameter isOnly: no other filter of the peer can have matched this message.
-    private func forward(_ message: MessageView, to receiver: Outbox.Receiver, isOnly: Bool) {
+    private func forward(_ message: MessageView, to receiver: CrossShardBuffer.Receiver, isOnly: Bool) {
         switch receiver.kind {
         case .peer:
             guard !self.redispatches(message, for: receiver) else { return }
@@ -357,10 +369,10 @@ extension Delivery {
     }
 
     private func append(_ message: MessageView, qos: QoS, to outlet: PeerOutlet) {
-        if outlet.lastPublish == self.publishSerial || (outlet.isAway && qos == .atMostOnce) { return }
+        if outlet.lastPublish == self.publishSerial || (outlet.isAbsent && qos == .atMostOnce) { return }
         outlet.lastPublish = self.publishSerial
         // Redirected messages come from the outbox, and could otherwise circle between those of two linked peers.
-        if outlet.isDiverted, qos != .atMostOnce, outlet.isAway || !message.isRedirected {
+        if outlet.isDiverted, qos != .atMostOnce, outlet.isAbsent || !message.isRedirected {
             var record = ByteBuffer()
             MessageRecord.appendWithLength(message, qos: qos, to: &record)
             outlet.backing?.storeDiverted(record)
@@ -373,7 +385,7 @@ extension Delivery {
     }
 
     func forwardToAllPeers(_ message: MessageView, _ context: inout PublishContext) {
-        let everyone = Outbox.Receiver(
+        let everyone = CrossShardBuffer.Receiver(
             slot: 0,
             kind: .allPeers,
             qos: message.qos,
@@ -387,7 +399,7 @@ extension Delivery {
     }
 }
 
-extension Outbox.Receiver {
+extension CrossShardBuffer.Receiver {
     init(_ route: Route, message: MessageView) {
         let requested = QoS(rawValue: route.options.qos) ?? .atMostOnce
         self.init(
@@ -398,7 +410,7 @@ extension Outbox.Receiver {
             subscriptionIdentifier: route.subscriptionIdentifier,
             share: route.share
         )
-        let isAwaited = route.subscriber.isPeer ? route.options.isKept : route.options.isStored
+        let isAwaited = route.subscriber.isPeer ? route.options.isPersistent : route.options.isStored
         self.isAwaited = isAwaited && self.qos != .atMostOnce
         if route.options.isBridge { self.qos = requested }
     }

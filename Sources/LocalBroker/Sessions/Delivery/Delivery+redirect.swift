@@ -21,12 +21,12 @@ extension Delivery {
     }
 
     /// Routes messages to the one session that they were queued for, which has left this node.
-    func redirect(_ queue: OutboundLog, of clientID: ClientID) {
+    func redirect(_ queue: SessionQueue, of clientID: ClientID) {
         OutboxRecords.forEach(in: self.records(of: queue, markedFor: clientID)) { self.redirect($0, through: nil) }
     }
 
     /// The queue's QoS 1 and 2 messages as records that only this client's session accepts.
-    func records(of queue: OutboundLog, markedFor clientID: ClientID) -> ByteBuffer {
+    func records(of queue: SessionQueue, markedFor clientID: ClientID) -> ByteBuffer {
         let mark: ByteBuffer = Redirection(
             failedPrimary: self.shared.nodeEpoch.load(ordering: .relaxed),
             client: clientID.withBytes { StableHash.hash($0) }
@@ -51,8 +51,8 @@ extension Delivery {
         self.beginMessage()
         self.beginJoining()
         for index in 0..<self.matches.runCount {
-            for route in self.matches[index] where !route.subscriber.isGroup && route.options.isKept {
-                let receiver: Outbox.Receiver = Outbox.Receiver(route, message: message)
+            for route in self.matches[index] where !route.subscriber.isGroup && route.options.isPersistent {
+                let receiver: CrossShardBuffer.Receiver = CrossShardBuffer.Receiver(route, message: message)
                 let shard: Int = Int(route.subscriber.shard)
                 guard receiver.qos != .atMostOnce else { continue }
                 if route.subscriber.isPeer, peers?.contains(receiver.slot) == false { continue }

@@ -9,7 +9,7 @@ extension Delivery {
     func deliver(
         _ message: MessageView,
         to session: Session,
-        receiver: Outbox.Receiver,
+        receiver: CrossShardBuffer.Receiver,
         isShared: Bool,
         _ context: inout PublishContext
     ) {
@@ -24,14 +24,14 @@ extension Delivery {
     func deliverAllowed(
         _ message: MessageView,
         to session: Session,
-        receiver: Outbox.Receiver,
+        receiver: CrossShardBuffer.Receiver,
         isShared: Bool,
         _ context: inout PublishContext
     ) {
-        if message.isSentAgain, receiver.share == 0 {
+        if message.isRetransmitted, receiver.share == 0 {
             // Deliveries at QoS 0 are in no history, so a redirected message could arrive twice.
             if receiver.qos == .atMostOnce, message.isRedirected { return }
-            if self.hasHad(message, session) {
+            if self.shouldSkip(message, session) {
                 session.heldRedirections?.add(message, receiver)
                 return
             }
@@ -109,7 +109,7 @@ extension Delivery {
     private func putBehindRetained(
         _ message: MessageView,
         for session: Session,
-        _ receiver: Outbox.Receiver,
+        _ receiver: CrossShardBuffer.Receiver,
         retain: Bool,
         _ context: inout PublishContext
     ) -> Bool {
@@ -142,7 +142,7 @@ extension Delivery {
         guard session.connection != nil, session.phase == .present else {
             return session.feed == nil && (session.phase != .present || session.state.expirySeconds > 0)
         }
-        return session.state.log.atMostOnce > 0 || session.state.log.tail.count > 0
+        return session.state.queue.atMostOnce > 0 || session.state.queue.tail.count > 0
     }
 
     /// Appends a message to the session's queue, and sends as much as the client's receive window allows.
@@ -171,7 +171,8 @@ extension Delivery {
             return
         }
         // Whether an arriving session already has a retransmitted message is known only once its state is here.
-        let keepsOrigin: Bool = message.hasOnlyTime || session.phase == .arriving && share == 0 && message.isSentAgain
+        let keepsOrigin: Bool =
+            message.hasOnlyTime || session.phase == .arriving && share == 0 && message.isRetransmitted
         PublicationTime.with(keepsOrigin ? nil : self.shard.wallMilliseconds, asOriginOf: message) {
             self.append($0, to: session, qos, retain, subscriptionIdentifier, share, &context)
         }
@@ -210,10 +211,10 @@ extension Delivery {
         }
         if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
             self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
-        } else if self.sendAtOnce(message, to: session, qos, retain, subscriptionIdentifier, share, &context) {
+        } else if self.sendImmediately(message, to: session, qos, retain, subscriptionIdentifier, share, &context) {
             return
         } else {
-            session.state.log.append(
+            session.state.queue.append(
                 message,
                 qos: qos,
                 retain: retain,
@@ -233,7 +234,7 @@ extension Delivery {
         connection.pump()
         guard !session.isBridge else { return }
         if message.id.isWill { connection.closeWillGate(of: session) }
-        if session.state.log.waitingCount > 0 { self.noteStuck() }
+        if session.state.queue.waitingCount > 0 { self.noteStuck() }
         self.applyBackpressure(for: session, connection, after: message, &context)
     }
 
@@ -251,7 +252,7 @@ extension Delivery {
 
     /// Returns false if the message must wait in the queue.
     @inline(__always)
-    private func sendAtOnce(
+    private func sendImmediately(
         _ message: MessageView,
         to session: Session,
         _ qos: QoS,

@@ -52,7 +52,7 @@ extension Delivery {
         guard Int(route.subscriber.shard) == self.shard.index else { return true }
         guard let session = self.sessions[slot: route.subscriber.slot] else { return false }
         guard let connection = session.connection else { return session.feed?.keepsUp ?? false }
-        return connection.isTaking && session.state.log.waitingCount == 0
+        return connection.acceptsMessages && session.state.queue.waitingCount == 0
     }
 
     /// The inputs for choosing a group's member.
@@ -87,7 +87,7 @@ extension Delivery {
         guard collects, Int(member.subscriber.shard) == self.shard.index, !member.subscriber.isPeer else {
             return self.deliverToMember(message, by: member, ofGroup: group, &context)
         }
-        let receiver = Outbox.Receiver(member, message: message)
+        let receiver = CrossShardBuffer.Receiver(member, message: message)
         if receiver.isAwaited { context.awaits.storage = true }
         self.receivers.append(receiver)
     }
@@ -100,7 +100,7 @@ extension Delivery {
         _ context: inout PublishContext
     ) {
         guard !route.subscriber.isPeer else { return self.noteShare(message, atPeer: route, ofGroup: group) }
-        let receiver = Outbox.Receiver(route, message: message)
+        let receiver = CrossShardBuffer.Receiver(route, message: message)
         let shard = Int(route.subscriber.shard)
         guard shard == self.shard.index else { return self.add(receiver, of: message, toShard: shard, &context) }
         guard let session = self.sessions[slot: receiver.slot] else { return }
@@ -115,7 +115,7 @@ extension Delivery {
         guard !session.state.shares.isEmpty, !session.clientID.holdsJobs || session.cutover != nil else { return }
         self.shard.enterTable()
         var unassigned = ByteBuffer()
-        session.state.log.forEachUndelivered { share, record in
+        session.state.queue.forEachUndelivered { share, record in
             guard let filter = session.state.shares.filter(share), let message = MessageRecord.read(record) else {
                 return
             }
@@ -156,13 +156,13 @@ extension Delivery {
 
     /// Notes that a peer gets the current message for one of its members of a group.
     func noteShare(_ message: MessageView, atPeer route: Route, ofGroup group: UInt32) {
-        var receiver = Outbox.Receiver(route, message: message)
+        var receiver = CrossShardBuffer.Receiver(route, message: message)
         receiver.subscriptionIdentifier = 0
         receiver.share = route.online == 0 && route.offline == .unreachable ? Self.shareOfUnreachable : 0
         self.remoteShares.append((receiver, group))
     }
 
-    /// A value of `Outbox.Receiver.share`: the member's node is unreachable, and was chosen because there is no other.
+    /// A value of `CrossShardBuffer.Receiver.share`: the member's node is unreachable, and was chosen because there is no other.
     private static let shareOfUnreachable: UInt16 = 1
 
     /// Sends the current message to the peers that were chosen for groups, one copy each. That copy names the groups,
@@ -247,10 +247,12 @@ extension Delivery {
     }
 
     /// Reassigns a group's message if its peer was lost after it had been chosen. Returns whether it did.
-    func redispatches(_ message: MessageView, for receiver: Outbox.Receiver) -> Bool {
+    func redispatches(_ message: MessageView, for receiver: CrossShardBuffer.Receiver) -> Bool {
         guard message.groups.count > 0 else { return false }
         let outlet = self.outlets[Int(receiver.slot)]
-        guard outlet == nil || (outlet?.isAway == true && receiver.share != Self.shareOfUnreachable) else { return false }
+        guard outlet == nil || (outlet?.isAbsent == true && receiver.share != Self.shareOfUnreachable) else {
+            return false
+        }
         var records = ByteBuffer()
         MessageRecord.appendWithLength(message, qos: message.qos, to: &records)
         self.redispatch(records)

@@ -5,7 +5,7 @@ import Synchronization
 /// Routes messages from their publishers to their receivers: connections, session queues, other shards and peers.
 ///
 /// Each shard has one `Delivery`. The publisher's shard matches the topic in the routing table, which all shards share.
-/// A *route* leads to a session, a peer or a share group. A *receiver* (`Outbox.Receiver`) is a session or peer
+/// A *route* leads to a session, a peer or a share group. A *receiver* (`CrossShardBuffer.Receiver`) is a session or peer
 /// together with the QoS and options that apply to it. Only a session's own shard may touch the session, so a message
 /// for another shard is posted to it together with its receivers, and is not matched again there.
 ///
@@ -58,11 +58,11 @@ final class Delivery {
     // The current message.
 
     @exclusivity(unchecked) var matches = RouteMatches()
-    var receivers: [Outbox.Receiver] = []
-    /// Further subscription identifiers of the receivers: linked lists, see `Outbox.Receiver.furtherIdentifiers`.
+    var receivers: [CrossShardBuffer.Receiver] = []
+    /// Further subscription identifiers of the receivers: linked lists, see `CrossShardBuffer.Receiver.furtherIdentifiers`.
     var joinedIdentifiers: [(identifier: UInt32, next: UInt32)] = []
     /// The peers that get the message for one of their group members, each with the group's number.
-    @exclusivity(unchecked) var remoteShares: [(receiver: Outbox.Receiver, group: UInt32)] = []
+    @exclusivity(unchecked) var remoteShares: [(receiver: CrossShardBuffer.Receiver, group: UInt32)] = []
     @exclusivity(unchecked) var publishSerial: UInt64 = 0
     /// The number and the record under which the message is stored; 0 until a stored session gets it.
     @exclusivity(unchecked) var storedMessage: UInt64 = 0
@@ -89,10 +89,10 @@ final class Delivery {
     var tickWork = 0
     /// The last second in which a message had to be buffered for a client that does not keep up.
     var lastStuckSecond = Int.min
-    @exclusivity(unchecked) private var outboxes: [Outbox]
+    @exclusivity(unchecked) private var crossShardBuffers: [CrossShardBuffer]
     /// Exempt from the exclusivity check like the outboxes: only the record encoder runs while it is being changed.
     @exclusivity(unchecked) var peerEncoder: PeerEncoder = PeerEncoder()
-    @exclusivity(unchecked) private(set) var outboxesTouched: UInt64 = 0
+    @exclusivity(unchecked) private(set) var touchedBuffers: UInt64 = 0
 
     // The embedding application.
 
@@ -123,7 +123,7 @@ final class Delivery {
         self.sessions = shard.sessions
         self.isSparkplugAware = shard.configuration.isSparkplugAware
         self.lastID = MessageID(stream: shard.shared.firstStream + UInt64(shard.index), sequence: 0)
-        self.outboxes = Array(repeating: Outbox(), count: shard.shared.shardCount)
+        self.crossShardBuffers = Array(repeating: CrossShardBuffer(), count: shard.shared.shardCount)
         self.shareChooser = ShareChooser(strategy: shard.configuration.shareStrategy, start: shard.index)
         self.hook = DeliveryHook(shard.shared.configuration.hooks)
         self.hookTopics = shard.shared.configuration.hooks.publish?.topics ?? HookTopics([])
@@ -153,8 +153,8 @@ final class Delivery {
     /// those that already have a higher one, because numbers must increase within a session's queue.
     func storedNumber(for session: Session) -> UInt64 {
         if self.storedMessage == 0 { self.record = nil }
-        if self.storedMessage <= session.state.log.lastMessage {
-            self.storedMessage = self.shard.nextMessage(behind: session.state.log.lastMessage)
+        if self.storedMessage <= session.state.queue.lastMessage {
+            self.storedMessage = self.shard.nextMessage(behind: session.state.queue.lastMessage)
         }
         return self.storedMessage
     }
@@ -196,21 +196,21 @@ final class Delivery {
 
     // MARK: Between shards
 
-    func outbox(_ shard: Int, _ body: (inout Outbox) -> Void) {
-        self.outboxesTouched |= 1 << UInt64(shard)
-        body(&self.outboxes[shard])
+    func withCrossShardBuffer(_ shard: Int, _ body: (inout CrossShardBuffer) -> Void) {
+        self.touchedBuffers |= 1 << UInt64(shard)
+        body(&self.crossShardBuffers[shard])
         self.shard.beginTick()
     }
 
-    func postOutboxes() {
+    func postCrossShardBuffers() {
         let tied = self.shard.takeTie()
-        while self.outboxesTouched != 0 {
-            let target = self.outboxesTouched.trailingZeroBitCount
-            self.outboxesTouched &= self.outboxesTouched - 1
+        while self.touchedBuffers != 0 {
+            let target = self.touchedBuffers.trailingZeroBitCount
+            self.touchedBuffers &= self.touchedBuffers - 1
             let tie: StorageTie? = tied.flatMap { $0.shards >> UInt64(target) & 1 == 1 ? $0.tie : nil }
             let forPeers: [PeerRecords] = target == Shard.linkShard ? self.peerEncoder.take() : []
             self.shared.mailboxes[target].post(
-                .deliveries(self.outboxes[target].take(), from: self.shard.index, tie, forPeers: forPeers)
+                .deliveries(self.crossShardBuffers[target].take(), from: self.shard.index, tie, forPeers: forPeers)
             )
         }
     }

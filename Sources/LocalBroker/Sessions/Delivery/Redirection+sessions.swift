@@ -4,7 +4,11 @@ extension Redirection {
     /// The redirection as a `MessageOrigin`. It is recognized by packet identifier 0, which no publisher can use.
     var encoded: ByteBuffer {
         var buffer: ByteBuffer = ByteBuffer()
-        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: self.failedPrimary, batch: 0, isReplicated: false)
+        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(
+            node: self.failedPrimary,
+            batch: 0,
+            isReplicated: false
+        )
         MessageOrigin(node: self.restartedNode, publisher: self.client, packetID: 0, batch: 0, earlier: earlier)
             .write(to: &buffer)
         return buffer
@@ -13,7 +17,9 @@ extension Redirection {
     /// - Parameter node: the boot epoch of the session's node.
     func selects(_ session: Session, at node: UInt64, hasIdentity: Bool) -> Bool {
         guard self.client == 0 || self.client == session.publisherHash else { return false }
-        if self.failedPrimary == Self.everySession { return session.phase == .arriving || session.state.expirySeconds > 0 }
+        if self.failedPrimary == Self.everySession {
+            return session.phase == .arriving || session.state.expirySeconds > 0
+        }
         // The history of an arriving session is not known yet, and without replication none is kept.
         guard session.phase != .arriving, hasIdentity else { return true }
         // A merge can give a ledger to a session that is not persistent, and so has recorded nothing so far.
@@ -32,5 +38,5 @@ extension Redirection {
 }
 
 extension MessageView {
-    var isRedirected: Bool { self.isSentAgain && MessageOrigin(self.origin).flatMap(Redirection.init) != nil }
+    var isRedirected: Bool { self.isRetransmitted && MessageOrigin(self.origin).flatMap(Redirection.init) != nil }
 }

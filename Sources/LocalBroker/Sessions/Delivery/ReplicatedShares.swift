@@ -16,7 +16,7 @@ struct ReplicatedShares {
     mutating func add(_ state: SessionState, of clientID: ClientID) {
         guard !state.shares.isEmpty else { return }
         self.groups.formUnion(state.subscriptions.keys.filter(\.isShared))
-        self.lastMessages[clientID] = state.log.lastMessage
+        self.lastMessages[clientID] = state.queue.lastMessage
     }
 
     /// 0 if the client is not a member of any group in the replica.

@@ -25,7 +25,7 @@ extension Shard {
         switch outcome {
         case .stored:
             // Some subscribers get such a message only through another node, and none at QoS 0.
-            if isFromPeer, message.isSentAgain || isFromLaggingPeer { self.retainedCatchUp.onRepaired(message) }
+            if isFromPeer, message.isRetransmitted || isFromLaggingPeer { self.retainedCatchUp.onRepaired(message) }
             return true
         case .superseded:
             self.retainedCatchUp.onLateMessage()
@@ -74,9 +74,10 @@ extension Shard {
         let end = message.expiry == 0 ? self.tombstoneEnd(HybridTimestamp(rawValue: message.stamp)) : message.expiry
         let isChange: Bool = !self.isRetained(payloadOf: message) || self.retainsSupersededWill(on: message.topic)
         let mayBeFalse: Bool = message.id.isPresumed && !self.retainsSupersededWill(on: message.topic)
-        let kept: UInt64? = mayBeFalse ? Self.payloadHash(of: self.shared.retained.entry(topic: message.topic)) : nil
+        let heldPayloadHash: UInt64? =
+            mayBeFalse ? Self.payloadHash(of: self.shared.retained.entry(topic: message.topic)) : nil
         if self.store(message, in: self.shared.retained, origin: .peer, tombstoneEnd: end) == .stored, isChange {
-            self.retainedCatchUp.onRepaired(message, kept: kept)
+            self.retainedCatchUp.onRepaired(message, heldPayloadHash: heldPayloadHash)
         }
         return true
     }

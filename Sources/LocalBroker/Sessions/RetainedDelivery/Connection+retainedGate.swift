@@ -12,8 +12,8 @@ extension Connection {
 
     /// Makes live messages wait for everything that is in the session's queue now.
     func closeGateBehindQueue(of session: Session) {
-        guard session.state.log.hasUnsent else { return }
-        let count: Int = session.state.log.waitingCount + session.state.log.unfinishedCount
+        guard session.state.queue.hasUnsent else { return }
+        let count: Int = session.state.queue.waitingCount + session.state.queue.unfinishedCount
         self.requireGate(for: session).opensAt = self.progress.messages + UInt64(count)
     }
 
@@ -21,7 +21,7 @@ extension Connection {
     func restoreGate(of session: Session) {
         guard !session.isBridge else { return }
         self.restoreWillGate(of: session)
-        if session.state.retainedCredit.count > 0 || session.state.log.entries.contains(where: { $0.retain }) {
+        if session.state.retainedCredit.count > 0 || session.state.queue.entries.contains(where: { $0.retain }) {
             self.closeGateBehindQueue(of: session)
         }
     }
@@ -54,11 +54,11 @@ extension Connection {
         for index in gate.pending.indices
         where gate.pending[index].routes.isPublished && gate.pending[index].matches(message) {
             let change: SubscriptionChange = gate.pending[index].change
-            let waiting: Int = session.state.log.waitingCount
+            let waiting: Int = session.state.queue.waitingCount
             self.shard.expectRetained(change, of: session)
             change.retained.removeAll()
             self.shard.queueRetained(for: session)
-            guard session.state.log.waitingCount > waiting || !session.state.retained.isEmpty else { continue }
+            guard session.state.queue.waitingCount > waiting || !session.state.retained.isEmpty else { continue }
             // Some clients install their message handler only when SUBACK arrives.
             gate.pending[index].pausesQueue = true
             session.window = 0
@@ -68,14 +68,14 @@ extension Connection {
     // MARK: Holding and releasing
 
     private func isClosed(_ gate: RetainedGate, _ session: Session) -> Bool {
-        !session.state.retained.isEmpty || (self.progress.messages < gate.opensAt && session.state.log.hasUnsent)
+        !session.state.retained.isEmpty || (self.progress.messages < gate.opensAt && session.state.queue.hasUnsent)
             || gate.awaitsSubAck
     }
 
     /// - Returns: false if the caller must deliver the message now.
     func holdAtGate(
         _ message: MessageView,
-        _ receiver: Outbox.Receiver,
+        _ receiver: CrossShardBuffer.Receiver,
         retain: Bool,
         _ session: Session,
         _ context: inout PublishContext

@@ -82,8 +82,8 @@ final class RetainedCatchUp {
 
     /// A topic's value was set by a repair, or by a message that not all of its subscribers receive.
     ///
-    /// - Parameter kept: if the value is a will that may be false, a hash of the payload that subscribers still have.
-    func onRepaired(_ value: MessageView, kept: UInt64? = nil) {
+    /// - Parameter heldPayloadHash: if the value is a will that may be false, a hash of the payload that subscribers still have.
+    func onRepaired(_ value: MessageView, heldPayloadHash: UInt64? = nil) {
         // A will concerns its client, even without subscribers.
         var shards: Set<Int> = PublicationTime.of(value) == nil ? [] : Set(0..<self.shard.shared.shardCount)
         self.forEachRoute(to: value.topic) { shards.insert(Int($0.subscriber.shard)) }
@@ -92,14 +92,14 @@ final class RetainedCatchUp {
         let (topic, stamp): ([UInt8], UInt64) = ([UInt8](value.topic), value.stamp)
         for index in shards.sorted() {
             self.shard.shared.mailboxes[index].post(
-                .command { $0.retainedCatchUp.recordRepair(of: topic, stamp, kept: kept) }
+                .command { $0.retainedCatchUp.recordRepair(of: topic, stamp, heldPayloadHash: heldPayloadHash) }
             )
         }
     }
 
     // MARK: Recording
 
-    private func recordRepair(of name: [UInt8], _ stamp: UInt64, kept: UInt64?) {
+    private func recordRepair(of name: [UInt8], _ stamp: UInt64, heldPayloadHash: UInt64?) {
         self.shard.beginTick()
         var clients: [ClientID] = []
         var bridges: [BridgeQueue] = []
@@ -121,9 +121,10 @@ final class RetainedCatchUp {
             guard isWill else { return }
             clients = []
         }
-        let unrecorded: [ClientID] = kept == nil ? [] : clients.filter { self.topics[name]?.subscribers[$0] == nil }
+        let unrecorded: [ClientID] =
+            heldPayloadHash == nil ? [] : clients.filter { self.topics[name]?.subscribers[$0] == nil }
         self.update(name, winner: stamp) { topic in
-            for client in unrecorded { topic.lastPayloads[client] = kept }
+            for client in unrecorded { topic.lastPayloads[client] = heldPayloadHash }
             guard topic.winner == stamp else { return }
             topic.isRepaired = true
             for client in clients where topic.subscribers[client] == nil { topic.subscribers[client] = .missedRepair }
@@ -160,7 +161,7 @@ final class RetainedCatchUp {
     }
 
     /// Messages from another copy of the session are appended to its queue.
-    func onMerged(_ messages: OutboundLog, into session: Session) {
+    func onMerged(_ messages: SessionQueue, into session: Session) {
         messages.forEachWaiting { entry, record in
             guard entry.share == 0, let message: MessageView = MessageRecord.read(record), message.stamp != 0 else {
                 return
@@ -352,7 +353,7 @@ final class RetainedCatchUp {
             guard progress == .olderValue || Self.isConnected(session) else { continue }
             let hasOutlasted: Bool = session.connection != nil && topic.due + Self.queueTimeMax <= self.shard.now
             // Without a ledger, messages are recorded when they are queued, so the queue cannot change the outcome.
-            if session.state.ledger == nil || !session.state.log.hasUnsent || hasOutlasted { owed.insert(client) }
+            if session.state.ledger == nil || !session.state.queue.hasUnsent || hasOutlasted { owed.insert(client) }
         }
         return owed
     }
@@ -405,7 +406,7 @@ final class RetainedCatchUp {
                     ledger.unidentified.insert(MessageID(restating: value))
                 }
             }
-            delivery.join(Outbox.Receiver(route, message: value), session: session)
+            delivery.join(CrossShardBuffer.Receiver(route, message: value), session: session)
         }
         var context = PublishContext()
         delivery.deliverJoined(value, &context)

@@ -44,13 +44,13 @@ extension Connection {
     private func sendRetainedChunks(to session: Session) {
         var chunks: Int = 0
         var context = PublishContext()
-        while self.isTaking, let replay = session.state.retained.first, self.linkHasRoom(for: session) {
+        while self.acceptsMessages, let replay = session.state.retained.first, self.linkHasRoom(for: session) {
             guard chunks < RetainedDelivery.chunksPerTick else {
                 if !self.isDirty { self.shard.markDirty(self) }
                 return
             }
             chunks += 1
-            guard session.state.log.waitingCount < self.shard.retainedChunkCount else { return }
+            guard session.state.queue.waitingCount < self.shard.retainedChunkCount else { return }
             let chunk: RetainedChunk<RetainedCursor> = self.shard.nextChunk(of: replay)
             let identifier: UInt32 = replay.subscriptionIdentifier
             let next = self.shard.forEachMessage(in: chunk, of: replay, for: session, pacedBy: self) { message, qos in

@@ -41,7 +41,7 @@ final class RetainedGate {
     private(set) var byteCount: Int = 0
     /// The number of QoS 1 and 2 messages held.
     private(set) var reliableCount: Int = 0
-    private var messages: OutboundLog = OutboundLog()
+    private var messages: SessionQueue = SessionQueue()
     /// For each topic, the position of the first held message that replaced its retained message.
     private var firstUpdates: [[UInt8]: Int] = [:]
 
@@ -77,15 +77,15 @@ final class RetainedGate {
             }
         }
         self.messages.append(message, qos: qos, retain: retain, subscriptionIdentifier: subscriptionIdentifier)
-        self.byteCount += MessageRecord.size(of: message) + OutboundLog.entryBytes
+        self.byteCount += MessageRecord.size(of: message) + SessionQueue.entryBytes
         if qos != .atMostOnce { self.reliableCount += 1 }
     }
 
-    func takeMessages() -> OutboundLog {
+    func takeMessages() -> SessionQueue {
         self.firstUpdates = [:]
         self.byteCount = 0
         self.reliableCount = 0
-        return exchange(&self.messages, with: OutboundLog())
+        return exchange(&self.messages, with: SessionQueue())
     }
 
     /// Calls `body` with the value to replay for a topic, if there is one. The store's value may be newer than held
@@ -94,7 +94,7 @@ final class RetainedGate {
         guard !self.firstUpdates.isEmpty, let position = self.firstUpdates[[UInt8](stored.topic)] else {
             return body(stored)
         }
-        let messages: OutboundLog = self.messages
+        let messages: SessionQueue = self.messages
         messages.withBytes(of: messages.entry(position)) { record in
             guard var update = MessageRecord.read(record), update.stamp < stored.stamp else { return body(stored) }
             // The update itself follows, and must not be taken for a duplicate.

@@ -41,7 +41,7 @@ extension Shard {
             self.limits.memoryLevel == 0, session.cutover?.isCaptured != true, !session.isBridge,
             session.phase != .departing || session.state.expirySeconds > 0
         else { return }
-        var messages: OutboundLog = OutboundLog()
+        var messages: SessionQueue = SessionQueue()
         while let replay = session.state.retained.first, self.limits.retainedQueueBudget.isAvailable(at: self.now) {
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
             let bytes: Int = chunk.entries.reduce(0) { $0 + $1.recordCount }

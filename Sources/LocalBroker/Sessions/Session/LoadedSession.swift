@@ -77,7 +77,7 @@ struct LoadedSession: Sendable {
     ///
     /// - Returns: identifiers to store, so that the next load does not mistake later messages for sent ones.
     mutating func finishQueue() -> StoredIdentifiers? {
-        if self.sentThrough != 0 { self.state.log.markSent(through: self.sentThrough) }
+        if self.sentThrough != 0 { self.state.queue.markSent(through: self.sentThrough) }
         guard var identifiers: StoredIdentifiers = self.identifiers, self.possiblySent.count > 0 else { return nil }
         identifiers.possiblySent -= self.possiblySent.count
         return identifiers
@@ -93,7 +93,7 @@ struct LoadedSession: Sendable {
             self.possiblySent.count -= 1
             self.sentThrough = stored.message
         }
-        self.memory += Int(stored.size) + OutboundLog.entryBytes
+        self.memory += Int(stored.size) + SessionQueue.entryBytes
         return true
     }
 
@@ -101,23 +101,23 @@ struct LoadedSession: Sendable {
     ///
     /// - Returns: false if it is malformed.
     mutating func add(_ stored: Stored.Delivery, record: [UInt8]) -> Bool {
-        guard let entry = OutboundLog.Entry(stored) else { return false }
+        guard let entry = SessionQueue.Entry(stored) else { return false }
         return record.withUnsafeBytes { record in
             guard MessageRecord.read(record) != nil else { return false }
-            self.state.log.restore(record, entry)
+            self.state.queue.restore(record, entry)
             return true
         }
     }
 
     /// Adds a message that stays in the storage.
     mutating func addToTail(_ stored: Stored.Delivery) {
-        self.state.log.restoreInTail(stored)
+        self.state.queue.restoreInTail(stored)
         if stored.isReceived { self.receivedThrough = stored.message }
     }
 
     /// Adds further messages that stay in the storage.
     mutating func addToTail(_ summary: TailSummary) {
-        self.state.log.extendTail(summary)
+        self.state.queue.extendTail(summary)
         self.receivedThrough = max(self.receivedThrough, summary.receivedThrough)
     }
 

@@ -10,7 +10,7 @@ struct HeldSubscription: Sendable, Equatable {
 
 /// The part of a session that outlives its connection. It is transferred when the session changes shards or nodes.
 struct SessionState: Sendable {
-    var log = OutboundLog()
+    var queue = SessionQueue()
     /// Retained messages still to be sent for new subscriptions.
     var retained: [RetainedDelivery] = []
     var retainedCredit: RetainedCredit = RetainedCredit()
@@ -25,7 +25,7 @@ struct SessionState: Sendable {
     /// Either that process had the session, or the session is new and does not replace a lost one.
     var needsNoRepeated = false
     /// The session's routes for shared subscriptions are marked offline.
-    var isAwayInGroups = false
+    var isOfflineInGroups = false
     /// Shared subscriptions without a route, because the client may not read their topics at present.
     var suspendedShares: Set<FilterKey> = []
     /// The packet identifiers of the client's QoS 2 messages that await PUBREL.
@@ -55,7 +55,7 @@ struct SessionState: Sendable {
     /// Orders the client's connections across all nodes: each later one has a higher epoch.
     var epoch: UInt64 = 0
     /// The expiry and will deadlines. Set only while an offline session is being transferred.
-    var absence: Absence?
+    var offlineDeadlines: OfflineDeadlines?
     /// Nil unless another node may have a second copy of the session.
     var ledger: SessionLedger?
     /// Can outlast the ledger, and is then used only for merging.
@@ -117,7 +117,7 @@ final class Session {
 
     let clientID: ClientID
     let slot: UInt32
-    let location: SessionDirectory.Location
+    let location: SessionShardMap.Location
     /// The session is a subscription of the application, and its messages go here.
     var feed: FeedOutlet?
     /// Set if `isBridge` and the session has a slot.
@@ -199,7 +199,7 @@ final class Session {
     /// Its client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
     var mayLackWill: Bool = false
 
-    init(clientID: ClientID, slot: UInt32, location: SessionDirectory.Location, phase: Phase) {
+    init(clientID: ClientID, slot: UInt32, location: SessionShardMap.Location, phase: Phase) {
         self.clientID = clientID
         self.slot = slot
         self.location = location
@@ -217,7 +217,7 @@ extension Session: Sendable {}
 struct ShardTransferRequest: Sendable {
     var clientID: ClientID
     /// The session's owner when the request was made.
-    var previous: SessionDirectory.Location
+    var previous: SessionShardMap.Location
     /// The slot where the session continues.
     var target: SubscriberID
     /// The client has set Clean Start, so the old session is discarded. [MQTT-3.1.2-4]

@@ -24,7 +24,7 @@ final class SessionTable {
     subscript(slot slot: UInt32) -> Session? { self.slots[Int(slot)] }
 
     /// Also finds a session that a later connection has superseded.
-    func find(_ clientID: ClientID, _ location: SessionDirectory.Location) -> Session? {
+    func find(_ clientID: ClientID, _ location: SessionShardMap.Location) -> Session? {
         if let session: Session = self.byClient[clientID], session.location == location { return session }
         return self.superseded[location.token]
     }
@@ -35,12 +35,12 @@ final class SessionTable {
     func reserveCapacity(_ count: Int) { self.byClient.reserveCapacity(count) }
 
     /// Creates a session in a free slot. It can be found by its client ID only after `makeCurrent`.
-    func create(_ clientID: ClientID, location: SessionDirectory.Location, phase: Session.Phase) -> Session {
+    func create(_ clientID: ClientID, location: SessionShardMap.Location, phase: Session.Phase) -> Session {
         let slot: UInt32 = self.freeSlots.popLast() ?? UInt32(self.slots.count)
         let session = Session(clientID: clientID, slot: slot, location: location, phase: phase)
         if Int(slot) == self.slots.count { self.slots.append(session) } else { self.slots[Int(slot)] = session }
         if session.isBridge { self.bridges.append(session) }
-        for listing in self.listings { listing.newcomers.append(session) }
+        for listing in self.listings { listing.newSessions.append(session) }
         return session
     }
 

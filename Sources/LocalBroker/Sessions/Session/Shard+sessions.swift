@@ -4,7 +4,7 @@ import Synchronization
 
 /// Finding, moving and ending sessions.
 extension Shard {
-    private static let storagePatience = TimeAmount.seconds(1)
+    private static let storageTimeout = TimeAmount.seconds(1)
 
     /// The session parameters of a CONNECT.
     struct SessionRequest {
@@ -72,7 +72,7 @@ extension Shard {
         self.shared.mailboxes[previous.shard].post(.command { $0.transferSession(shardTransfer) })
     }
 
-    func makeSession(_ clientID: ClientID, location: SessionDirectory.Location, phase: Session.Phase) -> Session {
+    func makeSession(_ clientID: ClientID, location: SessionShardMap.Location, phase: Session.Phase) -> Session {
         let session = self.makeInSlot(clientID, location: location, phase: phase)
         self.sessions.makeCurrent(session)
         return session
@@ -80,12 +80,12 @@ extension Shard {
 
     /// Creates a session that cannot be found by its client ID, because it will move to another slot.
     func makeTransient(_ clientID: ClientID) -> Session {
-        self.makeInSlot(clientID, location: SessionDirectory.Location(shard: self.index, token: 0), phase: .arriving)
+        self.makeInSlot(clientID, location: SessionShardMap.Location(shard: self.index, token: 0), phase: .arriving)
     }
 
     private func makeInSlot(
         _ clientID: ClientID,
-        location: SessionDirectory.Location,
+        location: SessionShardMap.Location,
         phase: Session.Phase
     ) -> Session {
         let session: Session = self.sessions.create(clientID, location: location, phase: phase)
@@ -151,7 +151,7 @@ extension Shard {
         }
         guard connection.isOpen else {
             return self.settle(session, onTaken) {
-                self.keepAway(session, isKnown: isKnown ?? isPresent)
+                self.keepOffline(session, isKnown: isKnown ?? isPresent)
                 self.storeEarly(session)
             }
         }
@@ -174,12 +174,12 @@ extension Shard {
                     // The client has disconnected in the meantime, without learning of a new session.
                     if !isPresent { session.state.expirySeconds = 0 }
                     self.forgetWill(of: session)
-                    return self.keepAway(session, isKnown: isPresent)
+                    return self.keepOffline(session, isKnown: isPresent)
                 }
-                session.state.absence = nil
+                session.state.offlineDeadlines = nil
                 session.connection = connection
                 session.delayedWill = nil
-                self.setAwayInGroups(session, false)
+                self.setOfflineInGroups(session, false)
                 connection.onSession(session, isPresent: isPresent)
             }
         }
@@ -187,8 +187,8 @@ extension Shard {
     }
 
     /// Keeps a session offline because its client disconnected before CONNACK.
-    private func keepAway(_ session: Session, isKnown: Bool) {
-        guard !isKnown, session.state.expirySeconds == 0 else { return self.migration.keepAway(session) }
+    private func keepOffline(_ session: Session, isKnown: Bool) {
+        guard !isKnown, session.state.expirySeconds == 0 else { return self.migration.keepOffline(session) }
         // The session was never announced, so its end is not reported either.
         self.end(session, nil)
     }
@@ -200,27 +200,27 @@ extension Shard {
         body()
         self.onArrivalStored(session)
         if let onTaken { self.whenStored(session, onTaken) }
-        self.goOn(heldShardTransfersOf: session)
+        self.resume(heldShardTransfersOf: session)
     }
 
     /// Delays CONNACK until the will is stored and replicated, together with the fact that queued QoS 2 messages may
     /// now be sent (`StoredIdentifiers`). The wait is limited, because a failing disk must not keep clients from
     /// connecting.
     private func whenConnectionIsStored(_ connection: Connection, of session: Session, _ body: @escaping () -> Void) {
-        let sendsExactlyOnce: Bool = session.state.log.staysInRange && session.state.log.waitingCount > 0
+        let sendsExactlyOnce: Bool = session.state.queue.staysInRange && session.state.queue.waitingCount > 0
         guard connection.will != nil || sendsExactlyOnce, self.shared.storage != nil else { return body() }
         var isDone = false
-        let goOn = {
+        let resume = {
             guard !isDone else { return }
             isDone = true
             self.beginTick()
             body()
         }
-        self.whenStored(goOn)
-        self.eventLoop.assumeIsolated().scheduleTask(in: Self.storagePatience, goOn)
+        self.whenStored(resume)
+        self.eventLoop.assumeIsolated().scheduleTask(in: Self.storageTimeout, resume)
     }
 
-    func goOn(heldShardTransfersOf session: Session) {
+    func resume(heldShardTransfersOf session: Session) {
         let held = session.heldShardTransfers
         session.heldShardTransfers = []
         for shardTransfer in held { self.transferSession(shardTransfer) }
@@ -234,8 +234,8 @@ extension Shard {
             request.reply(nil)
             return
         }
-        if case .application(let order) = request.requester, session.phase == .present {
-            return self.carryOut(order, on: session)
+        if case .application(let action) = request.requester, session.phase == .present {
+            return self.perform(action, on: session)
         }
         self.reconciler.endIfObsolete(session)
         // A closed connection is still attached while its last messages are being authorized.
@@ -280,7 +280,7 @@ extension Shard {
         }
         if !ends, session.endDue < .distantFuture || session.delayedWill != nil {
             if !staysPostponed { session.willDue = min(session.willDue, session.heldWillDue) }
-            session.state.absence = self.migration.absence(of: session)
+            session.state.offlineDeadlines = self.migration.offlineDeadlines(of: session)
         }
         session.delayedWill = nil
         self.forgetWill(of: session)
@@ -288,7 +288,7 @@ extension Shard {
         if ends, let reason: DiscardReason = request.discards ? discardReason : .sessionExpired {
             self.noteDiscardedQueue(of: session, reason)
         }
-        self.giveUp(session, request, ends: ends)
+        self.relinquish(session, request, ends: ends)
     }
 
     /// Nil if the session continues, here or in a newer copy.
@@ -303,7 +303,7 @@ extension Shard {
     }
 
     /// Retargets or removes the session's routes, and replies once no message can arrive by the old ones.
-    private func giveUp(_ session: Session, _ request: ShardTransferRequest, ends: Bool) {
+    private func relinquish(_ session: Session, _ request: ShardTransferRequest, ends: Bool) {
         session.phase = .departing
         let from = session.subscriberID
         if !ends { self.shared.laggingPeers.follow(from: from, to: request.target) }
@@ -317,12 +317,12 @@ extension Shard {
         if case .earlier = request.requester, let replicated = self.delivery.replicatedShares {
             // These jobs have migrated with the session.
             movedThrough = replicated.lastMessage(of: session.clientID)
-            session.state.log.forgetShares(through: movedThrough)
+            session.state.queue.forgetShares(through: movedThrough)
         } else if isStoredEnd, request.discards, !request.isTransfer {
             self.reconciler.onCleanStart(of: session.clientID)
         }
         if ends { self.noteEnded(session, request.discards ? .cleanStart : .disconnected) }
-        if ends, !OrphanedJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
+        if ends, !OrphanedJobs(shard: self).areOrphaned(by: session) { self.forgetStored(session) }
         // The events must be reported before the client gets CONNACK elsewhere.
         self.submitEvents()
         self.retire(session, operations) { session in
@@ -335,16 +335,16 @@ extension Shard {
                 }
             }
             self.storeChanges(of: session)
-            guard !ends else { return self.passOnJobs(of: session, after: movedThrough, reply) }
+            guard !ends else { return self.reassignJobs(of: session, after: movedThrough, reply) }
             self.leaveStored(session, to: Int(request.target.shard))
             reply()
         }
     }
 
     /// Gives the jobs of a session that has ended to other members. Its routes must be gone.
-    private func passOnJobs(of session: Session, after number: UInt64 = 0, _ done: @escaping () -> Void) {
+    private func reassignJobs(of session: Session, after number: UInt64 = 0, _ done: @escaping () -> Void) {
         guard session.state.storedNumber == 0 else {
-            return OrphanedJobs(shard: self).takeOver(from: session, after: number, done)
+            return OrphanedJobs(shard: self).adopt(from: session, after: number, done)
         }
         self.delivery.redistribute(session)
         done()
@@ -364,13 +364,13 @@ extension Shard {
         self.submitEvents()
         self.publishWill(ofEnding: session)
         let isStoredEnd = session.state.storedNumber != 0
-        if !OrphanedJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
+        if !OrphanedJobs(shard: self).areOrphaned(by: session) { self.forgetStored(session) }
         // If the session was stored, a client that reconnects waits until its deletion is stored too.
         if !isStoredEnd { self.shared.directory.release(session.clientID, location: session.location) }
         session.phase = .departing
         let from = session.subscriberID
         self.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) { session in
-            self.passOnJobs(of: session) {
+            self.reassignJobs(of: session) {
                 self.afterStorage(ifNeeded: isStoredEnd) {
                     self.shared.directory.release(session.clientID, location: session.location)
                     self.forget(session)
@@ -426,7 +426,7 @@ extension Shard {
         self.storeSession(session, disconnectedAt: self.nowMilliseconds)
         self.storeConfirmation(of: session)
         self.shrinkQueue(of: session)
-        self.setAwayInGroups(session, true)
+        self.setOfflineInGroups(session, true)
         if expiry != .max { session.endDue = self.due(afterSeconds: expiry) }
         self.scheduleTimer(of: session)
     }
@@ -477,11 +477,11 @@ extension Shard {
     }
 
     /// Tells a session's share groups whether its client is connected.
-    func setAwayInGroups(_ session: Session, _ isAway: Bool) {
-        guard session.state.isAwayInGroups != isAway else { return }
-        session.state.isAwayInGroups = isAway
+    func setOfflineInGroups(_ session: Session, _ isOffline: Bool) {
+        guard session.state.isOfflineInGroups != isOffline else { return }
+        session.state.isOfflineInGroups = isOffline
         let shares = session.state.subscriptions.keys.filter { session.state.shares.number(of: $0.bytes) != nil }
-        let operations = shares.map { RouteOperation.setAway(filter: $0.bytes, session.subscriberID, isAway) }
+        let operations = shares.map { RouteOperation.setOffline(filter: $0.bytes, session.subscriberID, isOffline) }
         if !operations.isEmpty { self.shared.routes.apply(operations) }
     }
 }

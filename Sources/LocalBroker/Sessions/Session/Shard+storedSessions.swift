@@ -11,7 +11,7 @@ extension Shard {
     /// - Parameter disconnectedAt: by the broker's clock; 0 while the client is connected.
     func storeSession(_ session: Session, disconnectedAt: UInt64) {
         guard self.shared.storage != nil else { return }
-        guard session.state.expirySeconds > 0 || session.state.log.tail.count > 0 || session.state.provisional != nil
+        guard session.state.expirySeconds > 0 || session.state.queue.tail.count > 0 || session.state.provisional != nil
         else {
             return self.forgetStored(session)
         }
@@ -38,13 +38,13 @@ extension Shard {
     }
 
     private func storeIdentifiers(of session: Session) {
-        guard session.state.log.staysInRange else { return }
-        let unreceived: Int = session.state.log.entries.prefix(session.state.log.inFlight).count {
+        guard session.state.queue.staysInRange else { return }
+        let unreceived: Int = session.state.queue.entries.prefix(session.state.queue.inFlight).count {
             $0.state == .awaitingReceived
         }
         let isOffline: Bool = session.connection == nil && session.phase == .present
         let identifiers = StoredIdentifiers(
-            range: IdentifierRange(containing: session.state.log.lastPacketID),
+            range: IdentifierRange(containing: session.state.queue.lastPacketID),
             possiblySent: max(unreceived, isOffline ? 0 : session.connection?.connect.window ?? session.window)
         )
         self.store(.put(.setting(identifiers.setting(ofSession: session.state.storedNumber))))
@@ -57,7 +57,7 @@ extension Shard {
         self.reconciler.histories.deleteRows(of: session)
         PublisherReceipts(shard: self, session: session).deleteAllStored()
         OwedReleases(shard: self, session: session).deleteAllStored()
-        guard session.state.log.staysInRange else { return }
+        guard session.state.queue.staysInRange else { return }
         self.store(.delete(.setting(StoredIdentifiers.name(session: session.state.storedNumber))))
     }
 
@@ -69,11 +69,11 @@ extension Shard {
         if hasEnded { self.reconciler.onEnded(session, storedAs: session.state.storedNumber) }
         self.deleteExchanges(of: session)
         self.storeChanges(of: session)
-        for message in session.state.log.storedMessages {
+        for message in session.state.queue.storedMessages {
             self.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
         }
-        self.store(session.state.log.endOfSession(session.state.storedNumber))
-        session.state.log.forgetNumbers()
+        self.store(session.state.queue.endOfSession(session.state.storedNumber))
+        session.state.queue.forgetNumbers()
         session.state.storedNumber = 0
         session.state.isConfirmationStored = false
     }
@@ -87,7 +87,7 @@ extension Shard {
     ) {
         guard session.state.storedNumber != 0 else { return }
         // A bridge releases the identifiers that its remote broker holds.
-        if held.options.qos == 2, !session.isBridge, !exchange(&session.state.log.staysInRange, with: true) {
+        if held.options.qos == 2, !session.isBridge, !exchange(&session.state.queue.staysInRange, with: true) {
             self.storeIdentifiers(of: session)
         }
         self.store(
@@ -115,17 +115,20 @@ extension Shard {
     /// Installs a session that an earlier process has stored. The caller starts its timer.
     ///
     /// - Returns: its routes.
-    func adopt(_ loaded: LoadedSession, location: SessionDirectory.Location) -> [RouteOperation] {
+    func adopt(_ loaded: LoadedSession, location: SessionShardMap.Location) -> [RouteOperation] {
         let session = self.makeSession(loaded.clientID, location: location, phase: .present)
         session.state = loaded.state
         session.origin = loaded.wasConnected ? .loadedConnected : .loadedOffline
         session.lacksEarlier(self.shared)
         session.since = self.wallTime(ago: self.nowMilliseconds - min(loaded.disconnectedAt, self.nowMilliseconds))
         session.wasSubscribed = !loaded.state.subscriptions.isEmpty
-        session.state.isAwayInGroups = true
+        session.state.isOfflineInGroups = true
         if let promotion = self.shared.configuration.promotion {
             let replicated = loaded.state.unconfirmed.all
-            session.state.failedPrimary = promotion.failedPrimaries.failedPrimary(of: loaded.state.storedNumber, replicated: replicated)
+            session.state.failedPrimary = promotion.failedPrimaries.failedPrimary(
+                of: loaded.state.storedNumber,
+                replicated: replicated
+            )
             self.delivery.replicatedShares?.add(loaded.state, of: loaded.clientID)
         }
         self.reconciler.onLoaded(session, identifiers: loaded.identifiers)
@@ -154,10 +157,10 @@ extension Shard {
                 share: share ?? 0
             )
             route.options.isStored = self.shared.storage != nil
-            route.options.isKept = true
+            route.options.isPersistent = true
             route.options.needsNoRepeated = true
             operations.append(.subscribe(filter: filter.bytes, route))
-            if share != nil { operations.append(.setAway(filter: filter.bytes, session.subscriberID, true)) }
+            if share != nil { operations.append(.setOffline(filter: filter.bytes, session.subscriberID, true)) }
         }
         return session.marked(operations)
     }

@@ -4,7 +4,7 @@ import Protocol
 import Support
 import Synchronization
 
-/// Moves messages between memory and the tail of a stored session's queue. `OutboundLog` explains the tail.
+/// Moves messages between memory and the tail of a stored session's queue. `SessionQueue` explains the tail.
 ///
 /// The tail is read in pages as the client consumes the earlier messages. A connected client will soon consume its
 /// messages, so more of them stay in memory than for an offline one.
@@ -21,13 +21,13 @@ extension Shard {
     @inline(never)
     func continuesInTail(_ session: Session) -> Bool {
         if let memory = BridgeQueue(session, shard: self)?.tailThreshold {
-            return session.state.log.continuesInTail(memory: memory)
+            return session.state.queue.continuesInTail(memory: memory)
         }
         let memory: Int =
             session.connection == nil
             ? self.offlineQueueBytes
             : min(self.shared.configuration.queueMemoryBytes * Self.connectedFactor, self.limits.queuedBytesMax)
-        return session.state.log.continuesInTail(memory: memory)
+        return session.state.queue.continuesInTail(memory: memory)
     }
 
     /// The memory for one offline session's queue.
@@ -49,15 +49,15 @@ extension Shard {
     /// Moves messages to the tail until the queue fits in the memory for an offline session.
     func shrinkQueue(of session: Session) {
         guard session.state.storedNumber != 0 else { return }
-        session.state.log.moveToTail(memory: self.offlineQueueBytes)
+        session.state.queue.moveToTail(memory: self.offlineQueueBytes)
     }
 
     /// Frees the memory of an offline session's queue once it is stored. Thousands can arrive from another node at once.
     func evictQueue(of session: Session) {
-        guard session.state.storedNumber != 0, session.state.log.waitingMemory > Self.residentBytesMax else { return }
+        guard session.state.storedNumber != 0, session.state.queue.waitingMemory > Self.residentBytesMax else { return }
         self.whenStored {
             guard session.phase == .present, session.connection == nil else { return }
-            session.state.log.moveToTail(memory: 0)
+            session.state.queue.moveToTail(memory: 0)
         }
     }
 
@@ -73,7 +73,7 @@ extension Shard {
     ) {
         let number = self.delivery.storedNumber(for: session)
         let record = self.delivery.storedRecord(of: message)
-        var entry = OutboundLog.Entry(
+        var entry = SessionQueue.Entry(
             offset: 0,
             length: UInt32(record.count),
             qos: qos,
@@ -81,14 +81,14 @@ extension Shard {
             share: share,
             subscriptionIdentifier: subscriptionIdentifier
         )
-        session.state.log.appendToTail(&entry, storedAs: number, expiry: message.expiry)
+        session.state.queue.appendToTail(&entry, storedAs: number, expiry: message.expiry)
         self.storeUndeferred(Stored.Delivery(entry, session), record: record, of: session)
     }
 
     /// Reads the next messages of the tail if there is room for them.
     @inline(__always)
     func readTail(of session: Session) {
-        if session.state.log.tail.count > 0 { self.readSome(of: session) }
+        if session.state.queue.tail.count > 0 { self.readSome(of: session) }
     }
 
     @inline(never)
@@ -98,16 +98,16 @@ extension Shard {
         // All clients may fetch their queues at once.
         if self.limits.memoryLevel > 0 { memory = min(memory, Self.residentBytesMax) }
         guard !session.isReadingTail, session.phase == .present,
-            session.state.log.wantsPage(memory: memory)
+            session.state.queue.wantsPage(memory: memory)
         else { return }
         session.isReadingTail = true
-        let tail = session.state.log.tail
+        let tail = session.state.queue.tail
         let number = session.state.storedNumber
-        let last = session.state.log.lastMessage
+        let last = session.state.queue.lastMessage
         let mailbox = self.shared.mailboxes[self.index]
         let bound = NIOLoopBound(session, eventLoop: self.eventLoop)
         let bytesMax: Int = bridge?.pageBytes ?? (session.connection == nil ? memory / 2 : memory * Self.pageFactor)
-        let countMax = bytesMax / (tail.bytes / tail.count + OutboundLog.entryBytes) + 1
+        let countMax = bytesMax / (tail.bytes / tail.count + SessionQueue.entryBytes) + 1
         self.read(
             TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax) { page in
                 mailbox.post(
@@ -134,11 +134,11 @@ extension Shard {
         // The session may have ended, or moved to another shard, which reads for itself.
         guard self.sessions.contains(session) else { return }
         session.isReadingTail = false
-        guard session.state.storedNumber == number, session.state.log.tail.count > 0 else { return }
-        guard session.state.log.tail.after == after else { return self.readTail(of: session) }
-        if page.isEmpty, session.state.log.lastMessage == last { self.giveUpTail(of: session) }
+        guard session.state.storedNumber == number, session.state.queue.tail.count > 0 else { return }
+        guard session.state.queue.tail.after == after else { return self.readTail(of: session) }
+        if page.isEmpty, session.state.queue.lastMessage == last { self.abandonTail(of: session) }
         for message in page {
-            session.state.log.removeFromTail(message.delivery)
+            session.state.queue.removeFromTail(message.delivery)
             self.append(message, to: session)
         }
         self.trim(session)
@@ -148,13 +148,13 @@ extension Shard {
 
     /// Reads the whole tail into memory, because the session migrates or its queue is replaced.
     func readCompleteTail(of session: Session, _ done: @escaping () -> Void) {
-        guard session.state.log.tail.count > 0 else { return done() }
+        guard session.state.queue.tail.count > 0 else { return done() }
         let mailbox = self.shared.mailboxes[self.index]
         let bound = NIOLoopBound((session: session, cutover: session.cutover, done: done), eventLoop: self.eventLoop)
         self.read(
             TailRead(
                 session: session.state.storedNumber,
-                after: session.state.log.tail.after,
+                after: session.state.queue.tail.after,
                 countMax: 1000,
                 bytesMax: 1 << 20,
                 includesPostponed: true
@@ -165,14 +165,14 @@ extension Shard {
                         // The migration may have been rolled back in the meantime.
                         guard session.cutover === cutover else { return }
                         for message in page {
-                            guard cutover?.storedBeside.contains(message.delivery.message) != true else {
-                                session.state.log.tail.after = message.delivery.message
+                            guard cutover?.storedOutsideQueue.contains(message.delivery.message) != true else {
+                                session.state.queue.tail.after = message.delivery.message
                                 continue
                             }
-                            session.state.log.removeFromTail(message.delivery)
+                            session.state.queue.removeFromTail(message.delivery)
                             shard.append(message, to: session)
                         }
-                        if page.isEmpty { shard.giveUpTail(of: session) }
+                        if page.isEmpty { shard.abandonTail(of: session) }
                         shard.readCompleteTail(of: session, done)
                     }
                 )
@@ -180,50 +180,50 @@ extension Shard {
         )
     }
 
-    private func giveUpTail(of session: Session) {
+    private func abandonTail(of session: Session) {
         self.logger.error(
             "queued messages are missing from storage; they will not be delivered",
-            metadata: ["client": "\(session.clientID.text.logged)", "count": "\(session.state.log.tail.count)"]
+            metadata: ["client": "\(session.clientID.text.logged)", "count": "\(session.state.queue.tail.count)"]
         )
-        session.state.log.tail = OutboundLog.Tail()
+        session.state.queue.tail = SessionQueue.Tail()
     }
 
     private func append(_ message: StoredMessage, to session: Session) {
         let isRead = message.record.withUnsafeBytes { record in
-            guard MessageRecord.read(record) != nil, var entry = OutboundLog.Entry(message.delivery) else {
+            guard MessageRecord.read(record) != nil, var entry = SessionQueue.Entry(message.delivery) else {
                 return false
             }
             // No message of the tail has been sent by this process.
             entry.state = .waiting
-            session.state.log.restore(record, entry)
+            session.state.queue.restore(record, entry)
             return true
         }
         guard !isRead else { return }
         let key = StorageKey.delivery(session: message.delivery.session, message: message.delivery.message)
         self.store(.delete(key))
         // Its packet identifier will be missing.
-        session.state.log.hasGaps = true
+        session.state.queue.hasGaps = true
     }
 
     /// Appends the messages that arrived for a session while its state was in transit. They are newer than all messages
     /// in that state.
-    func appendEarly(_ early: OutboundLog, to session: Session) {
+    func appendEarly(_ early: SessionQueue, to session: Session) {
         let early = early.withoutRepeated(session.state.failedPrimary)
         if early.waitingCount > 0 { self.queueRetained(for: session) }
         self.appendAndStore(early, to: session)
     }
 
     /// Appends the waiting messages of another log to a session's queue, regardless of its limits.
-    func appendAndStore(_ messages: OutboundLog, to session: Session) {
-        guard session.state.log.tail.count > 0 else {
-            session.state.log.appendWaiting(of: messages)
+    func appendAndStore(_ messages: SessionQueue, to session: Session) {
+        guard session.state.queue.tail.count > 0 else {
+            session.state.queue.appendWaiting(of: messages)
             // They must be stored before the next message arrives, because numbers must increase along the queue.
             return self.storeEarly(session)
         }
         messages.forEachWaiting { entry, record in
             var entry = entry
-            let number = self.nextMessage(behind: session.state.log.lastMessage)
-            session.state.log.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
+            let number = self.nextMessage(behind: session.state.queue.lastMessage)
+            session.state.queue.appendToTail(&entry, storedAs: number, expiry: MessageRecord.expiry(of: record))
             self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
         }
     }

@@ -78,31 +78,31 @@ private final class GroupCensus {
                 GroupStatus(connectedMembers: isConnected ? 1 : 0, offlineMembers: isConnected ? 0 : 1)
             )
         }
-        let log: OutboundLog = session.state.log
+        let queue: SessionQueue = session.state.queue
         var jobs: [UInt16: GroupStatus] = [:]
-        for entry in log.entries where entry.share != 0 && entry.state != .done && entry.state != .awaitingComplete {
+        for entry in queue.entries where entry.share != 0 && entry.state != .done && entry.state != .awaitingComplete {
             guard entry.state == .waiting || !isConnected else {
                 jobs[entry.share, default: GroupStatus()].inFlightMessages += 1
                 continue
             }
             jobs[entry.share, default: GroupStatus()].queuedMessages += 1
             guard jobs[entry.share]?.queuedMessages == 1 else { continue }
-            log.withBytes(of: entry) { jobs[entry.share]?.oldestAgeSeconds = self.age(of: $0, in: session) }
+            queue.withBytes(of: entry) { jobs[entry.share]?.oldestAgeSeconds = self.age(of: $0, in: session) }
         }
         for (share, status) in jobs { self.add(status, to: share, of: session) }
-        if log.tail.count > 0 {
+        if queue.tail.count > 0 {
             let shares: [UInt16] = session.state.shares.all.map(\.number)
             let isPure: Bool =
                 shares.count == 1 && session.state.subscriptions.count == 1 && !session.clientID.holdsJobs
-            if isPure { self.add(GroupStatus(queuedMessages: log.tail.count), to: shares[0], of: session) }
+            if isPure { self.add(GroupStatus(queuedMessages: queue.tail.count), to: shares[0], of: session) }
             let dated = Set(jobs.filter { $0.value.queuedMessages > 0 }.keys)
             if !isPure || dated.isEmpty {
                 self.tails.append(
-                    Tail(session: session, cursor: log.tail.after, dated: dated, onlyShare: isPure ? shares[0] : nil)
+                    Tail(session: session, cursor: queue.tail.after, dated: dated, onlyShare: isPure ? shares[0] : nil)
                 )
             }
         }
-        return log.entries.count
+        return queue.entries.count
     }
 
     private func add(_ status: GroupStatus, to share: UInt16, of session: Session) {
@@ -155,7 +155,7 @@ private final class GroupCensus {
         }
         for (share, status) in jobs { self.add(status, to: share, of: tail.session) }
         if tail.onlyShare == nil, let last: UInt64 = page.last?.delivery.message,
-            last < tail.session.state.log.lastMessage
+            last < tail.session.state.queue.lastMessage
         {
             tail.cursor = last
             self.tails.append(tail)

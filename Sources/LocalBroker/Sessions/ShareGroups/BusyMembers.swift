@@ -59,7 +59,7 @@ final class BusyMemberWatch {
     private static let waitingMax: Int = 32
     private static let bytesMax: Int = 4 << 20
     /// A member that catches up within this time keeps its jobs.
-    private static let patience: TimeAmount = .milliseconds(500)
+    private static let gracePeriod: TimeAmount = .milliseconds(500)
 
     private unowned let shard: Shard
     private var members: [Member] = []
@@ -76,14 +76,14 @@ final class BusyMemberWatch {
         guard session.isSaturated else { return }
         session.hasUnofferedJobs = true
         if !exchange(&session.isWatchedMember, with: true) {
-            let turns = OlderJobTurns(sent: session.sentCount, waiting: session.state.log.waitingCount)
+            let turns = OlderJobTurns(sent: session.sentCount, waiting: session.state.queue.waitingCount)
             self.members.append(Member(session: session, since: self.shard.now, turns: turns))
             if self.members.count == 1 { self.schedule() }
         }
         guard areMoved, let index = self.members.firstIndex(where: { $0.session === session }) else { return }
         let endsTurn = self.members[index].turns.onMoved(
             sent: session.sentCount,
-            waiting: session.state.log.waitingCount
+            waiting: session.state.queue.waitingCount
         )
         guard self.hasEnough(session) && !exchange(&self.members[index].isBusy, with: true) || endsTurn else { return }
         self.shard.shared.busyMembers.update([self.members[index].change], on: self.shard)
@@ -93,16 +93,16 @@ final class BusyMemberWatch {
 
     private func hasEnough(_ session: Session) -> Bool {
         let limits: BrokerConfiguration = self.shard.configuration
-        return session.state.log.waitingCount > min(Self.waitingMax, limits.maximumQueuedMessages / 4)
-            || session.state.log.byteCount > min(Self.bytesMax, limits.maximumQueuedBytes / 4)
+        return session.state.queue.waitingCount > min(Self.waitingMax, limits.maximumQueuedMessages / 4)
+            || session.state.queue.byteCount > min(Self.bytesMax, limits.maximumQueuedBytes / 4)
     }
 
     /// Moved jobs must not fill the queue, whose limit could drop them.
     private func roomForOlderJobs(in session: Session) -> Int {
-        let log = session.state.log
-        let bytes = max(0, self.shard.bytesMax(of: session) / 2 - log.byteCount)
-        let jobBytes = max(1, log.byteCount / max(1, log.waitingCount + log.unfinishedCount))
-        return min(self.shard.countMax(of: session) / 2 - log.waitingCount, min(bytes, Self.bytesMax) / jobBytes)
+        let queue = session.state.queue
+        let bytes = max(0, self.shard.bytesMax(of: session) / 2 - queue.byteCount)
+        let jobBytes = max(1, queue.byteCount / max(1, queue.waitingCount + queue.unfinishedCount))
+        return min(self.shard.countMax(of: session) / 2 - queue.waitingCount, min(bytes, Self.bytesMax) / jobBytes)
     }
 
     private func schedule() {
@@ -115,7 +115,7 @@ final class BusyMemberWatch {
         for var member in exchange(&self.members, with: []) {
             let session: Session = member.session
             session.isWatchedMember = session.isSaturated
-            let isBehind: Bool = session.isSaturated && self.shard.now - member.since >= Self.patience
+            let isBehind: Bool = session.isSaturated && self.shard.now - member.since >= Self.gracePeriod
             let isBusy: Bool = isBehind || session.isSaturated && self.hasEnough(session)
             if isBehind { member.turns.review(sent: session.sentCount, room: self.roomForOlderJobs(in: session)) }
             if exchange(&member.isBusy, with: isBusy) || isBusy { changes.append(member.change) }
@@ -135,6 +135,6 @@ extension Session {
 
     /// Whether the client is connected, but another message would have to wait.
     var isSaturated: Bool {
-        self.connection != nil && (self.state.log.waitingCount > 0 || self.state.log.unfinishedCount >= self.window)
+        self.connection != nil && (self.state.queue.waitingCount > 0 || self.state.queue.unfinishedCount >= self.window)
     }
 }

@@ -104,10 +104,10 @@ extension Shard {
 
     /// Call this before the session's queue handles the PUBREC.
     func noteJobReceived(_ packetID: UInt16, by session: Session) {
-        guard let index = session.state.log.find(packetID) else { return }
-        let entry: OutboundLog.Entry = session.state.log.entries[index]
+        guard let index = session.state.queue.find(packetID) else { return }
+        let entry: SessionQueue.Entry = session.state.queue.entries[index]
         guard entry.share != 0, entry.state == .awaitingReceived else { return }
-        session.state.log.withBytes(of: entry) { record in
+        session.state.queue.withBytes(of: entry) { record in
             guard let job: MessageView = MessageRecord.read(record), job.id.isPresent else { return }
             self.shared.completedJobs.insert(MessageID(of: job, entry, shares: session.state.shares))
         }

@@ -14,7 +14,7 @@ extension Delivery {
     }
 
     /// The shard must have entered the table.
-    func demand(ofGroup filter: [UInt8], besides holder: SubscriberID) -> GroupDemand {
+    func demand(ofGroup filter: [UInt8], excluding holder: SubscriberID) -> GroupDemand {
         guard let group: UInt32 = self.reader.group(filter) else { return .noMembers }
         let members: ShareMembers = self.reader.members(ofGroup: group)
         let connected: [Route] = self.connected(members).filter { $0.subscriber != holder }
@@ -22,7 +22,7 @@ extension Delivery {
             let isOffline = !members.present.contains { $0.subscriber == holder }
             return connected.contains { self.isReady($0, filter, forOfflineMember: isOffline) } ? .ready : .busy
         }
-        return members.peers.isEmpty && members.away.allSatisfy { $0.subscriber == holder } ? .noMembers : .offline
+        return members.peers.isEmpty && members.offline.allSatisfy { $0.subscriber == holder } ? .noMembers : .offline
     }
 
     private func connected(_ members: ShareMembers) -> [Route] {
@@ -43,7 +43,7 @@ extension Delivery {
         ofGroup group: UInt32,
         _ filter: [UInt8],
         _ request: ShareChooser.Request,
-        besides holder: SubscriberID? = nil
+        excluding holder: SubscriberID? = nil
     ) -> Route? {
         var candidates: [Route] = self.connected(self.reader.members(ofGroup: group))
         let isOffline = !candidates.contains { $0.subscriber == holder }
@@ -61,9 +61,9 @@ extension Delivery {
     }
 
     /// Chooses a member while none is connected; nil if the job must wait.
-    func chooseOfflineMember(ofGroup group: UInt32, besides holder: SubscriberID) -> Route? {
+    func chooseOfflineMember(ofGroup group: UInt32, excluding holder: SubscriberID) -> Route? {
         let members: ShareMembers = self.reader.members(ofGroup: group)
-        var candidates: [Route] = members.away.filter { $0.subscriber != holder }
+        var candidates: [Route] = members.offline.filter { $0.subscriber != holder }
         for peer in members.peers where !self.shared.congestedPeers.contains(peer.subscriber.slot) {
             candidates.append(self.shared.unlinkedPeers.contains(peer.subscriber.slot) ? peer.unreachable : peer)
         }
@@ -90,7 +90,7 @@ extension Delivery {
             candidates.filter(\.subscriber.isPeer).withUnsafeBufferPointer { (peers) -> Route? in
                 let members = ShareMembers(
                     present: areConnected ? own : none,
-                    away: areConnected ? none : own,
+                    offline: areConnected ? none : own,
                     peers: peers
                 )
                 return inTurn
@@ -109,7 +109,7 @@ extension Delivery {
     /// Gives a job to a member. This tick's promises cover it, even if the member's session is not persistent.
     func move(_ job: MessageView, to member: Route, ofGroup group: UInt32, key: UInt32) {
         var member: Route = member
-        if member.subscriber.isPeer { member.options.isKept = true }
+        if member.subscriber.isPeer { member.options.isPersistent = true }
         self.beginMessage()
         self.publishSerial &+= 1
         var context = PublishContext()
@@ -123,7 +123,7 @@ extension Delivery {
     func enqueueJob(
         _ message: MessageView,
         for session: Session,
-        _ receiver: Outbox.Receiver,
+        _ receiver: CrossShardBuffer.Receiver,
         retain: Bool,
         _ context: inout PublishContext
     ) {

@@ -94,12 +94,12 @@ extension Connection {
         guard !session.state.shares.isEmpty else { return }
         let withheld: [WithheldJob] = exchange(&self.withheldJobs, with: [])
         for job in withheld { job.timer.cancel() }
-        let log: OutboundLog = session.state.log
-        let oldest: OutboundLog.Entry? = log.entries.prefix(log.resendIndex).first { entry in
+        let queue: SessionQueue = session.state.queue
+        let oldest: SessionQueue.Entry? = queue.entries.prefix(queue.resendIndex).first { entry in
             entry.share != 0 && entry.state == .awaitingAck && !withheld.contains { $0.packetID == entry.packetID }
         }
         guard let oldest, let group: [UInt8] = session.state.shares.filter(oldest.share) else { return }
-        log.withBytes(of: oldest) { record in
+        queue.withBytes(of: oldest) { record in
             guard let job: MessageView = MessageRecord.read(record) else { return }
             let due: NIODeadline = self.shard.shared.failingJobs.onFailure(
                 of: FailingJobs.key(of: job, group: group),
@@ -112,7 +112,7 @@ extension Connection {
     }
 
     /// Returns whether the job must not be sent yet. The caller is modifying the session's queue.
-    func withholds(_ job: MessageView, _ entry: OutboundLog.Entry) -> Bool {
+    func withholds(_ job: MessageView, _ entry: SessionQueue.Entry) -> Bool {
         let failing: FailingJobs = self.shard.shared.failingJobs
         guard failing.isAnyDelayed(at: self.shard.now), self.withheldJobs.count < Self.withheldMax, let session,
             let group: [UInt8] = session.state.shares.filter(entry.share)
@@ -141,8 +141,8 @@ extension Connection {
 
     /// Moves withheld jobs to the end of the queue before they can block it.
     func unblockQueue(of session: Session) {
-        guard session.state.log.inFlight >= Self.overtakingMax,
-            let head: UInt16 = session.state.log.entries.first?.packetID,
+        guard session.state.queue.inFlight >= Self.overtakingMax,
+            let head: UInt16 = session.state.queue.entries.first?.packetID,
             self.withheldJobs.contains(where: { $0.packetID == head })
         else { return }
         self.requeue(head, of: session)
@@ -153,10 +153,10 @@ extension Connection {
         guard let position: Int = self.withheldJobs.firstIndex(where: { $0.packetID == packetID }) else { return }
         self.withheldJobs.remove(at: position).timer.cancel()
         session.window -= 1
-        guard let index: CircularBuffer<OutboundLog.Entry>.Index = session.state.log.find(packetID) else { return }
-        let entry: OutboundLog.Entry = session.state.log.entries[index]
-        var copy = OutboundLog()
-        session.state.log.withBytes(of: entry) { record in
+        guard let index: CircularBuffer<SessionQueue.Entry>.Index = session.state.queue.find(packetID) else { return }
+        let entry: SessionQueue.Entry = session.state.queue.entries[index]
+        var copy = SessionQueue()
+        session.state.queue.withBytes(of: entry) { record in
             guard let job: MessageView = MessageRecord.read(record) else { return }
             copy.append(
                 job,
@@ -169,7 +169,7 @@ extension Connection {
         }
         // One transaction has both changes.
         self.shard.appendAndStore(copy, to: session)
-        _ = session.state.log.onAck(packetID)
+        _ = session.state.queue.onAck(packetID)
         self.shard.storeChanges(of: session)
     }
 }

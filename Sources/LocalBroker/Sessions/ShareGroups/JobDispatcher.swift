@@ -25,7 +25,7 @@ final class JobDispatcher {
         }
 
         func cursor(of share: UInt16) -> UInt64 {
-            max(self.cursors[share] ?? self.firstCursor, self.session.state.log.tail.after)
+            max(self.cursors[share] ?? self.firstCursor, self.session.state.queue.tail.after)
         }
     }
 
@@ -56,7 +56,7 @@ final class JobDispatcher {
     ///
     /// - Parameter number: stored jobs up to this one must not move.
     func review(_ session: Session, after number: UInt64 = 0) {
-        let hasMessages: Bool = !session.state.log.isEmpty || session.state.log.tail.count > 0
+        let hasMessages: Bool = !session.state.queue.isEmpty || session.state.queue.tail.count > 0
         guard hasMessages || session.clientID.holdsJobs, let holder: Holder = self.holder(of: session) else { return }
         holder.firstCursor = max(holder.firstCursor, number)
         holder.shares = session.state.shares.all.map(\.number).sorted()
@@ -72,7 +72,7 @@ final class JobDispatcher {
 
     /// A connected member does not keep up, so members with room may take the jobs that it has not been sent.
     func offerUnsent(of session: Session) {
-        guard session.state.log.waitingCount > 0, !self.shard.delivery.shareChooser.hasAffinity else { return }
+        guard session.state.queue.waitingCount > 0, !self.shard.delivery.shareChooser.hasAffinity else { return }
         for share in session.state.shares.all.map(\.number).sorted() { self.onJob(share, for: session) }
     }
 
@@ -148,14 +148,14 @@ final class JobDispatcher {
                 session.connection == nil
                     || (isUrgent
                         ? session.state.suspendedShares.contains(FilterKey(filter))
-                        : session.state.log.waitingCount > 0)
+                        : session.state.queue.waitingCount > 0)
             else {
                 holder.shares.removeAll { $0 == share }
                 continue
             }
             let demand: Delivery.GroupDemand =
                 (isUrgent || session.connection != nil ? nil : demands[filter])
-                ?? self.shard.delivery.demand(ofGroup: filter, besides: session.subscriberID)
+                ?? self.shard.delivery.demand(ofGroup: filter, excluding: session.subscriberID)
             if !isUrgent, session.connection == nil { demands[filter] = demand }
             if demand == .noMembers, isUrgent, self.hasGroupEnded(for: holder) {
                 holder.shares.removeAll { $0 == share }
@@ -200,8 +200,8 @@ final class JobDispatcher {
         var page = JobPage(session, share: share, shard: self.shard)
         page.readMemory(countMax: countMax, bytesMax: bytesMax)
         guard page.isEmpty else { return self.move(page) { _ in } }
-        let last: UInt64 = session.state.log.lastMessage
-        guard session.state.log.tail.count > 0, holder.cursor(of: share) < last else {
+        let last: UInt64 = session.state.queue.lastMessage
+        guard session.state.queue.tail.count > 0, holder.cursor(of: share) < last else {
             holder.shares.removeAll { $0 == share }
             return self.endPage(hasProgress: true)
         }

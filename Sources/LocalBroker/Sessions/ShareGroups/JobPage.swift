@@ -10,7 +10,7 @@ struct JobPage {
     let session: Session
     private let share: UInt16
     private let shard: Shard
-    private var jobs: [(entry: OutboundLog.Entry, record: [UInt8])] = []
+    private var jobs: [(entry: SessionQueue.Entry, record: [UInt8])] = []
 
     init(_ session: Session, share: UInt16, shard: Shard) {
         self.session = session
@@ -21,20 +21,20 @@ struct JobPage {
     var isEmpty: Bool { self.jobs.isEmpty }
 
     mutating func readMemory(countMax: Int, bytesMax: Int) {
-        let log: OutboundLog = self.session.state.log
+        let queue: SessionQueue = self.session.state.queue
         var bytes: Int = 0
         // A connected client is working on the jobs that it has been sent.
-        let first: Int = self.session.connection == nil ? 0 : log.resendIndex
-        for entry in log.entries.dropFirst(first) where entry.share == self.share && entry.isMovableJob {
+        let first: Int = self.session.connection == nil ? 0 : queue.resendIndex
+        for entry in queue.entries.dropFirst(first) where entry.share == self.share && entry.isMovableJob {
             bytes += Int(entry.length)
             guard self.jobs.isEmpty || self.jobs.count < countMax && bytes <= bytesMax else { return }
-            log.withBytes(of: entry) { self.jobs.append((entry, [UInt8]($0))) }
+            queue.withBytes(of: entry) { self.jobs.append((entry, [UInt8]($0))) }
         }
     }
 
     mutating func add(_ tail: [StoredMessage]) {
         for message in tail where message.delivery.share == self.share {
-            if let entry = OutboundLog.Entry(message.delivery) { self.jobs.append((entry, message.record)) }
+            if let entry = SessionQueue.Entry(message.delivery) { self.jobs.append((entry, message.record)) }
         }
     }
 
@@ -47,8 +47,8 @@ struct JobPage {
         // A full disk would store the deletion of a job and postpone its new delivery.
         let hasSpace: Bool =
             shard.shared.storage?.space?.fits(bytes: 4 * self.jobs.reduce(0) { $0 + $1.record.count }) != false
-        var finished: [OutboundLog.Entry] = []
-        var inTransit: [OutboundLog.Entry] = []
+        var finished: [SessionQueue.Entry] = []
+        var inTransit: [SessionQueue.Entry] = []
         shard.enterTable()
         for (entry, record) in self.jobs {
             // The job is copied before the closure returns.
@@ -64,12 +64,12 @@ struct JobPage {
         guard count > 0 else { return done(0, firstKept) }
         let isHeld: Bool = !inTransit.isEmpty
         if isHeld { (session.jobsInTransit, session.isReadingTail) = ([], true) }
-        OutboxRouter(on: shard).whenHandedOver {
+        OutboxRouter(on: shard).whenStoredOrConfirmed {
             if isHeld {
                 self.remove(inTransit)
                 session.isReadingTail = false
                 for body in session.jobsInTransit.take() ?? [] { body() }
-                shard.goOn(heldShardTransfersOf: session)
+                shard.resume(heldShardTransfersOf: session)
             }
             done(count, firstKept)
         }
@@ -85,7 +85,7 @@ struct JobPage {
     /// - Returns: nil if no member has room.
     private func assign(
         _ record: UnsafeRawBufferPointer,
-        _ entry: OutboundLog.Entry,
+        _ entry: SessionQueue.Entry,
         _ toOfflineMembers: Bool
     ) -> Target? {
         let delivery: Delivery = self.shard.delivery
@@ -103,9 +103,9 @@ struct JobPage {
         let holder: SubscriberID = self.session.subscriberID
         let request: ShareChooser.Request = delivery.shareRequest(job)
         let member: Route? =
-            toOfflineMembers && delivery.demand(ofGroup: filter, besides: holder) == .offline
-            ? delivery.chooseOfflineMember(ofGroup: group, besides: holder)
-            : delivery.chooseReadyMember(ofGroup: group, filter, request, besides: holder)
+            toOfflineMembers && delivery.demand(ofGroup: filter, excluding: holder) == .offline
+            ? delivery.chooseOfflineMember(ofGroup: group, excluding: holder)
+            : delivery.chooseReadyMember(ofGroup: group, filter, request, excluding: holder)
         guard let member else { return nil }
         PublicationTime.with(job.hasOnlyTime ? nil : self.session.since, asOriginOf: job) {
             delivery.move($0, to: member, ofGroup: group, key: request.key)
@@ -113,13 +113,13 @@ struct JobPage {
         return member.subscriber.isPeer ? .peer : .local
     }
 
-    private func remove(_ entries: [OutboundLog.Entry]) {
+    private func remove(_ entries: [SessionQueue.Entry]) {
         guard !entries.isEmpty else { return }
         let session: Session = self.session
         self.shard.reconciler.willRemoveMessages(of: session)
         var keys = Set(entries.map(\.key))
-        session.state.log.remove(&keys)
-        for entry in entries where keys.contains(entry.key) { session.state.log.removeInTail(entry) }
+        session.state.queue.remove(&keys)
+        for entry in entries where keys.contains(entry.key) { session.state.queue.removeInTail(entry) }
         self.shard.storeChanges(of: session)
     }
 }

@@ -19,30 +19,31 @@ struct OrphanedJobs {
         return ClientID(text: Self.clientPrefix + String(hash, radix: 16))
     }
 
-    /// Whether a session that is ending must stay stored until `takeOver`.
-    func areLeft(by session: Session) -> Bool {
+    /// Whether a session that is ending must stay stored until `adopt`.
+    func areOrphaned(by session: Session) -> Bool {
         guard !session.state.shares.isEmpty, session.state.storedNumber != 0, !session.clientID.holdsJobs else {
             return false
         }
-        if session.jobsInTransit != nil || session.state.log.tail.count > 0 { return true }
+        if session.jobsInTransit != nil || session.state.queue.tail.count > 0 { return true }
         // A promoted replica reassigns the jobs in memory at once, as it would otherwise delay them until their adoption.
         return self.shard.shared.configuration.promotion == nil
-            && session.state.log.entries.contains(where: \.isMovableJob)
+            && session.state.queue.entries.contains(where: \.isMovableJob)
     }
 
     /// Removes an ended session from storage, except for its jobs. Its routes must be gone.
     ///
     /// - Parameter number: stored jobs up to this one have moved with an earlier copy of the session.
-    func takeOver(from ended: Session, after number: UInt64 = 0, _ done: @escaping () -> Void) {
+    func adopt(from ended: Session, after number: UInt64 = 0, _ done: @escaping () -> Void) {
         guard ended.jobsInTransit == nil else {
-            ended.jobsInTransit?.append { self.takeOver(from: ended, after: number, done) }
+            ended.jobsInTransit?.append { self.adopt(from: ended, after: number, done) }
             return
         }
         defer { done() }
         self.shard.enterTable()
         let mayHaveMembers: Bool = self.shard.shared.reconciliation.hasUnreachableMembers.load(ordering: .relaxed)
         let groups: [(number: UInt16, filter: [UInt8])] = ended.state.shares.all.filter {
-            mayHaveMembers || self.shard.delivery.demand(ofGroup: $0.filter, besides: ended.subscriberID) != .noMembers
+            mayHaveMembers
+                || self.shard.delivery.demand(ofGroup: $0.filter, excluding: ended.subscriberID) != .noMembers
         }
         // A group's messages end with its last member. (MQTT 5, section 4.8.2)
         guard !groups.isEmpty else {
@@ -54,8 +55,8 @@ struct OrphanedJobs {
         for filter in ended.state.subscriptions.keys {
             self.shard.store(.delete(.subscription(session: ended.state.storedNumber, filter: filter.bytes)))
         }
-        var begun = Set(ended.state.log.entries.lazy.filter { !$0.isMovableJob && $0.state != .done }.map(\.key))
-        ended.state.log.remove(&begun)
+        var begun = Set(ended.state.queue.entries.lazy.filter { !$0.isMovableJob && $0.state != .done }.map(\.key))
+        ended.state.queue.remove(&begun)
         self.shard.storeChanges(of: ended)
         let session: Session = self.makeSession(for: ended)
         for (share, filter) in groups {
@@ -80,11 +81,11 @@ struct OrphanedJobs {
             let session: Session = self.shard.makeSession(clientID, location: location, phase: .present)
             self.shard.shared.directory.settle(clientID, location: location)
             session.since = ended.since
-            session.state.log = exchange(&ended.state.log, with: OutboundLog())
-            session.state.log.staysInRange = false
+            session.state.queue = exchange(&ended.state.queue, with: SessionQueue())
+            session.state.queue.staysInRange = false
             session.state.storedNumber = exchange(&ended.state.storedNumber, with: 0)
             session.state.expirySeconds = .max
-            session.state.isAwayInGroups = true
+            session.state.isOfflineInGroups = true
             session.state.epoch = self.shard.shared.makeEpoch()
             self.shard.storeSession(session, disconnectedAt: max(1, self.shard.nowMilliseconds))
             return session

@@ -54,7 +54,7 @@ extension Broker {
 
     /// Publishes the stored wills that belong to no session.
     package func publishOrphanedWills() {
-        self.linkShard.publishLeftWills()
+        self.linkShard.publishOrphanedWills()
     }
 
     /// Calls `body` when every message routed so far has reached its sessions and peer outlets.

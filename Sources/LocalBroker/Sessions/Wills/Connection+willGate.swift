@@ -5,18 +5,18 @@ import Protocol
 extension Connection {
     /// Makes QoS 0 messages wait for everything that is in the session's queue now.
     func closeWillGate(of session: Session) {
-        guard session.state.log.hasUnsent, !session.isBridge else { return }
+        guard session.state.queue.hasUnsent, !session.isBridge else { return }
         let gate: WillGate = self.willGate ?? WillGate()
         self.willGate = gate
-        gate.close(behind: session.state.log.waitingCount)
+        gate.close(behind: session.state.queue.waitingCount)
         session.mayBeReplaying = true
     }
 
     /// Closes the gate if a resumed or merged queue may contain a will. The part in storage is not examined.
     func restoreWillGate(of session: Session) {
-        guard self.shard.shared.wills.startStamp != 0, session.state.log.hasUnsent else { return }
-        var mayHaveWill: Bool = session.state.log.tail.count > 0
-        session.state.log.forEachUnfinished { _, record in
+        guard self.shard.shared.wills.startStamp != 0, session.state.queue.hasUnsent else { return }
+        var mayHaveWill: Bool = session.state.queue.tail.count > 0
+        session.state.queue.forEachUnfinished { _, record in
             if !mayHaveWill { mayHaveWill = MessageRecord.identity(of: record).isWill }
         }
         if mayHaveWill { self.closeWillGate(of: session) }
@@ -36,7 +36,7 @@ extension Connection {
             }
             gate.hasOverflowed = true
             self.releaseMessages(of: gate, isForced: true)
-            gate.close(behind: session.state.log.waitingCount)
+            gate.close(behind: session.state.queue.waitingCount)
         }
         // As after a merge, queued wills that are superseded by now would arrive too late.
         session.state.mergeEpoch = self.shard.shared.makeEpoch()
@@ -51,8 +51,8 @@ extension Connection {
         guard let gate = self.willGate else { return }
         gate.position += count
         // A will can also be among the messages that are still to be retransmitted.
-        guard session.state.log.unsentAgain == 0 else { return }
-        self.releaseMessages(of: gate, isForced: !session.state.log.hasUnsent)
+        guard session.state.queue.unsentRetransmissions == 0 else { return }
+        self.releaseMessages(of: gate, isForced: !session.state.queue.hasUnsent)
         if gate.isOpen { self.willGate = nil }
     }
 

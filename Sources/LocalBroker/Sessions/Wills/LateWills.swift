@@ -27,8 +27,8 @@ struct LateWills {
     /// For a connection that ends because its address has moved to another host.
     func dropIfOutdated(of connection: Connection) {
         guard let will = connection.will else { return }
-        let silence = max(.zero, self.shard.now - max(connection.timer.lastReceived, connection.timer.lastPacket))
-        let heardAt = self.shard.wallTime(ago: UInt64(silence.nanoseconds / 1_000_000))
+        let idleTime = max(.zero, self.shard.now - max(connection.timer.lastReceived, connection.timer.lastPacket))
+        let heardAt = self.shard.wallTime(ago: UInt64(idleTime.nanoseconds / 1_000_000))
         if self.drops(will, in: self.shard.shared.retained, { _ in HybridTimestamp(milliseconds: heardAt).rawValue }) {
             connection.will = nil
         }

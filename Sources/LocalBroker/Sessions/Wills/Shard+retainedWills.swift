@@ -78,7 +78,7 @@ extension Shard {
         guard outcome == .stored, isChange, !will.payload.isEmpty, Self.mayOvertake(will, replacing: old) else {
             return
         }
-        self.retainedCatchUp.onRepaired(will, kept: Self.payloadHash(of: old))
+        self.retainedCatchUp.onRepaired(will, heldPayloadHash: Self.payloadHash(of: old))
     }
 
     /// Identifies the value that a will replaces. It may return with a higher timestamp, and must not be sent again then.

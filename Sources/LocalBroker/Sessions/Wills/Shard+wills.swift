@@ -56,7 +56,7 @@ extension Shard {
         }
         // No publisher would send the will again. A stopping node stores all unconfirmed messages in its outbox.
         if awaitsPeers, !self.isStopping, let number: UInt64 = self.storeWithoutSession(will) {
-            OutboxRouter(on: self).whenHandedOver { self.store(.delete(.will(session: number))) }
+            OutboxRouter(on: self).whenStoredOrConfirmed { self.store(.delete(.will(session: number))) }
         }
         // A promise ties the deliveries on other shards to this submission. Otherwise the will's deletion could be stored
         // before them, and a crash would lose it.
@@ -109,7 +109,7 @@ extension Shard {
     }
 
     /// Publishes the stored wills of an earlier process's clients whose sessions have ended.
-    func publishLeftWills() {
+    func publishOrphanedWills() {
         self.beginTick()
         self.shared.wills.awaitsRoutes.store(false, ordering: .relaxed)
         for (stored, owner) in self.willStore.takeOrphans() {

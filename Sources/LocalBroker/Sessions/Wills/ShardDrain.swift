@@ -20,7 +20,7 @@ enum ShardDrain {
         for mailbox in shard.shared.mailboxes {
             mailbox.post(
                 .command { other in
-                    other.delivery.postOutboxes()
+                    other.delivery.postCrossShardBuffers()
                     other.delivery.afterFanOuts { home.post(.command { _ in bound.value() }) }
                 }
             )

@@ -9,7 +9,7 @@ final class WillGate {
     private struct Segment {
         /// The value of `position` at which the will has left the queue.
         var opensAt: Int
-        var messages: OutboundLog = OutboundLog()
+        var messages: SessionQueue = SessionQueue()
     }
 
     /// How many messages have left the queue since the gate was created.
@@ -37,7 +37,7 @@ final class WillGate {
     }
 
     /// Removes the oldest messages, if their will has left the queue or `isForced` is set.
-    func takeNext(isForced: Bool) -> OutboundLog? {
+    func takeNext(isForced: Bool) -> SessionQueue? {
         guard let first = self.segments.first, isForced || first.opensAt <= self.position else { return nil }
         self.segments.removeFirst()
         self.byteCount -= first.messages.byteCount

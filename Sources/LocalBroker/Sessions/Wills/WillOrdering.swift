@@ -13,7 +13,7 @@ struct WillOrdering {
     let shard: Shard
 
     private var registry: WillRegistry { self.shard.shared.wills }
-    private var hasHadPeers: Bool {
+    private var hadPeers: Bool {
         if self.registry.hasPreviousPeers.load(ordering: .relaxed) { return true }
         return self.shard.shared.sessionClaims.withLock { $0 != nil }
     }
@@ -26,7 +26,7 @@ struct WillOrdering {
         // A client ID that was just assigned has no earlier connection to supersede.
         let isAssigned: Bool =
             connection.connect.assignedClientID != nil && !connection.listener.configuration.usesUserNameAsClientID
-        guard connection.will != nil || !isAssigned && self.hasHadPeers else { return }
+        guard connection.will != nil || !isAssigned && self.hadPeers else { return }
         let proposed = AcceptedConnection(session.clientID, epoch: session.state.epoch)
         let epoch: UInt64 = self.registry.epoch(for: proposed, orAfter: self.stampOfRetainedWill(for: connection))
         self.shard.shared.observe(epoch: epoch)
@@ -67,7 +67,7 @@ struct WillOrdering {
             lastReadSeconds: connection.timer.lastReceived.seconds
         )
         connection.will?.id = id
-        if connection.hasLostItsAddress { self.shard.lateWills.dropIfOutdated(of: connection) }
+        if connection.hasLostVirtualAddress { self.shard.lateWills.dropIfOutdated(of: connection) }
     }
 
     /// Disconnects clients whose wills have reached a subscriber, and repairs the wills of connections that only appear
@@ -209,7 +209,7 @@ struct WillOrdering {
         let shared: BrokerShared = self.shard.shared
         var stamp: UInt64 = max(1, will.stamp)
         // A promoted replica may lack the primary's last value, and a single node sees every reconnection.
-        let isSingle: Bool = !self.hasHadPeers && will.stamp >= self.registry.startStamp
+        let isSingle: Bool = !self.hadPeers && will.stamp >= self.registry.startStamp
         if isSingle || shared.configuration.promotion != nil { stamp = max(stamp, shared.makeStamp().rawValue) }
         let hostRetained: RetainedStore? = self.registry.hostRetained.withLock { $0 }
         let stores: [RetainedStore?] = [shared.retained, hostRetained]
@@ -230,7 +230,9 @@ struct WillOrdering {
     /// retained values that the primary accepted but never forwarded.
     func migratingWill(of session: Session) -> StoredWill? {
         guard var will = session.delayedWill else { return nil }
-        guard will.id.isWill, let primary = self.shard.shared.configuration.promotion?.failedPrimaries.node else { return will }
+        guard will.id.isWill, let primary = self.shard.shared.configuration.promotion?.failedPrimaries.node else {
+            return will
+        }
         guard !self.shard.lateWills.drops(will, of: session) else {
             session.delayedWill = nil
             return nil
@@ -264,13 +266,13 @@ struct WillOrdering {
 
     /// Filters waiting messages before they are appended to a queue that was filled elsewhere, and that may therefore
     /// contain messages of later connections. The result is only suitable for appending.
-    func withoutSuperseded(_ messages: OutboundLog, asOf serial: UInt64 = .max) -> OutboundLog {
+    func withoutSuperseded(_ messages: SessionQueue, asOf serial: UInt64 = .max) -> SessionQueue {
         var hasWills: Bool = false
         messages.forEachWaiting { _, record in
             if MessageRecord.read(record)?.id.isWill == true { hasWills = true }
         }
         guard hasWills else { return messages }
-        var kept: OutboundLog = OutboundLog()
+        var kept: SessionQueue = SessionQueue()
         messages.forEachWaiting { entry, record in
             if let message = MessageRecord.read(record), self.drops(message.id.asQueued, asOf: serial) { return }
             _ = kept.add(migrated: record, entry)

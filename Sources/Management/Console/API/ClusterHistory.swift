@@ -18,11 +18,16 @@ struct ClusterHistory: Encodable, Sendable {
     /// The indices of the points to which only some nodes contributed.
     private(set) var partial: [Int] = []
     private(set) var totals: [String: Int] = [:]
-    let nodes: [NodeNote]
+    let nodes: [UnavailableNode]
 
     /// - Parameter nodeCount: how many nodes should contribute; nil for the sum of `responses` and `missing`.
-    init(_ range: HistoryRange, end: Int, responses: [HistoryRequest.Response], missing: [NodeNote], nodeCount: Int? = nil)
-    {
+    init(
+        _ range: HistoryRange,
+        end: Int,
+        responses: [HistoryRequest.Response],
+        missing: [UnavailableNode],
+        nodeCount: Int? = nil
+    ) {
         self.intervalSeconds = range.intervalSeconds
         self.end = end
         self.nodes = missing
@@ -39,7 +44,9 @@ struct ClusterHistory: Encodable, Sendable {
                 let point: [Double] = response.points[index]
                 if point.count == names.count + 1, point[names.count] > 0 { points.append(point) }
             }
-            if !points.isEmpty, points.count < nodeCount ?? responses.count + missing.count { self.partial.append(index) }
+            if !points.isEmpty, points.count < nodeCount ?? responses.count + missing.count {
+                self.partial.append(index)
+            }
             for (column, name) in names.enumerated() {
                 self.series[name, default: []].append(Self.value(name, column, of: points))
             }

@@ -5,7 +5,7 @@ import LocalBroker
 struct ClusterProtection: Encodable, Sendable {
     let subscribers: Int
     let unprotected: Int
-    let nodes: [NodeNote]
+    let nodes: [UnavailableNode]
 
     init(asking requests: ClusterRequests) async throws(ConsoleProblem) {
         let (responses, missing) = try await requests.sendToAll(ProtectionRequest())

@@ -44,10 +44,10 @@ struct ClusterRequests: Sendable {
         let response = await self.node.cluster?.query(ByteBuffer(bytes: self.line(request)), of: name).first
         switch response?.outcome {
         case .response(let line) where self.isUnsupported(Request.self, line):
-            throw ConsoleProblem(NodeNote(name: name, reason: .old))
+            throw ConsoleProblem(UnavailableNode(name: name, reason: .old))
         case .response(let line): return try self.body(of: line, request)
-        case .silent: throw ConsoleProblem(NodeNote(name: name, reason: .silent))
-        case .unlinked: throw ConsoleProblem(NodeNote(name: name, reason: .unlinked))
+        case .unresponsive: throw ConsoleProblem(UnavailableNode(name: name, reason: .unresponsive))
+        case .unlinked: throw ConsoleProblem(UnavailableNode(name: name, reason: .unlinked))
         case nil: throw ConsoleProblem(.notFound, "There is no node '\(name)' in the cluster.")
         }
     }
@@ -58,7 +58,8 @@ struct ClusterRequests: Sendable {
     func sendToEach<Request: ControlRequest>(
         _ request: Request,
         _ names: [String]
-    ) async throws(ConsoleProblem) -> (responses: [(node: String, body: Request.Response)], missing: [NodeNote]) {
+    ) async throws(ConsoleProblem) -> (responses: [(node: String, body: Request.Response)], missing: [UnavailableNode])
+    {
         guard names.count == 1 else { return try await self.sendToAll(request) }
         return ([(names[0], try await self.send(request, of: names[0]))], [])
     }
@@ -68,7 +69,8 @@ struct ClusterRequests: Sendable {
     /// - Returns: the responses sorted by node name, and the nodes that gave none.
     func sendToAll<Request: ControlRequest>(
         _ request: Request
-    ) async throws(ConsoleProblem) -> (responses: [(node: String, body: Request.Response)], missing: [NodeNote]) {
+    ) async throws(ConsoleProblem) -> (responses: [(node: String, body: Request.Response)], missing: [UnavailableNode])
+    {
         async let others = self.sendToOthers(request)
         let own = try await self.send(request)
         let (responses, missing) = await others
@@ -78,9 +80,9 @@ struct ClusterRequests: Sendable {
     /// Asks all nodes except this one.
     func sendToOthers<Request: ControlRequest>(
         _ request: Request
-    ) async -> (responses: [(node: String, body: Request.Response)], missing: [NodeNote]) {
+    ) async -> (responses: [(node: String, body: Request.Response)], missing: [UnavailableNode]) {
         var responses: [(node: String, body: Request.Response)] = []
-        var missing: [NodeNote] = []
+        var missing: [UnavailableNode] = []
         for peer in await self.node.cluster?.query(ByteBuffer(bytes: self.line(request))) ?? [] {
             switch peer.outcome {
             case .response(let line):
@@ -88,10 +90,10 @@ struct ClusterRequests: Sendable {
                     responses.append((peer.name, response))
                 } else {
                     let isOld: Bool = self.isUnsupported(Request.self, line)
-                    missing.append(NodeNote(name: peer.name, reason: isOld ? .old : .failed))
+                    missing.append(UnavailableNode(name: peer.name, reason: isOld ? .old : .failed))
                 }
-            case .silent: missing.append(NodeNote(name: peer.name, reason: .silent))
-            case .unlinked: missing.append(NodeNote(name: peer.name, reason: .unlinked))
+            case .unresponsive: missing.append(UnavailableNode(name: peer.name, reason: .unresponsive))
+            case .unlinked: missing.append(UnavailableNode(name: peer.name, reason: .unlinked))
             }
         }
         return (responses, missing)

@@ -10,7 +10,7 @@ extension ConsoleAPI {
     struct Disconnected: Encodable {
         /// The nodes where it was connected, or its session was.
         var found: [String]
-        var nodes: [NodeNote]
+        var nodes: [UnavailableNode]
         /// The members that have not applied `keep-out`, including dead ones. Nil without that parameter.
         var pending: [String]?
     }
@@ -19,11 +19,11 @@ extension ConsoleAPI {
         case end
     }
 
-    func carryOut(
-        _ route: Route,
+    func perform(
+        _ route: APIRoute,
         _ parameters: RouteParameters,
         _ request: ConsoleRequest,
-        by visitor: Visitor
+        by principal: ConsolePrincipal
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         switch route {
         case .client: return ConsoleResponse(json: try await self.disconnect(parameters))
@@ -44,9 +44,9 @@ extension ConsoleAPI {
                 isDeletion: request.method == .DELETE,
                 body: request.body
             )
-            return try await self.changeDirectory(route, change, by: visitor)
+            return try await self.changeDirectory(route, change, by: principal)
         case .members:
-            guard visitor.name != nil else {
+            guard principal.name != nil else {
                 throw ConsoleProblem(
                     .loginNeeded,
                     "Log in to remove a member, or run '\(ProgramName.current) forget' on any node."
@@ -55,7 +55,7 @@ extension ConsoleAPI {
             let name: String = try parameters.required("name", "the name of the member to remove")
             return ConsoleResponse(json: try await self.requests.send(ForgetRequest(name: name)))
         default:
-            guard visitor.name != nil else {
+            guard principal.name != nil else {
                 throw ConsoleProblem(
                     .loginNeeded,
                     "Log in to stop a node, or run '\(ProgramName.current) drain' on its host."
@@ -94,7 +94,7 @@ extension ConsoleAPI {
     private func disconnect(_ parameters: RouteParameters) async throws(ConsoleProblem) -> Disconnected {
         let request = DisconnectRequest(
             id: try parameters.required("id", "the client identifier"),
-            keepOut: try parameters.number("keep-out", in: DisconnectRequest.keepOutSeconds),
+            temporaryBan: try parameters.number("keep-out", in: DisconnectRequest.temporaryBanSeconds),
             endsSession: try parameters.choice("session", SessionAction.self) == .end
         )
         // Ask every node in turn, even if one refuses, so that the client cannot reconnect to a node without the ban.
@@ -108,10 +108,10 @@ extension ConsoleAPI {
                 if response.storageFailed != true { confirmed.insert(name) }
             } catch {
                 refusal = refusal ?? error
-                result.nodes.append(error.missing ?? NodeNote(name: name, reason: .failed))
+                result.nodes.append(error.missing ?? UnavailableNode(name: name, reason: .failed))
             }
         }
-        if request.keepOut != nil {
+        if request.temporaryBan != nil {
             let node: ClusterNode = self.requests.node
             result.pending = await node.otherMemberNames().union([node.name]).subtracting(confirmed).sorted()
         }

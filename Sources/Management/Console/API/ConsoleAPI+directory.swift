@@ -25,11 +25,11 @@ extension ConsoleAPI {
     }
 
     func changeDirectory(
-        _ route: Route,
+        _ route: APIRoute,
         _ request: DirectoryRequest,
-        by visitor: Visitor
+        by principal: ConsolePrincipal
     ) async throws(ConsoleProblem) -> ConsoleResponse {
-        guard let author: String = visitor.author else {
+        guard let author: String = principal.author else {
             throw ConsoleProblem(
                 .loginNeeded,
                 "Log in to change users, roles and bans, or run '\(ProgramName.current) \(route.rawValue)' on any node."

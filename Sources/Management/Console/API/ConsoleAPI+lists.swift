@@ -20,9 +20,9 @@ extension ConsoleAPI {
         var (responses, missing) = try await self.requests.reportingOldPeers.sendToEach(request, names)
         if parameters["node"] == nil {
             // A dead member's share is missing, even once there is no link to it.
-            for member in await self.requests.node.ring?.members() ?? []
+            for member in await self.requests.node.gossip?.members() ?? []
             where member.state == .dead && member.tags["role"] == "dunlin" && !names.contains(member.name) {
-                missing.append(NodeNote(name: member.name, reason: .unlinked))
+                missing.append(UnavailableNode(name: member.name, reason: .unlinked))
             }
         }
         var recorded: [String: [[Double]]] = self.requests.node.peerHistories.points(

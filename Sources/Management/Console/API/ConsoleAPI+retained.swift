@@ -43,7 +43,7 @@ extension ConsoleAPI {
             self.topic = item.message.topic
             self.published = TimeText.of(milliseconds: item.time)
             self.qos = item.message.qos.rawValue
-            self.payload = PayloadText.text(bytes, isCut: size > bytes.count)
+            self.payload = PayloadText.text(bytes, isTruncated: size > bytes.count)
             self.payloadBase64 = self.payload == nil ? Base64.encode(bytes) : nil
             self.payloadSize = size
             self.expirySeconds = item.message.properties.messageExpiryInterval

@@ -9,13 +9,13 @@ struct ConsoleAPI: Sendable {
         /// Nil if no node has it.
         var client: NodeItem<ClientsRequest.Item>?
         var details: ClientRequest.Details?
-        var nodes: [NodeNote]
+        var nodes: [UnavailableNode]
     }
 
     struct Receivers: Encodable {
         var items: [NodeItem<ReceiversRequest.Item>]
         var denied: [NodeItem<ReceiversRequest.Item>]
-        var nodes: [NodeNote]
+        var nodes: [UnavailableNode]
     }
 
     let requests: ClusterRequests
@@ -26,7 +26,7 @@ struct ConsoleAPI: Sendable {
 
     /// Serves the read-only routes.
     func respond(
-        _ route: Route,
+        _ route: APIRoute,
         _ parameters: RouteParameters,
         _ request: ConsoleRequest
     ) async throws(ConsoleProblem) -> ConsoleResponse {
@@ -88,9 +88,12 @@ struct ConsoleAPI: Sendable {
         }
         let request: ClientsRequest = pages.request(limit: pages.limit, sort: sort)
         var (responses, missing) = try await self.requests.sendToEach(request, names)
-        missing += responses.filter { !request.isHonored(by: $0.body) }.map { NodeNote(name: $0.node, reason: .old) }
+        missing += responses.filter { !request.isHonored(by: $0.body) }.map {
+            UnavailableNode(name: $0.node, reason: .old)
+        }
         responses.removeAll { !request.isHonored(by: $0.body) }
-        let items = responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) } }
+        let items = responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) }
+        }
         let sorted = items.sorted { ($1.body.amount(sort), $0.body.id) < ($0.body.amount(sort), $1.body.id) }
         return ItemPage(items: Array(sorted.prefix(pages.limit)), nodes: missing)
     }
@@ -150,8 +153,10 @@ struct ConsoleAPI: Sendable {
             }
         let (responses, missing) = try await self.requests.sendToAll(request)
         return Receivers(
-            items: responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) } },
-            denied: responses.flatMap { response in (response.body.denied ?? []).map { NodeItem(node: response.node, body: $0) }
+            items: responses.flatMap { response in response.body.items.map { NodeItem(node: response.node, body: $0) }
+            },
+            denied: responses.flatMap { response in
+                (response.body.denied ?? []).map { NodeItem(node: response.node, body: $0) }
             },
             nodes: missing
         )
@@ -160,7 +165,7 @@ struct ConsoleAPI: Sendable {
     // MARK: Events, logs and traces
 
     private func live(
-        _ route: Route,
+        _ route: APIRoute,
         _ parameters: RouteParameters,
         _ request: ConsoleRequest
     ) async throws(ConsoleProblem) -> ConsoleResponse {
@@ -183,17 +188,17 @@ struct ConsoleAPI: Sendable {
 
     private func live<Request: ControlRequest>(
         _ parameters: RouteParameters,
-        _ request: ConsoleRequest,
+        _ httpRequest: ConsoleRequest,
         _ request: @escaping @Sendable (UInt64?) -> Request
     ) async throws(ConsoleProblem) -> ConsoleResponse where Request.Response: LiveEventPage {
         let reader = LiveReader(names: try await self.names(parameters["node"]), request: request) {
             request,
             name throws(ConsoleProblem) in try await self.requests.send(request, of: name)
         }
-        let last = request.headers.first(name: "Last-Event-ID").flatMap { LiveCursor($0) }
+        let last = httpRequest.headers.first(name: "Last-Event-ID").flatMap { LiveCursor($0) }
         let after = try parameters.value("after", "the 'next' value from the previous page") { LiveCursor($0) }
         let cursor = last ?? after ?? LiveCursor()
-        guard request.wantsStream else {
+        guard httpRequest.wantsStream else {
             let part = try await reader.part(after: cursor)
             return ConsoleResponse(json: ItemPage(items: part.items, next: part.cursor.text, nodes: part.missing))
         }

@@ -7,15 +7,15 @@ struct DrainAssessment: Encodable, Equatable, Sendable {
     var possible: Bool
     /// The reasons against stopping the node; empty if there are none.
     var reasons: [String] = []
-    /// The number of connected clients. `away` is the number of offline clients with a session on this node.
+    /// The number of connected clients. `offline` is the number of offline clients with a session on this node.
     var clients: Int
-    var away: Int
+    var offline: Int
     /// The other nodes that accept clients.
     var servers: [String]
 
     private enum CodingKeys: String, CodingKey {
         case node, possible, reasons, clients
-        case away = "away"
+        case offline = "away"
         case servers
     }
 
@@ -26,7 +26,7 @@ struct DrainAssessment: Encodable, Equatable, Sendable {
         let name = status.node.name
         self.node = name
         self.clients = status.broker.clientsConnected
-        self.away = status.broker.clientsDisconnected
+        self.offline = status.broker.clientsDisconnected
         self.servers = others.filter { $0.node.acceptsClients == true }.map(\.node.name)
         if self.servers.isEmpty { self.reasons.append("no other node is accepting clients") }
         for other in missing { self.reasons.append("\(other.nodeDisplayName) is not responding") }

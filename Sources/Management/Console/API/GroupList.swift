@@ -5,7 +5,7 @@ struct GroupList: Encodable, Sendable {
     let groups: [GroupsRequest.Item]
     let truncated: Bool
     /// The nodes that did not respond.
-    let nodes: [NodeNote]
+    let nodes: [UnavailableNode]
 
     init(asking requests: ClusterRequests) async throws(ConsoleProblem) {
         let (responses, missing) = try await requests.sendToAll(GroupsRequest())

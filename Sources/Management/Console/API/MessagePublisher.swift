@@ -28,17 +28,17 @@ final class MessagePublisher: Sendable {
     /// - Parameter audit: logs the action. It is also called for failed attempts, which may have reached subscribers.
     func respond(
         to request: ConsoleRequest,
-        by visitor: Visitor,
+        by principal: ConsolePrincipal,
         _ node: ClusterNode,
         audit: (String) -> Void
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         let broker: Broker = node.broker
         // No ACL applies here, so anonymous console access must not become a way around one.
-        guard visitor.name != nil || broker.isOpenToLocalUsers else {
+        guard principal.name != nil || broker.isOpenToLocalUsers else {
             throw ConsoleProblem(.loginNeeded, "Log in or send a token to publish: this node restricts MQTT access.")
         }
         let message: Message = try Self.message(from: request.body)
-        guard visitor.mayPublish(to: message.topic) else {
+        guard principal.mayPublish(to: message.topic) else {
             throw ConsoleProblem(.notAllowed, "This token's 'publish' permission does not cover the topic.")
         }
         // Until then the node may not know the subscriptions of its peers.
@@ -117,7 +117,7 @@ final class MessagePublisher: Sendable {
         }
         for await outcome in outcomes { return outcome }
         return ConsoleProblem(
-            .nodeSilent,
+            .nodeUnresponsive,
             "Storage or another node did not confirm the message in time. It may still be delivered, so a retry can duplicate it."
         )
     }

@@ -23,5 +23,5 @@ struct ItemPage<Item: Encodable & Sendable>: Encodable, Sendable {
     /// Nil on the last page.
     var next: String?
     /// The nodes that did not respond.
-    var nodes: [NodeNote]?
+    var nodes: [UnavailableNode]?
 }

@@ -14,37 +14,37 @@ struct ConsoleAccess: Sendable {
     /// - Throws: `ConsoleProblem` if the request lacks the permission.
     @discardableResult
     func require(
-        _ right: ConsoleRight,
+        _ permission: ConsolePermission,
         _ request: ConsoleRequest,
         or scope: ConsoleScope? = nil,
         now: NIODeadline = .now()
-    ) throws(ConsoleProblem) -> Visitor {
-        guard request.headers.contains(name: "Authorization") else { return try self.anonymousVisitor(request) }
-        guard let token = request.bearerToken, let visitor = self.visitor(token, now) else {
+    ) throws(ConsoleProblem) -> ConsolePrincipal {
+        guard request.headers.contains(name: "Authorization") else { return try self.anonymousPrincipal(request) }
+        guard let token = request.bearerToken, let principal = self.principal(token, now) else {
             throw ConsoleProblem(
                 .loginNeeded,
                 "The token is unknown or has expired. Log in again, or check console-token-file."
             )
         }
-        guard visitor.right >= right || scope.map(visitor.scopes.contains) == true else {
-            let held: [String] = [visitor.right.rawValue] + visitor.scopes.map(\.rawValue).sorted()
+        guard principal.permission >= permission || scope.map(principal.scopes.contains) == true else {
+            let held: [String] = [principal.permission.rawValue] + principal.scopes.map(\.rawValue).sorted()
             throw ConsoleProblem(
                 .notAllowed,
-                "This request requires the '\(right.rawValue)' permission; you have '\(held.joined(separator: "', '"))'."
+                "This request requires the '\(permission.rawValue)' permission; you have '\(held.joined(separator: "', '"))'."
             )
         }
-        return visitor
+        return principal
     }
 
-    private func visitor(_ token: Substring, _ now: NIODeadline) -> Visitor? {
-        if let visitor: Visitor = self.tokens[token] { return visitor }
+    private func principal(_ token: Substring, _ now: NIODeadline) -> ConsolePrincipal? {
+        if let principal: ConsolePrincipal = self.tokens[token] { return principal }
         guard let owner: ConsoleSessions.Owner = self.sessions[token, now: now] else { return nil }
         guard let credential: SecretHash = owner.credential else {
-            return Visitor(right: .operate, name: owner.name, label: owner.issuer, isAdministrator: true)
+            return ConsolePrincipal(permission: .operate, name: owner.name, label: owner.issuer, isAdministrator: true)
         }
         // This node's own settings decide, whichever node checked the password. A new password ends the login.
         guard let account = self.users.account(of: owner.name), account.credential == credential else { return nil }
-        return Visitor(right: account.right, name: owner.name)
+        return ConsolePrincipal(permission: account.permission, name: owner.name)
     }
 
     /// Whether the token is unknown here and could have been issued by another node.
@@ -64,7 +64,7 @@ struct ConsoleAccess: Sendable {
         self.sessions.closeAll { rules.isRevoked($0) }
     }
 
-    private func anonymousVisitor(_ request: ConsoleRequest) throws(ConsoleProblem) -> Visitor {
+    private func anonymousPrincipal(_ request: ConsoleRequest) throws(ConsoleProblem) -> ConsolePrincipal {
         guard self.isTrusted(request.source), request.forwarding == nil else {
             throw ConsoleProblem(
                 .loginNeeded,
@@ -78,7 +78,7 @@ struct ConsoleAccess: Sendable {
                 "Send a token, or use the node's IP address or a local name such as localhost."
             )
         }
-        return Visitor(right: .operate)
+        return ConsolePrincipal(permission: .operate)
     }
 
     private func isTrusted(_ source: SocketAddress?) -> Bool {
@@ -92,7 +92,7 @@ struct ConsoleAccess: Sendable {
 
     private static func isOwnName(_ host: String?) -> Bool {
         guard let host, let parts = HostPort(argument: host.lowercased()) else { return false }
-        return LocalName.isOne(parts.host) || (try? SocketAddress(ipAddress: parts.host, port: 0)) != nil
+        return LocalName.matches(parts.host) || (try? SocketAddress(ipAddress: parts.host, port: 0)) != nil
     }
 
     /// Refuses cross-origin requests, which browsers identify with the `Origin` header.

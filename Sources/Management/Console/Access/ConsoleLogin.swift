@@ -16,12 +16,12 @@ struct ConsoleLogin: Decodable {
         /// To be sent as a bearer token.
         var token: String?
         var user: String?
-        var right: String
+        var permission: String
         var seconds: Int?
 
         private enum CodingKeys: String, CodingKey {
             case token, user
-            case right = "right"
+            case permission = "right"
             case seconds
         }
     }
@@ -38,7 +38,7 @@ struct ConsoleLogin: Decodable {
     /// Checks the password. Takes the same time for users who do not exist, or may not log in.
     ///
     /// - Returns: the authenticated user; nil if the password is wrong.
-    func check(_ access: ConsoleAccess) async -> (visitor: Visitor, owner: ConsoleSessions.Owner)? {
+    func check(_ access: ConsoleAccess) async -> (principal: ConsolePrincipal, owner: ConsoleSessions.Owner)? {
         let (user, password) = (self.user ?? "", self.password ?? "")
         let account: ConsoleUsers.Account? = access.users.account(of: user)
         for hash in account?.hashes ?? [.nobody] {
@@ -46,7 +46,8 @@ struct ConsoleLogin: Decodable {
         }
         guard let account else { return nil }
         return (
-            Visitor(right: account.right, name: user), ConsoleSessions.Owner(name: user, credential: account.credential)
+            ConsolePrincipal(permission: account.permission, name: user),
+            ConsoleSessions.Owner(name: user, credential: account.credential)
         )
     }
 }

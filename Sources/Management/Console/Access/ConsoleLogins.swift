@@ -97,7 +97,7 @@ final class ConsoleLogins: Sendable {
     func check(
         _ login: ConsoleLogin,
         from address: SocketAddress?
-    ) async throws(ConsoleProblem) -> (visitor: Visitor, owner: ConsoleSessions.Owner)? {
+    ) async throws(ConsoleProblem) -> (principal: ConsolePrincipal, owner: ConsoleSessions.Owner)? {
         let user: String = login.user ?? ""
         var refusal = ConsoleProblem(
             .tooMany,

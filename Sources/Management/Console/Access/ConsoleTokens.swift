@@ -13,7 +13,7 @@ struct ConsoleTokens: Sendable, Equatable {
     static let lengthMin = 32
     static let fileBytesMax = 1024 * 1024
 
-    private var visitors: [SecretHash: Visitor] = [:]
+    private var principals: [SecretHash: ConsolePrincipal] = [:]
 
     init() {}
 
@@ -24,10 +24,11 @@ struct ConsoleTokens: Sendable, Equatable {
             let words = line.split(whereSeparator: \.isWhitespace)
             guard let first = words.first, !first.hasPrefix("#") else { continue }
             let hash = SecretHash(words.dropFirst().first ?? "")
-            var visitor: Visitor =
-                self.visitors[hash] ?? Visitor(right: .metrics, name: "a token", label: hash.fingerprint)
-            guard words.count == 2 || words.count > 3 && words[2] == "#", Self.add(String(first), to: &visitor) else {
-                let names: [String] = ConsoleRight.allCases.map(\.rawValue) + ConsoleScope.allCases.map(\.rawValue)
+            var principal: ConsolePrincipal =
+                self.principals[hash]
+                ?? ConsolePrincipal(permission: .metrics, name: "a token", label: hash.fingerprint)
+            guard words.count == 2 || words.count > 3 && words[2] == "#", Self.add(String(first), to: &principal) else {
+                let names: [String] = ConsolePermission.allCases.map(\.rawValue) + ConsoleScope.allCases.map(\.rawValue)
                 throw ConsoleFileError(
                     line: index + 1,
                     """
@@ -45,28 +46,28 @@ struct ConsoleTokens: Sendable, Equatable {
                     """
                 )
             }
-            if words.count > 3 { visitor.label = words[3...].joined(separator: " ") }
-            self.visitors[hash] = visitor
+            if words.count > 3 { principal.label = words[3...].joined(separator: " ") }
+            self.principals[hash] = principal
         }
     }
 
     /// - Returns: false if the permission is invalid.
-    private static func add(_ permission: String, to visitor: inout Visitor) -> Bool {
-        if let right = ConsoleRight(rawValue: permission) {
-            visitor.right = max(visitor.right, right)
+    private static func add(_ name: String, to principal: inout ConsolePrincipal) -> Bool {
+        if let permission = ConsolePermission(rawValue: name) {
+            principal.permission = max(principal.permission, permission)
             return true
         }
-        let hasFilter: Bool = permission.hasPrefix("publish:")
-        let filter: String = hasFilter ? String(permission.trimmingPrefix("publish:")) : "#"
-        guard let scope: ConsoleScope = hasFilter ? .publish : ConsoleScope(rawValue: permission),
+        let hasFilter: Bool = name.hasPrefix("publish:")
+        let filter: String = hasFilter ? String(name.trimmingPrefix("publish:")) : "#"
+        guard let scope: ConsoleScope = hasFilter ? .publish : ConsoleScope(rawValue: name),
             TopicFilter.isValid(filter)
         else { return false }
-        visitor.scopes.insert(scope)
-        if scope == .publish { visitor.publishFilters.append(Array(filter.utf8)) }
+        principal.scopes.insert(scope)
+        if scope == .publish { principal.publishFilters.append(Array(filter.utf8)) }
         return true
     }
 
-    subscript(token: some StringProtocol) -> Visitor? { self.visitors[SecretHash(token)] }
+    subscript(token: some StringProtocol) -> ConsolePrincipal? { self.principals[SecretHash(token)] }
 }
 
 /// The hash of a random secret, as a dictionary key.

@@ -9,7 +9,7 @@ import Foundation
 /// The users who may log in at this node, and the sources of their passwords.
 struct ConsoleUsers: Sendable {
     struct Account: Sendable {
-        var right: ConsoleRight
+        var permission: ConsolePermission
         /// Never empty. Concurrent changes in the directory leave several hashes, and a password must match them all.
         var hashes: [PasswordHash]
 
@@ -23,7 +23,7 @@ struct ConsoleUsers: Sendable {
         case active([PasswordHash])
     }
 
-    var rights: [UserName: ConsoleRight] = [:]
+    var permissions: [UserName: ConsolePermission] = [:]
     var passwords: PasswordFile?
     /// Nil until a node is attached.
     var directory: SharedDirectory?
@@ -32,11 +32,11 @@ struct ConsoleUsers: Sendable {
 
     /// Returns nil if the user may not log in. A name that the directory has held never falls through to the file.
     func account(of name: String) -> Account? {
-        guard let right: ConsoleRight = self.rights[UserName(name)] else { return nil }
+        guard let permission: ConsolePermission = self.permissions[UserName(name)] else { return nil }
         switch self.entry(of: name) {
         case .revoked: return nil
-        case .active(let hashes): return hashes.isEmpty ? nil : Account(right: right, hashes: hashes)
-        case .absent: return self.passwords?.hash(of: name).map { Account(right: right, hashes: [$0]) }
+        case .active(let hashes): return hashes.isEmpty ? nil : Account(permission: permission, hashes: hashes)
+        case .absent: return self.passwords?.hash(of: name).map { Account(permission: permission, hashes: [$0]) }
         }
     }
 

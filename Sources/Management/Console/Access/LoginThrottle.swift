@@ -15,19 +15,19 @@ struct LoginThrottle: Sendable {
     static let seconds: Int = 60
     private static let keysMax: Int = 4096
 
-    private var failures: [Key: Allowance] = [:]
+    private var failures: [Key: WindowedRateLimit] = [:]
 
     func allows(_ user: String, from address: SocketAddress?, now: NIODeadline) -> Bool {
-        !Self.keys(user, address).contains { self.failures[$0]?.isSpent(now) == true }
+        !Self.keys(user, address).contains { self.failures[$0]?.isExhausted(now) == true }
     }
 
     mutating func onFailure(_ user: String, from address: SocketAddress?, now: NIODeadline) {
         if self.failures.count >= Self.keysMax {
-            let spent = self.failures.filter { $0.value.isSpent(now) }.prefix(Self.keysMax / 2)
+            let spent = self.failures.filter { $0.value.isExhausted(now) }.prefix(Self.keysMax / 2)
             self.failures = Dictionary(uniqueKeysWithValues: spent.map { ($0.key, $0.value) })
         }
         for key in Self.keys(user, address) {
-            let fresh = Allowance(most: key.user == nil ? 30 : 10, in: .seconds(Int64(Self.seconds)))
+            let fresh = WindowedRateLimit(limit: key.user == nil ? 30 : 10, in: .seconds(Int64(Self.seconds)))
             _ = self.failures[key, default: fresh].take(now)
         }
     }

@@ -142,7 +142,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         self.close(after: self.times.response)
         request.isSecure = (try? context.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)) != nil
         request.localPort = context.localAddress?.port
-        if let upgrade = WebSocketUpgrade(request) { return self.authorize(upgrade, context.channel) }
+        if let upgrade = ConsoleUpgradeRequest(request) { return self.authorize(upgrade, context.channel) }
         let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
         let handler = self.handler
         let loop = context.eventLoop
@@ -205,7 +205,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
 extension ConsoleConnection {
     // MARK: WebSocket
 
-    private func authorize(_ upgrade: WebSocketUpgrade, _ channel: any Channel) {
+    private func authorize(_ upgrade: ConsoleUpgradeRequest, _ channel: any Channel) {
         let loop: any EventLoop = channel.eventLoop
         let bound: NIOLoopBound<ConsoleConnection> = NIOLoopBound(self, eventLoop: loop)
         let open: WebSocketTunnel.Open = self.open

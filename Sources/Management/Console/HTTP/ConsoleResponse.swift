@@ -90,7 +90,7 @@ struct ConsoleProblem: Error {
         case badParameter = "bad-parameter"
         case notPossible = "not-possible"
         case notAllowed = "not-allowed"
-        case nodeSilent = "node-silent"
+        case nodeUnresponsive = "node-silent"
         case tooMany = "too-many"
         case loginNeeded = "login-needed"
         case notFound = "not-found"
@@ -105,7 +105,7 @@ struct ConsoleProblem: Error {
             case .badRequest, .badParameter: .badRequest
             case .notPossible: .conflict
             case .notAllowed: .forbidden
-            case .nodeSilent: .gatewayTimeout
+            case .nodeUnresponsive: .gatewayTimeout
             case .tooMany: .tooManyRequests
             case .loginNeeded: .unauthorized
             case .notFound: .notFound
@@ -123,7 +123,7 @@ struct ConsoleProblem: Error {
             case .badParameter: "Invalid parameter."
             case .notPossible: "The node cannot fulfil the request."
             case .notAllowed: "Permission denied."
-            case .nodeSilent: "A node did not respond."
+            case .nodeUnresponsive: "A node did not respond."
             case .tooMany: "Too many requests."
             case .loginNeeded: "Authentication required."
             case .notFound: "Not found."
@@ -140,7 +140,7 @@ struct ConsoleProblem: Error {
     /// What to do about it.
     var detail: String
     /// Set if another node did not respond.
-    var missing: NodeNote?
+    var missing: UnavailableNode?
     /// The allowed methods, if the request used another one.
     var allow: String?
     /// Set if a change was applied in part: the members that it has not reached.
@@ -160,10 +160,10 @@ struct ConsoleProblem: Error {
         self.detail = detail
     }
 
-    init(_ missing: NodeNote) {
+    init(_ missing: UnavailableNode) {
         let detail =
             switch missing.reason {
-            case .silent, .failed: "\(missing.name.nodeDisplayName) did not respond."
+            case .unresponsive, .failed: "\(missing.name.nodeDisplayName) did not respond."
             case .unlinked:
                 "This node has no link to \(missing.name.nodeDisplayName). Send the request to a node that has one."
             case .old:
@@ -172,7 +172,7 @@ struct ConsoleProblem: Error {
                 Upgrade it.
                 """
             }
-        self.init(.nodeSilent, detail)
+        self.init(.nodeUnresponsive, detail)
         self.missing = missing
     }
 }

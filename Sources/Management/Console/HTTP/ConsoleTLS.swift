@@ -7,7 +7,7 @@ import Synchronization
 final class ConsoleTLS: Sendable {
     private let certificateFile: String
     private let privateKeyFile: String
-    private let authorityFile: String?
+    private let caFile: String?
     private let minimumVersion: TLSVersion
     private let context: Mutex<NIOSSLContext>
 
@@ -15,39 +15,39 @@ final class ConsoleTLS: Sendable {
     init(
         certificateFile: String,
         privateKeyFile: String,
-        authorityFile: String?,
+        caFile: String?,
         minimumVersion: BrokerConfiguration.Listener.TLSOptions.Version
     ) throws(TLSFileError) {
         let version: TLSVersion = minimumVersion == .v13 ? .tlsv13 : .tlsv12
         self.minimumVersion = version
         self.certificateFile = certificateFile
         self.privateKeyFile = privateKeyFile
-        self.authorityFile = authorityFile
-        self.context = Mutex(try Self.read(certificateFile, privateKeyFile, authorityFile, version))
+        self.caFile = caFile
+        self.context = Mutex(try Self.read(certificateFile, privateKeyFile, caFile, version))
     }
 
     /// Reads the files again. Puts their content in force, or throws and changes nothing.
     func reload() throws(TLSFileError) {
-        let new = try Self.read(self.certificateFile, self.privateKeyFile, self.authorityFile, self.minimumVersion)
+        let new = try Self.read(self.certificateFile, self.privateKeyFile, self.caFile, self.minimumVersion)
         self.context.withLock { $0 = new }
     }
 
-    var files: [String] { [self.certificateFile, self.privateKeyFile, self.authorityFile].compactMap { $0 } }
+    var files: [String] { [self.certificateFile, self.privateKeyFile, self.caFile].compactMap { $0 } }
 
     func makeHandler() -> NIOSSLServerHandler { NIOSSLServerHandler(context: self.context.withLock { $0 }) }
 
     private static func read(
         _ certificateFile: String,
         _ privateKeyFile: String,
-        _ authorityFile: String?,
+        _ caFile: String?,
         _ minimumVersion: TLSVersion
     ) throws(TLSFileError) -> NIOSSLContext {
-        var authorities: [NIOSSLCertificate] = []
-        if let authorityFile { authorities = try TLSFiles.certificates(authorityFile, what: "CA file") }
+        var caCertificates: [NIOSSLCertificate] = []
+        if let caFile { caCertificates = try TLSFiles.certificates(caFile, what: "CA file") }
         let (chain, key) = try TLSFiles.identity(
             certificateFile: certificateFile,
             privateKeyFile: privateKeyFile,
-            authorities: authorities,
+            caCertificates: caCertificates,
             what: "certificate file"
         )
         var configuration = TLSConfiguration.makeServerConfiguration(

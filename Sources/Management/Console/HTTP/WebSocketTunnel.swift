@@ -15,7 +15,7 @@ final class WebSocketTunnel {
     /// The first bytes to send to the broker.
     private var opening: ByteBuffer
 
-    init(client: any Channel, upgrade: WebSocketUpgrade, grant: AccessGrant) {
+    init(client: any Channel, upgrade: ConsoleUpgradeRequest, grant: AccessGrant) {
         self.client = client
         self.grant = grant
         self.opening = ByteBuffer(string: upgrade.proxied)
@@ -28,7 +28,7 @@ final class WebSocketTunnel {
 
     /// Takes ownership of `socket`, and takes the client's channel over from `connection`.
     func connect(to socket: CInt, replacing connection: ConsoleConnection, _ http: HTTPHandlers) {
-        let brokerEnd: NIOLoopBound<CoupledEnd> = NIOLoopBound(self.makeEnd(), eventLoop: self.client.eventLoop)
+        let brokerEnd: NIOLoopBound<GlueHandler> = NIOLoopBound(self.makeEnd(), eventLoop: self.client.eventLoop)
         ClientBootstrap(group: self.client.eventLoop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -46,10 +46,10 @@ final class WebSocketTunnel {
             }
     }
 
-    private func couple(_ brokerEnd: CoupledEnd, replacing connection: ConsoleConnection, _ http: HTTPHandlers) {
+    private func couple(_ brokerEnd: GlueHandler, replacing connection: ConsoleConnection, _ http: HTTPHandlers) {
         guard self.client.isActive else { return self.close() }
         let pipeline: ChannelPipeline.SynchronousOperations = self.client.pipeline.syncOperations
-        let clientEnd: CoupledEnd = self.makeEnd()
+        let clientEnd: GlueHandler = self.makeEnd()
         do {
             // In this position it cannot receive HTTP requests that are still buffered.
             try pipeline.addHandler(clientEnd, position: .before(http.encoder))
@@ -63,8 +63,8 @@ final class WebSocketTunnel {
         self.grant.watch(on: self.client) { self.close() }
     }
 
-    private func makeEnd() -> CoupledEnd {
-        CoupledEnd(onRead: { _ in if !self.grant.isValid() { self.close() } }, onClosed: { self.close() })
+    private func makeEnd() -> GlueHandler {
+        GlueHandler(onRead: { _ in if !self.grant.isValid() { self.close() } }, onClosed: { self.close() })
     }
 
     private func close() {

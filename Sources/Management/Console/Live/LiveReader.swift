@@ -33,12 +33,12 @@ struct LiveReader<Request: ControlRequest>: Sendable where Request.Response: Liv
         /// Sorted by time.
         var items: [Item] = []
         var cursor: LiveCursor
-        var missing: [NodeNote] = []
+        var missing: [UnavailableNode] = []
     }
 
-    /// The polling interval of a stream. After `pausesOfSilence` empty polls, the client is sent a keep-alive comment.
+    /// The polling interval of a stream. After `emptyPollsMax` empty polls, the client is sent a keep-alive comment.
     private static var pause: Duration { .milliseconds(500) }
-    private static var pausesOfSilence: Int { 30 }
+    private static var emptyPollsMax: Int { 30 }
 
     var names: [String]
     /// - Parameter after: the `next` value of the node's previous response.
@@ -68,7 +68,7 @@ struct LiveReader<Request: ControlRequest>: Sendable where Request.Response: Liv
             case .failure(let problem):
                 // If only one node was asked, its failure fails the request.
                 guard self.names.count > 1 else { throw problem }
-                part.missing.append(problem.missing ?? NodeNote(name: name, reason: .failed))
+                part.missing.append(problem.missing ?? UnavailableNode(name: name, reason: .failed))
             }
         }
         // The items of one node keep their order.
@@ -86,20 +86,20 @@ struct LiveReader<Request: ControlRequest>: Sendable where Request.Response: Liv
         { write in
             var reader = self
             var cursor = cursor
-            var silence = 0
+            var emptyPolls = 0
             while !Task.isCancelled {
                 reader.names = await currentNames()
-                silence += 1
+                emptyPolls += 1
                 // A node that fails now may respond to the next poll.
                 if let part = try? await reader.part(after: cursor) {
                     cursor = part.cursor
                     if !part.items.isEmpty {
-                        silence = 0
+                        emptyPolls = 0
                         guard await write(Self.text(part)) else { return }
                     }
                 }
-                if silence >= Self.pausesOfSilence {
-                    silence = 0
+                if emptyPolls >= Self.emptyPollsMax {
+                    emptyPolls = 0
                     // A comment. It also shows whether the client is still there.
                     guard await write(":\n\n") else { return }
                 }

@@ -12,7 +12,7 @@ struct NodeMetrics: Sendable {
     var links: LinkTotals?
     /// Nil for a node without gossip.
     var gossip: GossipStatistics?
-    var process: ProcessFigures
+    var process: ProcessMetrics
     var isReady: Bool
     /// The longest scheduling delay of an event loop during this scrape.
     var loopDelaySeconds: Double
@@ -178,7 +178,7 @@ struct NodeMetrics: Sendable {
                 .gauge,
                 "dunlin_storage_damaged",
                 "Whether the database was found corrupt at startup: 1 or 0.",
-                storage.damage == nil ? 0 : 1
+                storage.corruption == nil ? 0 : 1
             ),
             Self.counter("storage_writes", "Transactions written.", storage.writes),
             Self.counter("storage_changes", "Changes written to storage.", storage.changes),

@@ -4,7 +4,7 @@ import Synchronization
 /// Detects event loops that hang. Each check submits a task to each loop; a loop that does not run it in time is stuck.
 final class LoopWatch: Sendable {
     /// Long enough for a machine that is very busy, or was suspended.
-    static let patience = TimeAmount.seconds(30)
+    static let timeout = TimeAmount.seconds(30)
 
     /// When each loop was given the task that it has not done yet.
     private let pendingSince = Mutex<[Int: NIODeadline]>([:])
@@ -23,13 +23,13 @@ final class LoopWatch: Sendable {
 
     /// Whether one of the loops hangs.
     func isAnyStuck(_ loops: [any EventLoop], now: NIODeadline = .now()) -> Bool {
-        let (unasked, isStuck) = self.pendingSince.withLock { pendingSince in
-            let isStuck = pendingSince.values.contains { now - $0 >= Self.patience }
-            let unasked = loops.indices.filter { pendingSince[$0] == nil }
-            for index in unasked { pendingSince[index] = now }
-            return (unasked, isStuck)
+        let (unprobed, isStuck) = self.pendingSince.withLock { pendingSince in
+            let isStuck = pendingSince.values.contains { now - $0 >= Self.timeout }
+            let unprobed = loops.indices.filter { pendingSince[$0] == nil }
+            for index in unprobed { pendingSince[index] = now }
+            return (unprobed, isStuck)
         }
-        for index in unasked { loops[index].execute { self.pendingSince.withLock { $0[index] = nil } } }
+        for index in unprobed { loops[index].execute { self.pendingSince.withLock { $0[index] = nil } } }
         return isStuck
     }
 }

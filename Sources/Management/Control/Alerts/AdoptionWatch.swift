@@ -3,7 +3,7 @@ import NIOCore
 
 /// Finds adoptions that make no progress, including transfers that keep restarting.
 struct AdoptionWatch: Sendable {
-    private static let patience: TimeAmount = .minutes(1)
+    private static let timeout: TimeAmount = .minutes(1)
 
     private var best: [String: (status: AdoptionStatus, time: NIODeadline)] = [:]
 
@@ -17,7 +17,7 @@ struct AdoptionWatch: Sendable {
                 self.best[adoption.primary] = (adoption, now)
                 return false
             }
-            return now - best.time >= Self.patience
+            return now - best.time >= Self.timeout
         }
     }
 }

@@ -18,7 +18,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case usersIgnored = "users_ignored"
         case authServiceFailing = "auth_service_failing"
         case storageFailing = "storage_failing"
-        case storageDamaged = "storage_damaged"
+        case storageCorrupt = "storage_damaged"
         case dataRetired = "data_retired"
         case diskPressure = "disk_pressure"
         case memoryPressure = "memory_pressure"
@@ -46,7 +46,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case checkFailed = "check_failed"
 
         /// It reports lost or corrupt data, and lasts until an operator dismisses it.
-        var isLoss: Bool { [.storageDamaged, .linkDropped, .bridgeDropped, .messagesDropped].contains(self) }
+        var isLoss: Bool { [.storageCorrupt, .linkDropped, .bridgeDropped, .messagesDropped].contains(self) }
 
         /// It occurs briefly during ordinary starts and reconnections.
         var isOftenBrief: Bool {

@@ -43,7 +43,7 @@ package final class AlertFile: Sendable {
                     metadata: ["file": "\(path)"]
                 )
                 content.losses.add(
-                    StorageSection.Damage(reason: "the file is unreadable", file: path, kept: 0),
+                    StorageSection.Corruption(reason: "the file is unreadable", file: path, kept: 0),
                     at: nil
                 )
             }

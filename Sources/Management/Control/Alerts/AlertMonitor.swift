@@ -31,10 +31,10 @@ package final class AlertMonitor: Sendable {
     /// This node's alerts. Does not wait for peers.
     package func localAlerts(_ status: StatusRequest.Response, of node: StatusCollector) async -> [Alert] {
         var condition: NodeCondition = NodeCondition(status: status, time: Self.time)
-        let members: [Member] = await node.ring?.members() ?? []
-        condition.absent = await AbsentMembers(ring: node.ring, cluster: node.cluster)
+        let members: [Member] = await node.gossip?.members() ?? []
+        condition.absent = await AbsentMembers(gossip: node.gossip, cluster: node.cluster)
         condition.suspect = members.filter { $0.state == .suspect && $0.tags["role"] == "dunlin" }.map { $0.name }
-        condition.unreachedSeeds = await node.ring?.unreachedSeeds() ?? []
+        condition.unreachedSeeds = await node.gossip?.unreachedSeeds() ?? []
         if status.storage == nil {
             condition.lacksStorage = await node.cluster?.peerStorage().values.contains(true) == true
         }
@@ -78,7 +78,7 @@ package final class AlertMonitor: Sendable {
         async let others: AlertsRequest.Response = Self.queryPeers(of: node)
         let comparison: Task<CheckRequest.Response, any Error>? = check.map(self.recentCheck)
         let peers: AlertsRequest.Response = try await others
-        let dead = await AbsentMembers(ring: node.ring, cluster: node.cluster).dead
+        let dead = await AbsentMembers(gossip: node.gossip, cluster: node.cluster).dead
         let bridges: BridgeListRequest.Response = await survey.list
         return AlertsRequest.Response(
             merging: own + peers.items,
@@ -116,7 +116,9 @@ package final class AlertMonitor: Sendable {
         // Most alerts of a release that does not compute them follow from its status.
         for (name, status) in try await node.queryPeers(StatusRequest()).responses where old.contains(name) {
             var condition = NodeCondition(status: status, time: Self.time)
-            if let damage: StorageSection.Damage = status.storage?.damage { condition.losses.add(damage, at: nil) }
+            if let corruption: StorageSection.Corruption = status.storage?.corruption {
+                condition.losses.add(corruption, at: nil)
+            }
             result.items += condition.alerts
         }
         return result

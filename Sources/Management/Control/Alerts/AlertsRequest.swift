@@ -73,7 +73,7 @@ extension CheckRequest.Difference.Kind {
     fileprivate var alerts: [Alert.Kind] {
         switch self {
         case .rejected: [.memberRejected]
-        case .dead, .silent: [.memberDead, .memberUnresponsive]
+        case .dead, .unresponsive: [.memberDead, .memberUnresponsive]
         case .unlinked, .link: [.linkDown, .memberDead, .memberUnresponsive]
         case .behind: [.linkBehind, .linkDown]
         case .sessions: [.sessionsMissing]

@@ -24,7 +24,7 @@ package final class CertificateFiles: Sendable {
     }
 
     /// A file with more CAs is a public bundle, in which some are always about to expire.
-    private static let privateAuthoritiesMax: Int = 10
+    private static let privateCAsMax: Int = 10
 
     private let state = Mutex(State())
     private let queue = DispatchQueue(label: "certificates")
@@ -38,11 +38,11 @@ package final class CertificateFiles: Sendable {
     }
 
     /// Replaces the files of one user.
-    package func set(certificate: String?, authority: String?, of user: CertificateUse.User) {
+    package func set(certificate: String?, ca: String?, of user: CertificateUse.User) {
         self.state.withLock { state in
             state.sources.removeAll { $0.user == user }
             if let certificate { state.sources.append(Source(user: user, role: .own, path: certificate)) }
-            if let authority { state.sources.append(Source(user: user, role: .authority, path: authority)) }
+            if let ca { state.sources.append(Source(user: user, role: .ca, path: ca)) }
         }
     }
 
@@ -80,7 +80,7 @@ package final class CertificateFiles: Sendable {
             let validity: ClosedRange<Int> = min(Int(certificate.notValidBefore), end)...end
             uses.append(CertificateUse(source.user, source.role, validity: validity, commonName: names?.commonName))
         }
-        if uses.count > Self.privateAuthoritiesMax { uses = [uses[0]] }
+        if uses.count > Self.privateCAsMax { uses = [uses[0]] }
         self.state.withLock { [uses] in $0.contents[source] = (date, uses) }
     }
 }

@@ -11,7 +11,7 @@ package struct CertificateUse: Equatable, Sendable {
     package enum Role: Hashable, Sendable {
         /// The node presents it, as its own certificate or as part of the chain.
         case own
-        case authority
+        case ca
     }
 
     private static let day: Int = 86_400
@@ -48,7 +48,7 @@ package struct CertificateUse: Equatable, Sendable {
             switch self.role {
             case .own:
                 ("", "certificate", "Replace the certificate and key files. The node reloads them automatically.")
-            case .authority:
+            case .ca:
                 (
                     " CA", "CA certificate",
                     "Add its successor to the CA file, renew the certificates that it has issued, and then remove it."

@@ -10,7 +10,7 @@ package final class LossMonitor: Sendable {
         var records: LossRecords
         var linkTotal: UInt64 = 0
         var linkLogged: UInt64 = 0
-        var linkLines = Allowance(in: .minutes(1))
+        var linkLines = WindowedRateLimit(in: .minutes(1))
         var bridgeTotals: [String: UInt64] = [:]
     }
 
@@ -28,8 +28,10 @@ package final class LossMonitor: Sendable {
     package func records() -> LossRecords {
         self.state.withLock { state in
             for loss in self.broker.discards.takeLosses() { state.records.add(loss, at: Self.now) }
-            if let damage: StorageSection.Damage = self.broker.storageStatus.flatMap({ StorageSection($0).damage }) {
-                state.records.add(damage, at: Self.now)
+            if let corruption: StorageSection.Corruption = self.broker.storageStatus.flatMap({
+                StorageSection($0).corruption
+            }) {
+                state.records.add(corruption, at: Self.now)
             }
             return state.records
         }
@@ -63,7 +65,7 @@ package final class LossMonitor: Sendable {
 
     package func dismiss(_ alerts: [Alert]) {
         self.state.withLock { state in
-            if alerts.contains(where: { $0.knownKind == .storageDamaged }) { self.broker.forgetDamage() }
+            if alerts.contains(where: { $0.knownKind == .storageCorrupt }) { self.broker.forgetCorruption() }
             state.records.remove(alerts)
         }
     }

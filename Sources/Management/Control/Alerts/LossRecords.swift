@@ -10,11 +10,11 @@ package struct LossRecords: Codable, Equatable, Sendable {
         var since: String?
         /// The messages by `DiscardReason`, or by one of the reasons of links and bridges.
         var counts: [String: UInt64] = [:]
-        var damage: StorageSection.Damage?
+        var corruption: StorageSection.Corruption?
 
         private enum CodingKeys: String, CodingKey {
             case kind, subject, since, counts
-            case damage = "damage"
+            case corruption = "damage"
         }
     }
 
@@ -45,8 +45,8 @@ package struct LossRecords: Codable, Equatable, Sendable {
         self.update(.bridgeDropped, bridge, at: time) { $0.counts[Self.rejected, default: 0] &+= count }
     }
 
-    mutating func add(_ damage: StorageSection.Damage, at time: String?) {
-        self.update(.storageDamaged, "", at: time) { $0.damage = damage }
+    mutating func add(_ corruption: StorageSection.Corruption, at time: String?) {
+        self.update(.storageCorrupt, "", at: time) { $0.corruption = corruption }
     }
 
     private mutating func update(
@@ -80,7 +80,7 @@ package struct LossRecords: Codable, Equatable, Sendable {
             }
             var alert = Alert(
                 kind,
-                kind == .storageDamaged ? .warning : .critical,
+                kind == .storageCorrupt ? .warning : .critical,
                 node: node,
                 subject: record.subject,
                 "Node \(node) \(text.event).",
@@ -110,11 +110,11 @@ package struct LossRecords: Codable, Equatable, Sendable {
         case .bridgeDropped:
             return Self.text(ofBridge: record.subject, total: total, rejected: record.counts[Self.rejected] ?? 0)
         default:
-            guard let damage: StorageSection.Damage = record.damage else { return nil }
+            guard let corruption: StorageSection.Corruption = record.corruption else { return nil }
             return (
-                damage.kept == 0
-                    ? "found corrupt data in \(damage.file)"
-                    : "found a corrupt database, \(damage.file), and recovered \(damage.kept) records",
+                corruption.kept == 0
+                    ? "found corrupt data in \(corruption.file)"
+                    : "found a corrupt database, \(corruption.file), and recovered \(corruption.kept) records",
                 "Replace its disk or memory card, and restore a backup if data is missing."
             )
         }

@@ -307,7 +307,7 @@ struct NodeCondition: Sendable {
                 .clockSkew,
                 .warning,
                 peer.name,
-                "The clock of \(other) is \(PeerClock.words(lead: lead)), compared with \(self.name).",
+                "The clock of \(other) is \(PeerClock.describe(lead: lead)), compared with \(self.name).",
                 "Check time synchronization (NTP) on both nodes."
             )
         }

@@ -19,7 +19,7 @@ package struct BridgeSurvey: Sendable {
             } else {
                 let reason: String =
                     switch peer.outcome {
-                    case .silent: "silent"
+                    case .unresponsive: "silent"
                     case .unlinked: "unlinked"
                     case .response: "failed"
                     }

@@ -109,7 +109,7 @@ package struct BridgesRequest: ControlRequest {
     /// - Returns: The peer's items, or nil if they are unknown. A release without bridges has no items.
     package static func items(in peer: PeerResponse) -> [Item]? {
         switch peer.outcome {
-        case .silent, .unlinked: return nil
+        case .unresponsive, .unlinked: return nil
         case .response(let line):
             // An unreadable response counts as no response.
             let response: ControlMessage.Response<Response>? = try? JSONDecoder().decode(

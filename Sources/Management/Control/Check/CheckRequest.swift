@@ -16,7 +16,9 @@ package struct CheckRequest: ControlRequest {
 
     package struct Difference: Codable, Equatable, Sendable {
         package enum Kind: String, Codable, CaseIterable, Sendable {
-            case rejected, dead, silent = "silent", unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
+            case rejected, dead
+            case unresponsive = "silent"
+            case unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
                 backlog, bridge, files, directory, sessions
         }
 
@@ -180,8 +182,8 @@ extension CheckRequest.Difference {
             self.init(.rejected, at: name, "\(name.nodeDisplayName) cannot join because its cluster key does not match")
         case .dead(let name):
             self.init(.dead, at: name, "\(name.nodeDisplayName) is dead or unreachable")
-        case .silent(let name):
-            self.init(.silent, at: name, "\(name.nodeDisplayName) did not respond")
+        case .unresponsive(let name):
+            self.init(.unresponsive, at: name, "\(name.nodeDisplayName) did not respond")
         case .unlinked(let name, let reason):
             let why = reason.map { ": \($0)" } ?? ""
             self.init(
@@ -190,7 +192,7 @@ extension CheckRequest.Difference {
                 with: queriedNode,
                 "\(name.nodeDisplayName) cannot be checked because \(queriedNode) has no link to it\(why)"
             )
-        case .stranger(let name, let holder):
+        case .unknownMember(let name, let holder):
             self.init(
                 .unknown,
                 at: queriedNode,
@@ -210,17 +212,17 @@ extension CheckRequest.Difference {
         case .clock(let name, let lead, let other):
             let message =
                 """
-                the clock of \(name.nodeDisplayName) is \(PeerClock.words(lead: lead)), compared with \
+                the clock of \(name.nodeDisplayName) is \(PeerClock.describe(lead: lead)), compared with \
                 \(other.nodeDisplayName)
                 """
             self.init(.clock, at: name, with: other, message)
-        case .linkDown(let opener, let called, let reason):
+        case .linkDown(let initiator, let acceptor, let reason):
             let why = reason.isEmpty ? "" : ": \(reason)"
             self.init(
                 .link,
-                at: opener,
-                with: called,
-                "the link from \(opener.nodeDisplayName) to \(called.nodeDisplayName) is down\(why)"
+                at: initiator,
+                with: acceptor,
+                "the link from \(initiator.nodeDisplayName) to \(acceptor.nodeDisplayName) is down\(why)"
             )
         case .table(let source, let holder, let replica, let own):
             self.init(replica, of: source, at: holder, insteadOf: own)
@@ -282,7 +284,7 @@ extension CheckRequest.Difference.Kind {
             """
             Start the node with the data directory that has them, or give them up with "\(ProgramName.current) forget NAME".
             """
-        case .silent:
+        case .unresponsive:
             "Check the node's host and log. It may be hung, overloaded, or running a version without this command."
         case .unlinked:
             """

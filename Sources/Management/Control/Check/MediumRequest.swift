@@ -17,7 +17,8 @@ package struct MediumRequest: ControlRequest {
 
     /// The warnings of this node and its peers; nil if there are none.
     package static func warnings(of node: StatusCollector) async throws -> [String]? {
-        let responses = [Response(of: node.identity)] + (try await node.queryPeers(MediumRequest())).responses.map(\.body)
+        let responses =
+            [Response(of: node.identity)] + (try await node.queryPeers(MediumRequest())).responses.map(\.body)
         let warnings = responses.compactMap(\.warning)
         return warnings.isEmpty ? nil : warnings
     }

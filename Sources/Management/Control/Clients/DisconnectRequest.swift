@@ -3,22 +3,22 @@ package import LocalBroker
 /// Disconnects a client from the node. It can also ban the client for a while, or end its session.
 package struct DisconnectRequest: ControlRequest {
     package static let command = "disconnect"
-    package static let keepOutSeconds = 0...86_400
+    package static let temporaryBanSeconds = 0...86_400
 
     package var id: String
     /// The duration of the ban in seconds; 0 lifts a ban.
-    package var keepOut: Int?
+    package var temporaryBan: Int?
     package var endsSession: Bool
 
     private enum CodingKeys: String, CodingKey {
         case id
-        case keepOut = "keepOut"
+        case temporaryBan = "keepOut"
         case endsSession
     }
 
-    package init(id: String, keepOut: Int? = nil, endsSession: Bool = false) {
+    package init(id: String, temporaryBan: Int? = nil, endsSession: Bool = false) {
         self.id = id
-        self.keepOut = keepOut
+        self.temporaryBan = temporaryBan
         self.endsSession = endsSession
     }
 
@@ -32,12 +32,14 @@ package struct DisconnectRequest: ControlRequest {
     /// - Throws: `ControlFailure` if the time is not valid.
     package func respond(by broker: Broker) async throws -> Response {
         var storageFailed: Bool?
-        if let keepOut {
-            guard Self.keepOutSeconds.contains(keepOut) else {
-                throw ControlFailure("the ban duration must be between 0 and \(Self.keepOutSeconds.upperBound) seconds")
+        if let temporaryBan {
+            guard Self.temporaryBanSeconds.contains(temporaryBan) else {
+                throw ControlFailure(
+                    "the ban duration must be between 0 and \(Self.temporaryBanSeconds.upperBound) seconds"
+                )
             }
             // Ban the client first, because it may reconnect immediately.
-            if await !broker.keepOut(self.id, forSeconds: keepOut) { storageFailed = true }
+            if await !broker.banTemporarily(self.id, forSeconds: temporaryBan) { storageFailed = true }
         }
         let found: Bool = await self.endsSession ? broker.deleteSession(self.id) : broker.disconnect(self.id)
         return Response(found: found, storageFailed: storageFailed)

@@ -26,11 +26,11 @@ protocol DirectoryPeers: Sendable {
 /// Reaches peers over the cluster's links, which must be authenticated.
 struct LinkedDirectoryPeers: DirectoryPeers {
     let cluster: ClusterService
-    let ring: GossipNode
+    let gossip: GossipNode
 
     func members() async -> DirectoryMembers {
-        var members: DirectoryMembers = DirectoryMembers(remembered: Set(await self.ring.missingStoredMembers()))
-        for member in await self.ring.members() where !member.isLocal && member.tags["role"] == "dunlin" {
+        var members: DirectoryMembers = DirectoryMembers(remembered: Set(await self.gossip.missingStoredMembers()))
+        for member in await self.gossip.members() where !member.isLocal && member.tags["role"] == "dunlin" {
             if member.state == .left {
                 members.left.insert(member.name)
             } else if member.isReachable, member.tags[ClusterService.linkTag] != nil {
@@ -43,17 +43,23 @@ struct LinkedDirectoryPeers: DirectoryPeers {
     }
 
     func send(_ request: DirectorySyncRequest, of peer: String) async -> DirectoryResponse {
-        typealias Request = ControlMessage.Request<DirectorySyncRequest>
-        typealias Response = ControlMessage.Response<DirectorySyncRequest.Response>
+        typealias RequestMessage = ControlMessage.Request<DirectorySyncRequest>
+        typealias ResponseMessage = ControlMessage.Response<DirectorySyncRequest.Response>
         // Strings and integers can always be encoded.
         guard
-            let line: [UInt8] = try? ControlMessage.encode(Request(command: DirectorySyncRequest.command, body: request))
+            let line: [UInt8] = try? ControlMessage.encode(
+                RequestMessage(command: DirectorySyncRequest.command, body: request)
+            )
         else { return .failed }
-        switch await self.cluster.queryWithFullTimeout(ByteBuffer(bytes: line), of: peer, within: Self.timeout(request)) {
-        case .silent, .unlinked: return .failed
+        switch await self.cluster.queryWithFullTimeout(ByteBuffer(bytes: line), of: peer, within: Self.timeout(request))
+        {
+        case .unresponsive, .unlinked: return .failed
         case .response(let buffer):
             // The decoding error is dropped, because it could quote a record.
-            let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
+            let response: ResponseMessage? = try? JSONDecoder().decode(
+                ResponseMessage.self,
+                from: Data(buffer.readableBytesView)
+            )
             if let body: DirectorySyncRequest.Response = response?.body { return .response(body) }
             return DirectorySyncRequest.isUnsupported(error: response?.error) ? .unsupported : .failed
         }

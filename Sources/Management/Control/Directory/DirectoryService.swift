@@ -38,14 +38,14 @@ package final class DirectoryService: Sendable {
     package convenience init(
         broker: Broker,
         cluster: ClusterService?,
-        ring: GossipNode?,
+        gossip: GossipNode?,
         support: DirectorySupport,
         logger: Logger
     ) {
         var write: (@Sendable ([DirectoryRecord]) async throws -> Void)?
         if support.hasStorage { write = { try await broker.storeDirectoryRecords($0) } }
         var peers: LinkedDirectoryPeers?
-        if support.isSecured, let cluster, let ring { peers = LinkedDirectoryPeers(cluster: cluster, ring: ring) }
+        if support.isSecured, let cluster, let gossip { peers = LinkedDirectoryPeers(cluster: cluster, gossip: gossip) }
         self.init(
             node: broker.identity.name,
             support: support,
@@ -55,7 +55,7 @@ package final class DirectoryService: Sendable {
                 enforce: { (keys: Set<DirectoryKey>) in
                     await broker.directoryDidChange(keys)
                     // This fails if the tags are full. Peers then learn of the users from their records.
-                    if broker.directory.read({ $0.userCount > 0 }) { try? await ring?.addTag(Self.usersTag, "1") }
+                    if broker.directory.read({ $0.userCount > 0 }) { try? await gossip?.addTag(Self.usersTag, "1") }
                 },
                 write: write
             ),
@@ -203,7 +203,10 @@ package final class DirectoryService: Sendable {
         }
     }
 
-    private func receipt(for position: DirectorySyncRequest.Position, of name: String) async -> DirectorySyncRequest.Receipt {
+    private func receipt(
+        for position: DirectorySyncRequest.Position,
+        of name: String
+    ) async -> DirectorySyncRequest.Receipt {
         let members: DirectoryMembers = await self.peers?.members() ?? DirectoryMembers()
         var state: DirectorySyncRequest.Receipt.State = .inProgress
         if await self.puller?.pull(from: name, upTo: position, within: self.timing.receiptStep) == true {

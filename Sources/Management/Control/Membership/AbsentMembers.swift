@@ -11,16 +11,16 @@ package struct AbsentMembers: Sendable {
 
     init() {}
 
-    package init(ring: GossipNode?, cluster: ClusterService?) async {
-        let members = await ring?.members() ?? []
+    package init(gossip: GossipNode?, cluster: ClusterService?) async {
+        let members = await gossip?.members() ?? []
         var all = await cluster?.absences() ?? []
         var unrecorded = members.filter {
             $0.tags["role"] == "dunlin" && (cluster == nil || $0.tags[ClusterService.linkTag] == nil)
         }.map(\.name)
         var stopped = members.filter { $0.state == .left }.map(\.name)
         if cluster == nil {
-            stopped += await ring?.stoppedMembers() ?? []
-            unrecorded += await ring?.stoppedMembers() ?? []
+            stopped += await gossip?.stoppedMembers() ?? []
+            unrecorded += await gossip?.stoppedMembers() ?? []
         }
         all += Set(unrecorded).subtracting(all.map(\.name)).map { MemberAbsence(name: $0, sessions: .recovered) }
         for index in all.indices where stopped.contains(all[index].name) { all[index].hasLeft = true }

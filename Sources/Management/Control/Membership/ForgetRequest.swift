@@ -12,7 +12,8 @@ package struct ForgetRequest: ControlRequest {
 
     /// Why a node did not confirm the removal.
     package enum Reason: String, Codable, Sendable {
-        case silent = "silent", unlinked, old, failed
+        case unresponsive = "silent"
+        case unlinked, old, failed
     }
 
     package struct UnconfirmedNode: Codable, Equatable, Sendable {
@@ -53,7 +54,7 @@ package struct ForgetRequest: ControlRequest {
 extension ForgetRequest.Reason {
     fileprivate var explanation: String {
         switch self {
-        case .silent: "did not respond"
+        case .unresponsive: "did not respond"
         case .unlinked: "has no link to this node"
         case .old: "runs a version without this command"
         case .failed: "returned an error or still considers the member alive"

@@ -24,14 +24,14 @@ package struct ForgetRequestHandler: Sendable {
 
     private let node: String
     private let broker: Broker
-    private let ring: GossipNode
+    private let gossip: GossipNode
     private let cluster: ClusterService?
     private let logger: Logger
 
-    package init(node: String, broker: Broker, ring: GossipNode, cluster: ClusterService?, logger: Logger) {
+    package init(node: String, broker: Broker, gossip: GossipNode, cluster: ClusterService?, logger: Logger) {
         self.node = node
         self.broker = broker
-        self.ring = ring
+        self.gossip = gossip
         self.cluster = cluster
         self.logger = logger
     }
@@ -67,9 +67,9 @@ package struct ForgetRequestHandler: Sendable {
         let name: String = request.name
         let presence: MemberPresence
         if request.isDryRun {
-            presence = await self.ring.presence(of: name)
+            presence = await self.gossip.presence(of: name)
         } else {
-            presence = await self.ring.removeDeparted(name)
+            presence = await self.gossip.removeDeparted(name)
         }
         guard presence != .live else { return ForgetLocallyRequest.Response(isKnown: true, isLive: true) }
         let holdsData: Bool = await self.holdsData(of: name)
@@ -139,12 +139,12 @@ package struct ForgetRequestHandler: Sendable {
         for peer in peers {
             switch peer.outcome {
             case .response(let buffer): Self.record(buffer, from: peer.name, in: &responses)
-            case .silent: responses.failures[peer.name] = .silent
+            case .unresponsive: responses.failures[peer.name] = .unresponsive
             case .unlinked: responses.failures[peer.name] = .unlinked
             }
         }
         // A member is not a link peer if either node runs with `--link-port off`.
-        let members: [Member] = await self.ring.members()
+        let members: [Member] = await self.gossip.members()
         for member in members where member.isReachable && member.tags["role"] == "dunlin" {
             guard responses.byNode[member.name] == nil, responses.failures[member.name] == nil else { continue }
             responses.failures[member.name] = .unlinked
@@ -153,8 +153,11 @@ package struct ForgetRequestHandler: Sendable {
     }
 
     private static func record(_ buffer: ByteBuffer, from peer: String, in responses: inout Responses) {
-        typealias Response = ControlMessage.Response<ForgetLocallyRequest.Response>
-        let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
+        typealias ResponseMessage = ControlMessage.Response<ForgetLocallyRequest.Response>
+        let response: ResponseMessage? = try? JSONDecoder().decode(
+            ResponseMessage.self,
+            from: Data(buffer.readableBytesView)
+        )
         if let body: ForgetLocallyRequest.Response = response?.body {
             responses.byNode[peer] = body
         } else if ForgetLocallyRequest.isUnsupported(error: response?.error) {

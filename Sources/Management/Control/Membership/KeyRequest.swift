@@ -33,7 +33,8 @@ package struct KeyRequest: ControlRequest {
 
     package struct Entry: Codable, Equatable, Sendable {
         package enum Outcome: String, Codable, Sendable {
-            case done, refused, silent = "silent"
+            case done, refused
+            case unresponsive = "silent"
         }
 
         package var name: String
@@ -50,10 +51,10 @@ extension KeyRequest.Response {
         self.node = node
         self.key = key
         let responded = report.responses.map { KeyRequest.Entry(name: $0, $1, isList: isList) }
-        let silent = report.silent.map { name in
-            KeyRequest.Entry(name: name, outcome: .silent, message: "no response")
+        let unresponsive = report.unresponsive.map { name in
+            KeyRequest.Entry(name: name, outcome: .unresponsive, message: "no response")
         }
-        self.members = (responded + silent).sorted { $0.name < $1.name }
+        self.members = (responded + unresponsive).sorted { $0.name < $1.name }
     }
 
     /// Whether every member carried out the action.

@@ -4,21 +4,21 @@ import Support
 /// Handles requests that list or change the cluster's gossip keys.
 package struct KeyRequestHandler: Sendable {
     package let node: String
-    package let ring: GossipNode
+    package let gossip: GossipNode
 
-    package init(node: String, ring: GossipNode) {
+    package init(node: String, gossip: GossipNode) {
         self.node = node
-        self.ring = ring
+        self.gossip = gossip
     }
 
     package func respond(_ request: KeyRequest) async throws -> KeyRequest.Response {
         do {
             guard request.action != .list else {
-                let report = try await self.ring.performOnKeys(.list)
+                let report = try await self.gossip.performOnKeys(.list)
                 return KeyRequest.Response(node: self.node, key: nil, report: report, isList: true)
             }
             let operation = try await self.operation(request)
-            let report = try await self.ring.performOnKeys(operation.operation)
+            let report = try await self.gossip.performOnKeys(operation.operation)
             let key = operation.key.fingerprint
             return KeyRequest.Response(node: self.node, key: key, report: report, isList: false)
         } catch let refusal as KeyRefusal {
@@ -32,7 +32,7 @@ package struct KeyRequestHandler: Sendable {
             guard let key = KeyRing.Key(base64: text) else { throw Self.isNoKey }
             return (.add(key), key)
         }
-        let report = try await self.ring.performOnKeys(.list)
+        let report = try await self.gossip.performOnKeys(.list)
         let key = try self.key(text, among: report.responses[self.node]?.keys ?? [])
         if !request.isForced { try Self.check(request.action, key, report) }
         return (request.action == .use ? .use(key) : .remove(key), key)
@@ -57,7 +57,7 @@ package struct KeyRequestHandler: Sendable {
     /// only if none encrypts with it.
     private static func check(_ action: KeyRequest.Action, _ key: KeyRing.Key, _ report: KeyReport) throws {
         let own = key.fingerprint
-        var reasons: [String] = report.silent.map { "\($0) did not report its keys" }
+        var reasons: [String] = report.unresponsive.map { "\($0) did not report its keys" }
         for (name, response) in report.responses.sorted(by: { $0.key < $1.key }) {
             let keys = response.fingerprints
             if let refusal = response.refusal {

@@ -43,8 +43,10 @@ package struct ClusterTraceRequest: ControlRequest {
             if items.count == part.items.count { response.missed &+= part.missed }
         }
         // The packets of one node stay in their order.
-        response.items = response.items.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }
-            .map(\.element)
+        response.items = response.items.enumerated().sorted {
+            ($0.element.time, $0.offset) < ($1.element.time, $1.offset)
+        }
+        .map(\.element)
         guard self.after == nil else { return response }
         let others: [(node: String, body: ClientRequest.Response)] = try await status.queryPeers(
             ClientRequest(id: self.id)

@@ -27,7 +27,7 @@ package struct EventsRequest: ControlRequest {
     }
 
     /// A recorded event. Its text is formatted on request, because most events are never read.
-    package struct Noted: Sendable {
+    package struct Recorded: Sendable {
         package enum Content: Sendable {
             /// Client changes are frequent, so they are stored as plain values instead of closures.
             case change(ClientChange)
@@ -66,7 +66,7 @@ package struct EventsRequest: ControlRequest {
         package var next: UInt64
     }
 
-    package func respond(from events: RecentEntries<Noted>) -> Response {
+    package func respond(from events: RecentEntries<Recorded>) -> Response {
         let limit = min(max(1, self.limit ?? Self.limitMax), Self.limitMax)
         let (found, next) = events.read(after: self.after, limit: limit) { event in
             self.client.map { event.client == $0 } ?? true
@@ -75,12 +75,12 @@ package struct EventsRequest: ControlRequest {
     }
 }
 
-extension RecentEntries<EventsRequest.Noted> {
+extension RecentEntries<EventsRequest.Recorded> {
     /// Declared in this module, so that the compiler specializes `add` for this entry type.
-    package func note(_ content: EventsRequest.Noted.Content, of client: String?) {
+    package func note(_ content: EventsRequest.Recorded.Content, of client: String?) {
         // The approximate size of an event apart from its strings.
         let bytes = 200 + (client?.utf8.count ?? 0)
-        self.add(EventsRequest.Noted(client: client, content: content), bytes: bytes)
+        self.add(EventsRequest.Recorded(client: client, content: content), bytes: bytes)
     }
 }
 

@@ -81,8 +81,8 @@ extension TraceRequest.Item {
         self.qos = packet.qos
         self.retain = isPublish ? packet.isRetained : nil
         self.dup = isPublish ? packet.isDuplicate : nil
-        let isCut = packet.payloadSize > packet.payload.count
-        self.payload = isPublish ? PayloadText.text(packet.payload, isCut: isCut) : nil
+        let isTruncated = packet.payloadSize > packet.payload.count
+        self.payload = isPublish ? PayloadText.text(packet.payload, isTruncated: isTruncated) : nil
         self.payloadBase64 = isPublish && self.payload == nil ? Base64.encode(packet.payload) : nil
         self.payloadSize = isPublish ? packet.payloadSize : nil
         self.text = packet.text

@@ -112,7 +112,10 @@ extension QueueRequest.Item {
         self.ageSeconds = message.time.map { Int((now - min($0, now)) / 1_000) }
         self.topic = message.topic
         guard message.topic != nil else { return }
-        self.payload = PayloadText.text(message.payloadStart, isCut: message.payloadSize > message.payloadStart.count)
+        self.payload = PayloadText.text(
+            message.payloadStart,
+            isTruncated: message.payloadSize > message.payloadStart.count
+        )
         self.payloadBase64 = self.payload == nil ? Base64.encode(message.payloadStart) : nil
         self.payloadSize = message.payloadSize
     }

@@ -10,7 +10,7 @@ import Darwin
 /// Admits a limited number of concurrent connections to the control socket, from the node's user and root only. Owned
 /// by the socket's event loop.
 package final class ControlAdmission: Sendable {
-    package static let askersMax = 16
+    package static let connectionsMax = 16
 
     /// The time limits for receiving the request, and for the whole exchange.
     package struct Times: Sendable {
@@ -21,39 +21,39 @@ package final class ControlAdmission: Sendable {
     private let loop: any EventLoop
     private let router: ControlRouter
     private let times: Times
-    private let askers: NIOLoopBoundBox<Int>
+    private let connections: NIOLoopBoundBox<Int>
     private let userID = geteuid()
 
     package init(router: ControlRouter, times: Times, loop: any EventLoop) {
         self.loop = loop
         self.router = router
         self.times = times
-        self.askers = NIOLoopBoundBox.makeBoxSendingValue(0, eventLoop: loop)
+        self.connections = NIOLoopBoundBox.makeBoxSendingValue(0, eventLoop: loop)
     }
 
     /// Whether there is no connection. True also if the loop is gone.
     package var isIdle: Bool {
-        get async { (try? await self.loop.submit { self.askers.value == 0 }.get()) ?? true }
+        get async { (try? await self.loop.submit { self.connections.value == 0 }.get()) ?? true }
     }
 
     /// - Returns: a future whose failure closes the channel.
     package func admit(_ channel: any Channel) -> EventLoopFuture<Void> {
-        self.asker(channel).flatMapThrowing { asker in
-            let isAllowed = asker.map { $0 == self.userID || $0 == 0 } ?? true
-            guard isAllowed, self.askers.value < Self.askersMax else { throw ChannelError.ioOnClosedChannel }
-            self.askers.value += 1
+        self.peerUserID(channel).flatMapThrowing { peerUserID in
+            let isAllowed = peerUserID.map { $0 == self.userID || $0 == 0 } ?? true
+            guard isAllowed, self.connections.value < Self.connectionsMax else { throw ChannelError.ioOnClosedChannel }
+            self.connections.value += 1
             try channel.pipeline.syncOperations.addHandler(
                 ControlConnection(times: self.times) { line in
                     await self.router.respond(line)
                 } onEnd: {
-                    self.askers.value -= 1
+                    self.connections.value -= 1
                 }
             )
         }
     }
 
     /// The client's user ID; nil if the system does not report it. Then only file permissions restrict access.
-    private func asker(_ channel: any Channel) -> EventLoopFuture<UInt32?> {
+    private func peerUserID(_ channel: any Channel) -> EventLoopFuture<UInt32?> {
         #if os(Linux)
         guard let provider = channel as? any SocketOptionProvider else {
             return channel.eventLoop.makeFailedFuture(ChannelError.operationUnsupported)

@@ -47,13 +47,13 @@ package struct ControlClient {
         let line: [UInt8]?
         do {
             let message = ControlMessage.Request(command: type(of: request).command, body: request)
-            let request: [UInt8] = try ControlMessage.encode(message)
+            let encoded: [UInt8] = try ControlMessage.encode(message)
             // The node would close the connection, which looks like a lack of permission.
-            guard request.count <= ControlMessage.requestBytesMax else {
+            guard encoded.count <= ControlMessage.requestBytesMax else {
                 throw ControlFailure("it is larger than \(ControlMessage.requestBytesMax) bytes")
             }
             let socket = try LocalSocket(connectingTo: self.path, within: timeout)
-            try socket.write(request)
+            try socket.write(encoded)
             line = try socket.readLine(bytesMax: ControlMessage.responseBytesMax)
         } catch let error as SocketError {
             throw self.failure(error, timeout)

@@ -38,7 +38,7 @@ package struct ControlRouter: Sendable {
     /// - Returns: the line to send back, which holds either the response or an error.
     package func respond(_ line: [UInt8], bytesMax: Int = ControlMessage.responseBytesMax) async -> [UInt8] {
         do {
-            let response = try await self.respond(Data(line))
+            let response = try await self.dispatch(Data(line))
             guard response.count <= bytesMax else { throw ControlFailure("the response exceeds \(bytesMax) bytes") }
             return response
         } catch {
@@ -48,7 +48,7 @@ package struct ControlRouter: Sendable {
         }
     }
 
-    private func respond(_ line: Data) async throws -> [UInt8] {
+    private func dispatch(_ line: Data) async throws -> [UInt8] {
         guard let head = try? JSONDecoder().decode(ControlMessage.Head.self, from: line) else {
             throw ControlFailure("the request must be one line of JSON with 'version' and 'command' fields")
         }

@@ -89,7 +89,7 @@ package final class ControlServer: Sendable {
     private static func findPlace(_ place: Place, name: String) throws(ControlFailure) -> String {
         switch place {
         case .path(let path):
-            switch LocalSocket.tenant(of: path) {
+            switch LocalSocket.occupant(of: path) {
             case .nobody, .dead: return path
             case .live: throw ControlFailure("\(path): the socket is in use by another process")
             case .unknown(let reason): throw ControlFailure("\(path): \(reason); remove it or choose another path")
@@ -111,9 +111,9 @@ package final class ControlServer: Sendable {
     private static func findPlace(_ folder: ControlDirectory, _ name: String) throws(ControlFailure) -> String {
         try folder.prepare(userID: geteuid())
         // Remove sockets that killed nodes have left, so that these do not pile up.
-        for path in folder.sockets where LocalSocket.tenant(of: path) == .dead { unlink(path) }
+        for path in folder.sockets where LocalSocket.occupant(of: path) == .dead { unlink(path) }
         var path = folder.socket(name)
-        switch LocalSocket.tenant(of: path) {
+        switch LocalSocket.occupant(of: path) {
         case .nobody, .dead: break
         // A node in another network namespace may have the same address.
         case .live, .unknown: path = folder.socket("\(name)-\(getpid())")

@@ -14,7 +14,7 @@ package final class LocalSocket {
     private let deadline: NIODeadline
 
     /// What is found at a socket's path.
-    package enum Tenant: Equatable {
+    package enum Occupant: Equatable {
         case nobody
         /// The socket exists, but its process has exited.
         case dead
@@ -24,7 +24,7 @@ package final class LocalSocket {
     }
 
     /// Finds out whether a process is listening at `path`.
-    package static func tenant(of path: String) -> Tenant {
+    package static func occupant(of path: String) -> Occupant {
         // Connecting to a regular file also fails with ECONNREFUSED, but the file must not be mistaken for an abandoned
         // socket. A missing file is handled below.
         if let facts = FileFacts(path), facts.kind != .socket { return .unknown("not a socket") }

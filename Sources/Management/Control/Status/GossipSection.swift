@@ -52,7 +52,10 @@ extension GossipSection {
     }
 
     /// The same statistics as topics below `$SYS/broker`.
-    package static func systemFigures(members: [Member], statistics: GossipStatistics) -> [(name: String, value: Int)] {
+    package static func systemTopicValues(
+        members: [Member],
+        statistics: GossipStatistics
+    ) -> [(name: String, value: Int)] {
         let states = MemberState.allCases.map { state in
             (name: "gossip/members/\(state)", value: members.count { $0.state == state })
         }

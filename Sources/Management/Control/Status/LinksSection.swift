@@ -102,7 +102,7 @@ extension LinksSection {
     }
 
     /// The totals of all links, as topics below `$SYS/broker`.
-    package static func systemFigures(_ totals: LinkTotals) -> [(name: String, value: Int)] {
+    package static func systemTopicValues(_ totals: LinkTotals) -> [(name: String, value: Int)] {
         let state = [
             ("connected", totals.connected), ("missing", totals.missing), ("congested", totals.congested),
             ("queued-messages", totals.queuedMessages), ("queued-bytes", totals.queuedBytes),
@@ -210,7 +210,7 @@ extension LinksSection.Peer {
         if let via = self.incomingVia { remarks.append("\(name): incoming link is relayed through \(via)") }
         if let lead = self.clockAheadMilliseconds, lead.magnitude > ClockReading.differenceMax {
             remarks.append(
-                "\(name): clock is \(PeerClock.words(lead: lead)); check time synchronization on both nodes"
+                "\(name): clock is \(PeerClock.describe(lead: lead)); check time synchronization on both nodes"
             )
         }
         if self.isCongested { remarks.append("\(name): link is congested; applying backpressure to publishers") }

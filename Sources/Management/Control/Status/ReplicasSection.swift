@@ -62,7 +62,9 @@ package struct ReplicasSection: StatusSection {
     package var ledgerOverflows: UInt64?
 
     package enum CodingKeys: String, CodingKey {
-        case wanted, batch, replicaNodes = "backups", hostedReplicas = "copies"
+        case wanted, batch
+        case replicaNodes = "backups"
+        case hostedReplicas = "copies"
         case promotedReplicas = "stand_ins"
         case unsafeMessages = "unsafe"
         case aloneSeconds = "alone_seconds"
@@ -104,11 +106,19 @@ extension ReplicasSection {
             batch: status.batch,
             replicaNodes: status.replicaNodes.map { ReplicaNode(name: $0.name, inSync: $0.isInSync, batch: $0.batch) },
             hostedReplicas: status.replicas.map {
-                HostedReplica(primary: $0.primary, complete: $0.isComplete, batch: $0.batch, sessions: $0.sessions, bytes: $0.bytes)
+                HostedReplica(
+                    primary: $0.primary,
+                    complete: $0.isComplete,
+                    batch: $0.batch,
+                    sessions: $0.sessions,
+                    bytes: $0.bytes
+                )
             },
-            promotedReplicas: status.promotedReplicas.map { PromotedReplica(primary: $0.primary, sessions: $0.sessions) },
+            promotedReplicas: status.promotedReplicas.map {
+                PromotedReplica(primary: $0.primary, sessions: $0.sessions)
+            },
             unsafeMessages: status.unsafeAcknowledgements,
-            aloneSeconds: status.aloneSeconds,
+            aloneSeconds: status.unreplicatedSeconds,
             unsafeBacklog: status.unsafeBacklog,
             underReplicated: status.underReplicated,
             ledgerOverflows: status.ledgerOverflows
@@ -116,13 +126,13 @@ extension ReplicasSection {
     }
 
     /// The statistics as topics below `$SYS/broker`.
-    package static func systemFigures(_ status: ReplicaStatus) -> [(name: String, value: Int)] {
+    package static func systemTopicValues(_ status: ReplicaStatus) -> [(name: String, value: Int)] {
         [
             ("replicas/backups", status.replicaNodes.count(where: \.isInSync)),
             ("replicas/copies", status.replicas.count(where: \.isComplete)),
             ("replicas/stand-ins", status.promotedReplicas.count),
             ("replicas/unsafe", Int(clamping: status.unsafeAcknowledgements)),
-            ("replicas/alone-seconds", Int(clamping: status.aloneSeconds)),
+            ("replicas/alone-seconds", Int(clamping: status.unreplicatedSeconds)),
             ("replicas/under-replicated", Int(clamping: status.underReplicated)),
             ("replicas/ledger-overflows", Int(clamping: status.ledgerOverflows)),
             ("replicas/unsafe-backlog", status.unsafeBacklog),

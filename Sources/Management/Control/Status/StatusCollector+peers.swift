@@ -25,7 +25,7 @@ extension StatusCollector {
             }
             let reason: String =
                 switch peer.outcome {
-                case .silent: "silent"
+                case .unresponsive: "silent"
                 case .unlinked: "unlinked"
                 case .response: Request.isUnsupported(error: response?.error) ? "old" : "failed"
                 }

@@ -9,7 +9,7 @@ package struct StatusCollector: Sendable {
     package let bootEpoch: UInt64
     package let broker: Broker
     package let cluster: ClusterService?
-    package let ring: GossipNode?
+    package let gossip: GossipNode?
     package let bridges: @Sendable () async -> [BridgesRequest.Item]
     /// Adds what only the owner of these parts knows.
     private let complete: @Sendable (inout StatusRequest.Response) -> Void
@@ -19,7 +19,7 @@ package struct StatusCollector: Sendable {
         bootEpoch: UInt64,
         broker: Broker,
         cluster: ClusterService? = nil,
-        ring: GossipNode? = nil,
+        gossip: GossipNode? = nil,
         bridges: @escaping @Sendable () async -> [BridgesRequest.Item] = { [] },
         complete: @escaping @Sendable (inout StatusRequest.Response) -> Void = { _ in }
     ) {
@@ -27,15 +27,15 @@ package struct StatusCollector: Sendable {
         self.bootEpoch = bootEpoch
         self.broker = broker
         self.cluster = cluster
-        self.ring = ring
+        self.gossip = gossip
         self.bridges = bridges
         self.complete = complete
     }
 
     /// Whether a mismatched key or certificate excludes the node from its cluster. Does not wait for a shard.
-    package static func isRejected(ring: GossipNode?, cluster: ClusterService?) async -> Bool {
+    package static func isRejected(gossip: GossipNode?, cluster: ClusterService?) async -> Bool {
         if cluster?.isRejected == true { return true }
-        return await ring?.isRejected() ?? false
+        return await gossip?.isRejected() ?? false
     }
 
     package func respond() async throws -> StatusRequest.Response {
@@ -46,7 +46,7 @@ package struct StatusCollector: Sendable {
 
     private func collect() async throws -> StatusRequest.Response {
         let status = try await self.broker.status()
-        let members = await self.ring?.members() ?? []
+        let members = await self.gossip?.members() ?? []
         let expiry = self.broker.certificateExpirySeconds
         var response = StatusRequest.Response(
             node: NodeSection(
@@ -60,7 +60,7 @@ package struct StatusCollector: Sendable {
             ),
             broker: BrokerSection(status)
         )
-        response.node.isRejected = await Self.isRejected(ring: self.ring, cluster: self.cluster)
+        response.node.isRejected = await Self.isRejected(gossip: self.gossip, cluster: self.cluster)
         response.storage = self.broker.storageStatus.map { StorageSection($0) }
         if response.storage != nil, let written = self.broker.writtenBytes {
             response.storage?.writtenBytes = written.total
@@ -68,8 +68,8 @@ package struct StatusCollector: Sendable {
         }
         let bridges: [BridgesRequest.Item] = await self.bridges()
         response.bridges = bridges.isEmpty ? nil : bridges.map(\.published)
-        guard let ring = self.ring else { return response }
-        response.gossip = GossipSection(members: members, statistics: await ring.statistics())
+        guard let gossip = self.gossip else { return response }
+        response.gossip = GossipSection(members: members, statistics: await gossip.statistics())
         guard let cluster = self.cluster else { return response }
         let links = await cluster.status()
         response.links = LinksSection(links, members: members)

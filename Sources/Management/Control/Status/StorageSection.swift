@@ -8,7 +8,7 @@ package struct StorageSection: StatusSection {
     package var changes: UInt64
     package var failures: UInt64
     package var writeSeconds: Double
-    package var damage: Damage?
+    package var corruption: Corruption?
     /// Why the disk is failing; nil if it works, even if it is full.
     package var error: String?
     /// Nil if the system does not count them.
@@ -16,14 +16,16 @@ package struct StorageSection: StatusSection {
     package var writtenBytesPerDay: UInt64?
 
     /// A corrupt database: the node's own at startup, or a replica.
-    package struct Damage: Codable, Equatable, Sendable {
+    package struct Corruption: Codable, Equatable, Sendable {
         package var reason: String
         package var file: String
         package var kept: Int
     }
 
     package enum CodingKeys: String, CodingKey {
-        case failing, writes, changes, failures, damage = "damage", error
+        case failing, writes, changes, failures
+        case corruption = "damage"
+        case error
         case writeSeconds = "write_seconds"
         case writtenBytes = "written_bytes"
         case writtenBytesPerDay = "written_bytes_per_day"
@@ -39,8 +41,10 @@ package struct StorageSection: StatusSection {
         if let writtenBytesPerDay {
             rows.append(("written", "\(StatusText.bytes(Int(clamping: writtenBytesPerDay))) per day"))
         }
-        if let damage {
-            rows.append(("corruption", "\(damage.reason); \(damage.kept) records recovered from \(damage.file)"))
+        if let corruption {
+            rows.append(
+                ("corruption", "\(corruption.reason); \(corruption.kept) records recovered from \(corruption.file)")
+            )
         }
         return StatusText.section("storage", rows)
     }
@@ -55,7 +59,7 @@ extension StorageSection {
             changes: status.statistics.changes,
             failures: status.statistics.failures,
             writeSeconds: seconds,
-            damage: status.damage.map { Damage(reason: $0.reason, file: $0.path, kept: $0.kept) },
+            corruption: status.corruption.map { Corruption(reason: $0.reason, file: $0.path, kept: $0.kept) },
             error: status.health.reason
         )
     }

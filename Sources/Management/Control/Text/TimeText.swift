@@ -31,9 +31,9 @@ package enum TimeText {
 package enum PayloadText {
     /// Returns the bytes as text, or nil if they are not valid UTF-8.
     ///
-    /// - Parameter isCut: more bytes follow, so that the last character may be incomplete.
-    package static func text(_ bytes: [UInt8], isCut: Bool) -> String? {
-        for missing in 0...(isCut ? min(3, bytes.count) : 0) {
+    /// - Parameter isTruncated: more bytes follow, so that the last character may be incomplete.
+    package static func text(_ bytes: [UInt8], isTruncated: Bool) -> String? {
+        for missing in 0...(isTruncated ? min(3, bytes.count) : 0) {
             if let text = String(validating: bytes.dropLast(missing), as: UTF8.self) { return text }
         }
         return nil

@@ -43,17 +43,17 @@ package struct DataBackup: Sendable, Equatable {
                 errno == ENOENT ? "\(directory) contains no Dunlin database" : "\(database): \(Self.reason)"
             )
         }
-        let place = try BackupPlace(path)
+        let location = try BackupLocation(path)
         do {
-            try Self.requireApart(place, from: directory)
-            let copy = "\(place.draft)/\(Self.database)"
+            try Self.requireApart(location, from: directory)
+            let copy = "\(location.draft)/\(Self.database)"
             let node = try Self.mapErrors(of: database) {
                 try SQLiteBackup.copy(
                     database,
                     readChangeLog: { try ChangeFile.contents(in: directory) ?? [] },
                     to: copy,
                     keepsRetained: keepsRetained,
-                    onSize: place.requireRoom
+                    onSize: location.requireRoom
                 )
             }
             try FileCopy.settle(copy)
@@ -63,23 +63,23 @@ package struct DataBackup: Sendable, Equatable {
                     && !Self.left.contains($0)
             }
             for name in others {
-                bytes += try FileCopy.copy("\(directory)/\(name)", to: "\(place.draft)/\(name)")
+                bytes += try FileCopy.copy("\(directory)/\(name)", to: "\(location.draft)/\(name)")
             }
-            DurableFile.syncDirectoryIfPossible(place.draft)
-            try place.finish()
-            return DataBackup(path: FileCopy.realPath(place.path) ?? place.path, node: node, bytes: bytes)
+            DurableFile.syncDirectoryIfPossible(location.draft)
+            try location.finish()
+            return DataBackup(path: FileCopy.realPath(location.path) ?? location.path, node: node, bytes: bytes)
         } catch {
-            place.abandon()
+            location.abandon()
             throw error
         }
     }
 
     /// Rejects a location inside the data directory, where each backup would contain the earlier ones.
-    private static func requireApart(_ place: BackupPlace, from directory: String) throws {
-        guard let draft = FileCopy.realPath(place.draft), let data = FileCopy.realPath(directory) else { return }
+    private static func requireApart(_ location: BackupLocation, from directory: String) throws {
+        guard let draft = FileCopy.realPath(location.draft), let data = FileCopy.realPath(directory) else { return }
         guard draft.hasPrefix(data + "/") else { return }
         throw BackupError(
-            "\(place.path) is inside the data directory; choose another location, preferably on another disk"
+            "\(location.path) is inside the data directory; choose another location, preferably on another disk"
         )
     }
 
@@ -94,7 +94,7 @@ package struct DataBackup: Sendable, Equatable {
                 switch error.kind {
                 case .full: "the destination file system is full"
                 case .cannotOpen: "it cannot be opened; run the backup as its owner or as root"
-                case .damaged:
+                case .corrupt:
                     "it is corrupt; start a node with it to recover the readable data"
                 default: error.description
                 }

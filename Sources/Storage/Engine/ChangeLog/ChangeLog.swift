@@ -25,7 +25,7 @@ struct ChangeLog: Sendable {
 
     /// Recovers the changes that an earlier process left in the log. Writes nothing.
     ///
-    /// - Throws: `DatabaseError.damage` if the log shows that changes are lost.
+    /// - Throws: `DatabaseError.corruption` if the log shows that changes are lost.
     init(in directory: String, of database: Database) throws {
         let generation: UInt64 = try ChangeLogTable.generation(of: database)
         let contents: [UInt8]? = try ChangeFile.contents(in: directory)
@@ -34,7 +34,7 @@ struct ChangeLog: Sendable {
         // The counter must exceed that of an ignored log. If the log's deletion does not reach the disk, the log could
         // otherwise appear to be ahead of the database later.
         self.commits = max(commits, replay.foreignCommit)
-        if case .corrupt(let reason) = replay.condition { throw DatabaseError.damage(reason) }
+        if case .corrupt(let reason) = replay.condition { throw DatabaseError.corruption(reason) }
         self.directory = directory
         self.wasMissing = generation != 0 && contents == nil
         self.wasIncomplete = replay.condition == .incomplete && contents != nil

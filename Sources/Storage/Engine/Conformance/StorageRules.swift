@@ -25,10 +25,10 @@ public enum StorageRules {
     /// - Parameter open: Opens the same storage on every call. It must be empty initially, and is left empty.
     /// - Throws: `Broken` with all violations, or the error from the first call to `open`.
     public static func check(outlivesClosing: Bool = true, _ open: () async throws -> any Storage) async throws {
-        var exam = StorageExam(try await open())
-        await exam.checkAll()
-        if outlivesClosing { await exam.checkReopening(open) }
-        await exam.close()
-        guard exam.broken.isEmpty else { throw Broken(rules: exam.broken) }
+        var run = StorageConformanceRun(try await open())
+        await run.checkAll()
+        if outlivesClosing { await run.checkReopening(open) }
+        await run.close()
+        guard run.broken.isEmpty else { throw Broken(rules: run.broken) }
     }
 }

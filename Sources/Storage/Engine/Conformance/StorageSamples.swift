@@ -1,4 +1,4 @@
-/// Values for `StorageExam`.
+/// Values for `StorageConformanceRun`.
 enum StorageSamples {
     /// A value whose key has these numbers. Values of different versions differ in a non-key field, if the table has
     /// one.

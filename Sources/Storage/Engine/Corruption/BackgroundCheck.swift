@@ -81,7 +81,7 @@ final class BackgroundCheck: Sendable {
             let database = try Database(path: self.path, .readOnly)
             try DatabaseCheck.run(on: database) { self.shouldStop }
             return nil
-        } catch let error as DatabaseError where error.kind == .damaged || error.isUnreadable {
+        } catch let error as DatabaseError where error.kind == .corrupt || error.isUnreadable {
             return !self.shouldStop && DiskProbe.succeeds(in: self.directory) ? error : nil
         } catch {
             // Any other failure also affects the storage's own connection, which reports it.

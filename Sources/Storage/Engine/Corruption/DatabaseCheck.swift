@@ -42,12 +42,12 @@ enum DatabaseCheck {
 
     private static func check(_ database: Database, verifiesRows: Bool) throws {
         let result: String? = try database.text(verifiesRows ? "PRAGMA integrity_check(1)" : "PRAGMA quick_check(1)")
-        guard result == "ok" else { throw DatabaseError.damage(result ?? "the integrity check returned no result") }
+        guard result == "ok" else { throw DatabaseError.corruption(result ?? "the integrity check returned no result") }
         guard verifiesRows, try database.hasChecksums else { return }
         for table in StorageTable.allCases.map(TableLayout.of) {
             let query: String = "SELECT 1 FROM \(table.name) WHERE \(try table.isCorrupt(in: database)) LIMIT 1"
             guard try database.integer(query) == nil else {
-                throw DatabaseError.damage("corrupt row in table \(table.name)")
+                throw DatabaseError.corruption("corrupt row in table \(table.name)")
             }
         }
     }

@@ -51,7 +51,7 @@ struct DatabaseRepair: Sendable {
             do {
                 try await self.writeDraft(of: StorageTable.allCases)
             } catch let error as DatabaseError where self.isLackOfSpace(error) {
-                _ = try DamagedDatabase.beginDraft(self.path)
+                _ = try CorruptDatabase.beginDraft(self.path)
                 if try await self.repairInPlace() { return }
                 try await self.writeDraft(of: [.settings])
             }
@@ -59,10 +59,10 @@ struct DatabaseRepair: Sendable {
             guard DiskProbe.succeeds(in: self.directory) else {
                 throw StorageError.failed(reason: "the disk is failing")
             }
-            try DamagedDatabase.makeReplacement(of: self.path)
+            try CorruptDatabase.makeReplacement(of: self.path)
         } catch {
             // An incomplete draft only wastes space.
-            _ = try? DamagedDatabase.beginDraft(self.path)
+            _ = try? CorruptDatabase.beginDraft(self.path)
             let reason: String = (error as? DatabaseError).map(SQLiteStorage.reason) ?? plainDescription(of: error)
             throw StorageError.notUsable(
                 path: self.path,
@@ -91,7 +91,7 @@ struct DatabaseRepair: Sendable {
                 )
                 try self.complete(database, generation: generation, commits: commits)
             }
-        } catch let error as DatabaseError where error.kind == .damaged || error.isSchemaMismatch || error.isUnreadable
+        } catch let error as DatabaseError where error.kind == .corrupt || error.isSchemaMismatch || error.isUnreadable
         {
             return false
         }
@@ -105,7 +105,7 @@ struct DatabaseRepair: Sendable {
             guard let file: BlockReader = try BlockReader.open(path), file.hasUnreadableBlock(before: end) else {
                 continue
             }
-            let draft: String = try DamagedDatabase.beginDraft(self.path)
+            let draft: String = try CorruptDatabase.beginDraft(self.path)
             try file.copy(to: draft)
             // The old file stays if possible, so that the file system does not reuse its bad blocks for the new database.
             _ = unlink(path + ".unreadable")
@@ -115,7 +115,7 @@ struct DatabaseRepair: Sendable {
     }
 
     private func writeDraft(of tables: [StorageTable]) async throws {
-        let queue: DatabaseQueue = try DatabaseAccess.open(DamagedDatabase.beginDraft(self.path), isDraft: true).queue
+        let queue: DatabaseQueue = try DatabaseAccess.open(CorruptDatabase.beginDraft(self.path), isDraft: true).queue
         do {
             try await queue.run { try self.salvage(tables, into: $0) }
         } catch {
@@ -174,8 +174,8 @@ struct DatabaseRepair: Sendable {
         do {
             // The new database exists, so the repair is completed even if the process ends now.
             _ = unlink(self.requestPath)
-            let aside: String = try DamagedDatabase.install(self.path, changeLog: ChangeFile.path(in: self.directory))
-            DamagedDatabase.removeCopies(of: self.path, in: self.directory, except: aside)
+            let aside: String = try CorruptDatabase.install(self.path, changeLog: ChangeFile.path(in: self.directory))
+            CorruptDatabase.removeCopies(of: self.path, in: self.directory, except: aside)
             return aside
         } catch {
             throw StorageError.notUsable(

@@ -132,7 +132,7 @@ final class DatabaseLog: Sendable {
         // All tables of a new database are only in its log at first.
         if tables.isEmpty { return true }
         // Earlier releases set no flag.
-        guard try SQLiteSchema.isOurs(database), tables.contains("log") else { return false }
+        guard try SQLiteSchema.isDunlinDatabase(database), tables.contains("log") else { return false }
         return try database.integer("SELECT is_apart FROM log") == 1
     }
 }

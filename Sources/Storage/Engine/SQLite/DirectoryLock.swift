@@ -16,7 +16,7 @@ package final class DirectoryLock: Sendable {
         /// Negative after the release.
         var descriptor: CInt
         /// The directory itself is locked, because there was no space for the lock file that other processes look for.
-        var isMakeshift = false
+        var isTemporary = false
     }
 
     private let directory: String
@@ -44,7 +44,7 @@ package final class DirectoryLock: Sendable {
             // An existing file can be locked even if nothing can be written.
             state.descriptor = open(path, O_RDONLY | O_CLOEXEC)
             if state.descriptor < 0 {
-                state = State(descriptor: open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC), isMakeshift: true)
+                state = State(descriptor: open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC), isTemporary: true)
             }
             guard state.descriptor >= 0 else {
                 throw .notUsable(path: directory, reason: Self.reason(number, directory))
@@ -63,7 +63,7 @@ package final class DirectoryLock: Sendable {
 
     /// Creates the lock file, if it is missing, before anything is written.
     package func settle() throws(StorageError) {
-        guard self.state.withLock({ $0.isMakeshift }) else { return }
+        guard self.state.withLock({ $0.isTemporary }) else { return }
         let new = try Self.take(self.directory)
         self.state.withLock { state in
             close(state.descriptor)

@@ -6,7 +6,7 @@ struct OpenedDatabase: Sendable {
     let changeLog: ChangeLog
     /// Whether all rows are known to be intact.
     let isVerified: Bool
-    var damage: SQLiteStorage.Damage?
+    var corruption: SQLiteStorage.Damage?
 
     /// The directory must be locked.
     ///
@@ -15,24 +15,26 @@ struct OpenedDatabase: Sendable {
         let directory: String = repair.directory
         let path: String = directory + "/" + SQLiteStorage.fileName
         var reason: String = "the process exited while the database was being replaced"
-        if !DamagedDatabase.hasReplacement(path) {
+        if !CorruptDatabase.hasReplacement(path) {
             do {
-                guard !repair.isRequested else { throw DatabaseError.damage("an earlier process has found corruption") }
+                guard !repair.isRequested else {
+                    throw DatabaseError.corruption("an earlier process has found corruption")
+                }
                 let access: DatabaseAccess = try DatabaseAccess.open(path, isShrinkable: isShrinkable)
                 return try await Self.recover(directory, access, checkTime: checkTime)
             } catch let error as DatabaseError {
                 guard
-                    error.kind == .damaged || error.isSchemaMismatch || error.isUnreadable && repair.hasUnreadableBlocks
+                    error.kind == .corrupt || error.isSchemaMismatch || error.isUnreadable && repair.hasUnreadableBlocks
                 else { return try await Self.openToRead(directory, checkTime: checkTime, after: error) }
                 reason = error.message
                 try await repair.rebuild()
             }
         }
-        let aside: String = DamagedDatabase.hasReplacement(path) ? try repair.install() : path
+        let aside: String = CorruptDatabase.hasReplacement(path) ? try repair.install() : path
         do {
             var opened: OpenedDatabase = try await Self.recover(directory, DatabaseAccess.open(path), checkTime: nil)
             let kept: Int = try await opened.access.queue.run { try DatabaseRepair.count($0) }
-            opened.damage = SQLiteStorage.Damage(reason: reason, path: aside, kept: kept)
+            opened.corruption = SQLiteStorage.Damage(reason: reason, path: aside, kept: kept)
             return opened
         } catch let error as DatabaseError {
             throw StorageError.notUsable(path: directory, reason: SQLiteStorage.reason(error))

@@ -3,7 +3,7 @@ enum SQLiteBackup {
     /// Each step copies 16 MiB and syncs it. Much larger steps would delay a running node's writes.
     private static let pagesPerStep: CInt = 4096
     /// The extra space that SQLite may need next to an unfinished backup.
-    private static let bytesBeside = 1 << 20
+    private static let auxiliaryBytes = 1 << 20
 
     /// - Parameters:
     ///   - readChangeLog: returns the present contents of the change log.
@@ -35,7 +35,7 @@ enum SQLiteBackup {
                     let current: UInt64 = try ChangeLogTable.generation(of: Database(path: path, .readOnly))
                     guard try ChangeLogTable.generation(of: source) == current else { return }
                 }
-                try onSize(try self.size(of: source) + self.bytesBeside + 2 * changeLog.count)
+                try onSize(try self.size(of: source) + self.auxiliaryBytes + 2 * changeLog.count)
                 try source.backup(to: copy, pagesPerStep: self.pagesPerStep) { try FileCopy.settle(target) }
                 isCopied = true
             }
@@ -49,7 +49,7 @@ enum SQLiteBackup {
 
     /// Checks that this release can read the database.
     private static func validate(_ source: Database, _ path: String) throws {
-        guard try SQLiteSchema.isOurs(source) else {
+        guard try SQLiteSchema.isDunlinDatabase(source) else {
             throw BackupError("\(path) is not a Dunlin database")
         }
         let found = try source.integer("PRAGMA user_version") ?? 0

@@ -50,7 +50,7 @@ enum SQLiteRows {
         return values
     }
 
-    /// - Throws: `DatabaseError.damage` at a corrupt row.
+    /// - Throws: `DatabaseError.corruption` at a corrupt row.
     private static func forEach(
         _ table: StorageTable,
         _ selection: String,
@@ -61,7 +61,7 @@ enum SQLiteRows {
         let layout: TableLayout = TableLayout.of(table)
         try database.forEachRow("\(layout.select(from: database)) \(selection)", arguments) { row in
             guard row.integer(layout.columnCount) == 0 as Int, let value = self.value(table, row) else {
-                throw DatabaseError.damage("corrupt row in table \(layout.name)")
+                throw DatabaseError.corruption("corrupt row in table \(layout.name)")
             }
             try body(value)
         }
@@ -89,7 +89,7 @@ enum SQLiteRows {
             guard let message = self.number(row, 0), let packetID: UInt16 = row.integer(1),
                 let isReceived: Int = row.integer(2), let size: UInt32 = row.integer(3),
                 !verifies || row.integer(4) == 0 as Int
-            else { throw DatabaseError.damage("corrupt row in table delivery") }
+            else { throw DatabaseError.corruption("corrupt row in table delivery") }
             tail.messages.append(message)
             tail.bytes += Int(size)
             tail.lastPacketID = packetID

@@ -18,13 +18,15 @@ enum SQLiteSchema {
         { try $0.execute(sql: Self.checksums) },
     ]
 
-    static func isOurs(_ database: Database) throws -> Bool {
+    static func isDunlinDatabase(_ database: Database) throws -> Bool {
         try database.integer("PRAGMA application_id") == Int(self.applicationID)
     }
 
     /// Whether this release can read the database without a migration.
     static func isPresent(_ database: Database) throws -> Bool {
-        guard try self.isOurs(database), let found = try database.integer("PRAGMA user_version") else { return false }
+        guard try self.isDunlinDatabase(database), let found = try database.integer("PRAGMA user_version") else {
+            return false
+        }
         return found >= self.oldestReadable && found <= self.version
     }
 

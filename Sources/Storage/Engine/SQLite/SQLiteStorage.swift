@@ -64,7 +64,7 @@ public final class SQLiteStorage: Storage {
         let missingChangeLog: String? = opened.changeLog.wasMissing ? ChangeFile.name : nil
         self.missingLog = opened.access.lacksLog ? SQLiteStorage.fileName + "-wal" : missingChangeLog
         self.hadIncompleteLog = opened.changeLog.wasIncomplete
-        self.wasMissing = wasMissing && opened.damage == nil
+        self.wasMissing = wasMissing && opened.corruption == nil
         self.isVerified = opened.isVerified
         self.backgroundCheck = BackgroundCheck(directory: directory)
         self.changeLog = Mutex(opened.changeLog)
@@ -72,7 +72,7 @@ public final class SQLiteStorage: Storage {
         self.state = Mutex(State(access: opened.access))
         self.lock = lock
         self.reserve = DiskReserve(directory: directory)
-        self.damage = opened.damage
+        self.damage = opened.corruption
     }
 
     /// Safe on any thread, even while the disk blocks.
@@ -225,12 +225,12 @@ public final class SQLiteStorage: Storage {
         try await self.withChangeLog(bytes: bytes) { changeLog, database in
             do {
                 return try body(&changeLog, database)
-            } catch let error as DatabaseError where error.kind == .damaged || error.isUnreadable {
+            } catch let error as DatabaseError where error.kind == .corrupt || error.isUnreadable {
                 guard DiskProbe.succeeds(in: self.directory) else { throw error }
             }
             do {
                 return try body(&changeLog, database)
-            } catch let error as DatabaseError where error.kind == .damaged || error.isUnreadable {
+            } catch let error as DatabaseError where error.kind == .corrupt || error.isUnreadable {
                 self.requestRepair(after: error)
                 throw error
             }
@@ -373,7 +373,7 @@ public final class SQLiteStorage: Storage {
     package func queuedMessages(_ numbers: [UInt64]) async throws -> [Stored.Message] {
         try await self.reading { changeLog, database in
             let messages: [Stored.Message] = try changeLog.messages(numbers, database)
-            guard messages.count == numbers.count else { throw DatabaseError.damage("a queued message is missing") }
+            guard messages.count == numbers.count else { throw DatabaseError.corruption("a queued message is missing") }
             return messages
         }
     }

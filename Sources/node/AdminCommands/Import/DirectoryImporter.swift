@@ -140,7 +140,9 @@ struct DirectoryImporter {
 
     /// - Returns: the keys that the node skipped.
     private mutating func send(_ batch: DirectoryImport, isDryRun: Bool) throws -> Set<DirectoryKey> {
-        guard let response: DirectoryChangeRequest.Response = try self.destination.send(batch, isDryRun) else { return [] }
+        guard let response: DirectoryChangeRequest.Response = try self.destination.send(batch, isDryRun) else {
+            return []
+        }
         self.report.node = response.node
         if let refusal: DirectoryRefusal = response.refusal { throw refusal }
         self.unrestricted += response.unrestricted ?? 0

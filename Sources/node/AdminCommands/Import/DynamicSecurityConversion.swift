@@ -28,11 +28,11 @@ struct DynamicSecurityConversion {
     private var pairs: [[Int]: String?] = [:]
     private var comparisons: Int = 0
     /// The roles in the plan, by name.
-    private var rights: [UserName: ImportedRights] = [:]
+    private var permissions: [UserName: ImportedPermissions] = [:]
 
     init(_ file: DynamicSecurityFile) throws(ImportFailure) {
         self.defaults = file.defaults ?? DynamicSecurityFile.Defaults()
-        self.addRole(Self.defaultRole, ImportedRights(read: self.defaultRead, write: self.defaultWrite))
+        self.addRole(Self.defaultRole, ImportedPermissions(read: self.defaultRead, write: self.defaultWrite))
         if !self.defaultRead.isEmpty || !self.defaultWrite.isEmpty {
             self.plan.notes.append("role 'default': topics that start with $ are not included, except for reading $SYS")
         }
@@ -75,10 +75,10 @@ struct DynamicSecurityConversion {
             {
                 self.note(role.name, "a filter that starts with a wildcard does not cover $SYS or other $ topics")
             }
-            let plain = ImportedRights(read: role.read, write: role.rules.send, deny: role.rules.deny)
-            var corrected: ImportedRights? = try self.correction(of: plain, [role.rules], includesDefaults: false)
+            let plain = ImportedPermissions(read: role.read, write: role.rules.send, deny: role.rules.deny)
+            var corrected: ImportedPermissions? = try self.correction(of: plain, [role.rules], includesDefaults: false)
             // Keep the denials that overlap none of this role's permissions, for users who get the role later.
-            if let own: ImportedRights = corrected {
+            if let own: ImportedPermissions = corrected {
                 corrected?.deny += plain.deny.filter { !(own.read + own.write).contains(where: $0.mayOverlap) }
             }
             self.addRole(role.name, corrected ?? plain)
@@ -96,24 +96,24 @@ struct DynamicSecurityConversion {
         read += try self.readable(rules.flatMap(\.subscribe), rules.flatMap(\.receive), in: Self.anonymousRole)
         let write: [ImportedFilter] = self.defaultWrite + rules.flatMap(\.send)
         guard group != nil || !read.isEmpty || !write.isEmpty else { return }
-        var rights = ImportedRights(read: read, write: write, deny: rules.flatMap(\.deny))
-        rights = try self.correction(of: rights, rules, includesDefaults: true) ?? rights
+        var permissions = ImportedPermissions(read: read, write: write, deny: rules.flatMap(\.deny))
+        permissions = try self.correction(of: permissions, rules, includesDefaults: true) ?? permissions
         if !rules.allSatisfy(\.allowsWildcards) {
-            rights.read.removeAll(where: \.hasWildcard)
+            permissions.read.removeAll(where: \.hasWildcard)
             self.note(Self.anonymousRole, "read filters with wildcards are omitted, because allowwildcardsubs is false")
         }
         self.note(Self.anonymousRole, "applies to clients without credentials on every listener that accepts them")
-        self.addRole(Self.anonymousRole, rights)
+        self.addRole(Self.anonymousRole, permissions)
     }
 
     /// The permissions that follow from the order and direction of the rules; nil if `plain` is equivalent.
     ///
     /// - Parameter includesDefaults: whether to include what the defaults allow without any role.
     private mutating func correction(
-        of plain: ImportedRights,
+        of plain: ImportedPermissions,
         _ roles: [DynamicSecurityRules],
         includesDefaults: Bool
-    ) throws(ImportFailure) -> ImportedRights? {
+    ) throws(ImportFailure) -> ImportedPermissions? {
         var entries: [DynamicSecurityRules.Entry] = roles.flatMap(\.entries)
         guard entries.contains(where: { !$0.allows }) else { return nil }
         try self.countComparisons(entries.count * entries.count)
@@ -125,7 +125,7 @@ struct DynamicSecurityConversion {
         if self.defaults.subscribe == true { entries += open.map { .init(kind: .pattern, filter: $0) } }
         if self.defaults.receive == true { entries += open.map { .init(kind: .receive, filter: $0) } }
         if includesDefaults { entries += self.defaultWrite.map { .init(kind: .send, filter: $0) } }
-        let exact = ImportedRights(firstMatchOf: entries)
+        let exact = ImportedPermissions(firstMatchOf: entries)
         try self.countComparisons(exact.count * plain.count)
         return plain.includes(exact) && exact.includes(plain) ? nil : exact
     }
@@ -158,14 +158,14 @@ struct DynamicSecurityConversion {
         return result
     }
 
-    private mutating func addRole(_ name: String, _ rights: ImportedRights) {
+    private mutating func addRole(_ name: String, _ permissions: ImportedPermissions) {
         let role = DirectoryRole(
-            read: Self.unique(rights.read).map(\.text),
-            write: Self.unique(rights.write).map(\.text),
-            deny: Self.unique(rights.deny).map(\.text)
+            read: Self.unique(permissions.read).map(\.text),
+            write: Self.unique(permissions.write).map(\.text),
+            deny: Self.unique(permissions.deny).map(\.text)
         )
         for filter in role.deny { self.note(name, "now denies both reading and writing '\(filter.logged)'") }
-        self.rights[UserName(name)] = rights
+        self.permissions[UserName(name)] = permissions
         self.plan.roles.append(.init(name: name, role: role))
     }
 
@@ -225,14 +225,14 @@ struct DynamicSecurityConversion {
                 }
             }
         }
-        let parts: [ImportedRights] = names.compactMap { self.rights[UserName($0)] }
-        let plain = ImportedRights(
+        let parts: [ImportedPermissions] = names.compactMap { self.permissions[UserName($0)] }
+        let plain = ImportedPermissions(
             read: parts.flatMap(\.read),
             write: parts.flatMap(\.write),
             deny: parts.flatMap(\.deny)
         )
         let roles: [Role] = positions.map { self.roles[$0] }
-        if let exact: ImportedRights = try self.correction(of: plain, roles.map(\.rules), includesDefaults: true) {
+        if let exact: ImportedPermissions = try self.correction(of: plain, roles.map(\.rules), includesDefaults: true) {
             let name: String = self.unusedName((roles.map(\.name) + [Self.defaultRole]).joined(separator: "+"))
             self.addRole(name, exact)
             self.note(name, "granted instead of these roles, because their denials depend on their order or direction")
@@ -253,7 +253,7 @@ struct DynamicSecurityConversion {
         read.removeAll { filter in own.contains { $0.intersection(filter) == filter } }
         let name: String? = read.isEmpty ? nil : self.unusedName("\(first.name)+\(second.name)")
         if let name {
-            self.addRole(name, ImportedRights(read: read))
+            self.addRole(name, ImportedPermissions(read: read))
             self.note(name, "added for topics that need both roles; revoke it when you revoke either of them")
         }
         self.pairs[[subscribing, receiving]] = .some(name)

@@ -21,7 +21,7 @@ struct ImportPlan {
     static func parse(_ text: String) throws(ImportFailure) -> ImportPlan {
         let plan: ImportPlan
         if Self.isJSON(text) {
-            guard !FileText.isDamaged(text) else { throw ImportFailure(FileText.advice) }
+            guard !FileText.isCorrupt(text) else { throw ImportFailure(FileText.advice) }
             plan = try DynamicSecurityConversion(DynamicSecurityFile.parse(text)).plan
         } else {
             plan = try Self.parsePasswords(text)

@@ -9,10 +9,10 @@ package struct HTTPKeySource: JWTKeySource, CustomStringConvertible, CustomRefle
     private let requester: any HTTPRequesting
     private let timeout: Duration
 
-    /// - Parameter authorityFile: the trusted CA certificates; nil for the system's.
-    package init(url: String, authorityFile: String?, timeoutSeconds: Int) throws(HTTPAccessError) {
+    /// - Parameter caFile: the trusted CA certificates; nil for the system's.
+    package init(url: String, caFile: String?, timeoutSeconds: Int) throws(HTTPAccessError) {
         let parsed: HTTPURL = try Self.parse(url)
-        let requester: HTTPRequester = try HTTPRequester(url: parsed, trustFile: authorityFile, policy: .loopback)
+        let requester: HTTPRequester = try HTTPRequester(url: parsed, trustFile: caFile, policy: .loopback)
         self.init(identity: url, requester: requester, timeout: .seconds(timeoutSeconds))
     }
 

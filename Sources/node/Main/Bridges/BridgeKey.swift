@@ -119,7 +119,7 @@ struct BridgeKey: Sendable {
     }
 
     private static func toggle(_ name: String, _ path: Path<Bool>) -> BridgeKey {
-        Self.scalar(name, path, valid: "true or false", parse: SettingLayer.truth, format: { "\($0)" })
+        Self.scalar(name, path, valid: "true or false", parse: SettingLayer.boolean, format: { "\($0)" })
     }
 
     private static func seconds(_ name: String, _ path: Path<Int>) -> BridgeKey {

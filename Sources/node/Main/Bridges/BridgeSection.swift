@@ -137,7 +137,7 @@ struct BridgeSection {
             self.report(node, place, "the value is missing; a value that starts with #, ! or & must be quoted")
         } else if node.textBytes > ConfigurationFile.valueBytesMax {
             self.report(node, place, "the value is longer than \(ConfigurationFile.valueBytesMax) bytes")
-        } else if FileText.isDamaged(scalar.string) {
+        } else if FileText.isCorrupt(scalar.string) {
             self.report(node, place, FileText.advice)
         } else {
             return PlainSpaces.text(of: scalar)
@@ -165,9 +165,10 @@ struct BridgeSection {
             "username": "user", "user-name": "user", "topic": "out, in or both", "topics": "out, in or both",
             "qos": "a rule such as {topics: plant/#, qos: 2}", "protocol-version": "version",
         ]
-        guard let meant: String = synonyms[name] ?? SettingCatalogue.nearest(to: name, in: BridgeKey.all.map(\.name))
+        guard
+            let suggestion: String = synonyms[name] ?? SettingCatalogue.nearest(to: name, in: BridgeKey.all.map(\.name))
         else { return "unknown key \(name); the keys are listed in docs/reference/bridges.md" }
-        return "unknown key \(name); did you mean \(meant)?"
+        return "unknown key \(name); did you mean \(suggestion)?"
     }
 
     private func source(_ node: YAMLNode) -> SettingEntry.Source { .file(self.path, line: node.mark.line) }

@@ -74,19 +74,19 @@ struct BackupCommand: ParsableCommand {
         let invitation: Invitation? =
             self.withSettings ? try Invitation.collect(from: SiteLayout(directory: self.settingsDirectory?.path)) : nil
         do {
-            let made = try DataBackup.make(
+            let backup = try DataBackup.make(
                 of: source,
                 at: self.directory,
                 keepsRetained: !self.withoutRetained
             )
             if let text: String = try invitation?.encoded() {
                 // A restored data directory may contain the invitation of an earlier backup.
-                unlink("\(made.path)/\(Invitation.backupName)")
-                try InviteCommand.write(text, to: "\(made.path)/\(Invitation.backupName)")
-                DurableFile.syncDirectoryIfPossible(made.path)
+                unlink("\(backup.path)/\(Invitation.backupName)")
+                try InviteCommand.write(text, to: "\(backup.path)/\(Invitation.backupName)")
+                DurableFile.syncDirectoryIfPossible(backup.path)
             }
-            let report = Report(node: made.node, path: made.path, bytes: made.bytes)
-            try self.options.show(report, text: Self.text(made))
+            let report = Report(node: backup.node, path: backup.path, bytes: backup.bytes)
+            try self.options.show(report, text: Self.text(backup))
         } catch let error as BackupError {
             try NodeCommandOptions.fail("\(error)".escaped)
         }
@@ -107,10 +107,10 @@ struct BackupCommand: ParsableCommand {
         }
     }
 
-    private static func text(_ made: DataBackup) -> String {
-        let path = made.path.escaped
+    private static func text(_ backup: DataBackup) -> String {
+        let path = backup.path.escaped
         let lines = [
-            "Backed up \(made.node.escaped) to \(path) (\(StatusText.bytes(made.bytes)))",
+            "Backed up \(backup.node.escaped) to \(path) (\(StatusText.bytes(backup.bytes)))",
             "To restore it, run \"\(ProgramName.current) restore\", or copy these files into a stopped node's empty data directory.",
         ]
         // Root has made the copy, so a service's user cannot read it.

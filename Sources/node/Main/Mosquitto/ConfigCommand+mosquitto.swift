@@ -19,7 +19,7 @@ import Darwin
 extension ConfigCommand {
     func translate(_ path: String) throws {
         let translation = try MosquittoTranslation(reading: path, isImported: false)
-        var said: [String] = []
+        var messages: [String] = []
         if let target = self.write?.path {
             // Never overwrite an existing file, which the operator may have edited.
             guard access(target, F_OK) != 0 else {
@@ -30,19 +30,19 @@ extension ConfigCommand {
             } catch {
                 try NodeCommandOptions.fail("cannot write \(target): \(error)")
             }
-            said =
+            messages =
                 translation.notes + ["Wrote \(target). Next: \(ProgramName.current) config --check --config \(target)"]
         } else {
             Output.write(translation.yaml, to: STDOUT_FILENO)
         }
         if let command: String = translation.importCommand {
-            said.append("After starting the node, import the users: \(command.escaped)")
+            messages.append("After starting the node, import the users: \(command.escaped)")
         }
         for (kind, count) in [("listeners", translation.closedCount), ("bridges", translation.disabledBridgeCount)]
         where count > 0 {
-            said.append("Warning: disabled \(kind): \(count). See the comments in the generated configuration.")
+            messages.append("Warning: disabled \(kind): \(count). See the comments in the generated configuration.")
         }
-        Output.write(said.map { $0 + "\n" }.joined(), to: STDERR_FILENO)
+        Output.write(messages.map { $0 + "\n" }.joined(), to: STDERR_FILENO)
     }
 }
 

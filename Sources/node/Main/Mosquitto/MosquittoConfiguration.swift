@@ -82,7 +82,8 @@ struct MosquittoConfiguration {
     }
 
     /// - Returns: the line's scope, or nil if the line is ignored, and a note for the operator.
-    private static func classify(_ line: MosquittoLine, _ option: MosquittoOption?) -> (MosquittoOption.Scope?, String?) {
+    private static func classify(_ line: MosquittoLine, _ option: MosquittoOption?) -> (MosquittoOption.Scope?, String?)
+    {
         guard let option else { return (nil, "not an option of mosquitto 2.1; check the spelling") }
         guard !line.value.isEmpty else { return (nil, "ignored: the value is missing") }
         return switch option {

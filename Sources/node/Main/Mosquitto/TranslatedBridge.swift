@@ -79,8 +79,8 @@ struct TranslatedBridge {
 
     private mutating func translateTransport() {
         let section: MosquittoConfiguration.Section = self.section
-        let authority: MosquittoLine? = section["bridge_cafile"] ?? section["bridge_capath"]
-        let usesTLS: Bool = authority != nil || section.isOn("bridge_tls_use_os_certs") || section["bridge_psk"] != nil
+        let ca: MosquittoLine? = section["bridge_cafile"] ?? section["bridge_capath"]
+        let usesTLS: Bool = ca != nil || section.isOn("bridge_tls_use_os_certs") || section["bridge_psk"] != nil
         self.configuration.addresses = section.all("address").flatMap(\.words).map {
             (usesTLS ? "mqtts://" : "mqtt://") + Self.hostAndPort($0)
         }
@@ -91,15 +91,15 @@ struct TranslatedBridge {
             }
             return
         }
-        self.configuration.authorityFile = authority?.value
+        self.configuration.authorityFile = ca?.value
         self.configuration.certificateFile = section["bridge_certfile"]?.value
         self.configuration.privateKeyFile = section["bridge_keyfile"]?.value
         self.configuration.applicationProtocols = section["bridge_alpn"].map { [$0.value] } ?? []
         self.fileLines = ["bridge_cafile", "bridge_certfile", "bridge_keyfile"].compactMap { section[$0] }
-        if let authority {
+        if let ca {
             for option in ["bridge_capath", "bridge_tls_use_os_certs"]
-            where option != authority.option && section[option]?.isOn != false {
-                self.note(option, "ignored: only \(authority.option) is trusted; add any missing authorities to it")
+            where option != ca.option && section[option]?.isOn != false {
+                self.note(option, "ignored: only \(ca.option) is trusted; add any missing authorities to it")
             }
         }
         if section["bridge_psk"] != nil {

@@ -124,10 +124,11 @@ struct TranslatedListener {
             guard isOpen, self.aclPath == nil else {
                 return self.obstacles.append("it does not use the plugin, but would accept the plugin's users")
             }
-            let rights: String = plugin.usersFile == nil ? "" : ", and anonymous clients get only the role 'anonymous'"
+            let permissions: String =
+                plugin.usersFile == nil ? "" : ", and anonymous clients get only the role 'anonymous'"
             return self.settings.note(
                 self.section["listener"] ?? plugin.line,
-                "credentials are now checked on listeners without the plugin too\(rights)"
+                "credentials are now checked on listeners without the plugin too\(permissions)"
             )
         }
         if self.section["password_file"] != nil {

@@ -139,7 +139,7 @@ struct AccessOptions: ParsableArguments {
     /// The policy for anonymous clients of listeners without one of their own.
     ///
     /// - Parameter certificatesAreRequired: a listener requires certificates.
-    func standingAnonymous(certificatesAreRequired: Bool) -> AnonymousClients {
+    func effectiveAnonymous(certificatesAreRequired: Bool) -> AnonymousClients {
         if let anonymous = self.anonymous { return anonymous }
         if self.authenticates || certificatesAreRequired { return .nobody }
         return self.allowPublic ? .everyone : .private

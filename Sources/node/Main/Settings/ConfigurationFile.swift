@@ -84,7 +84,7 @@ struct ConfigurationFile {
                 self.report(keyNode, "a key must be a string")
                 continue
             }
-            guard !FileText.isDamaged(name) else {
+            guard !FileText.isCorrupt(name) else {
                 self.report(keyNode, FileText.advice)
                 continue
             }
@@ -181,7 +181,7 @@ struct ConfigurationFile {
     }
 
     private mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ keyNode: YAMLNode) {
-        guard !values.contains(where: FileText.isDamaged) else {
+        guard !values.contains(where: FileText.isCorrupt) else {
             self.report(keyNode, "\(setting.key): \(FileText.advice)")
             return
         }

@@ -105,7 +105,7 @@ extension NodeOptions {
     var consoleAnonymous: ConsoleConfiguration.Anonymous {
         if let anonymous = self.console.consoleAnonymous { return anonymous }
         guard self.access.service.authUrl == nil else { return .nobody }
-        let isOpen = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates) != .nobody
+        let isOpen = self.access.effectiveAnonymous(certificatesAreRequired: self.requiresCertificates) != .nobody
         var broker: BrokerConfiguration = BrokerConfiguration()
         broker.listeners = self.brokerListeners(anyAddress: "0.0.0.0")
         self.access.apply(to: &broker)

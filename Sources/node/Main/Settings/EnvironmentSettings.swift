@@ -21,8 +21,8 @@ enum EnvironmentSettings {
             let text = value.last == "\r" ? String(value.dropLast()) : value
             guard !text.isEmpty, !Self.isServiceLink(name, text) else { continue }
             guard let key = keys[name], let setting = catalogue[key] else {
-                let meant = name.dropFirst(Self.prefix.count).lowercased().map { $0 == "_" ? "-" : $0 }
-                let hint = catalogue.nearest(to: String(meant)).map { "; did you mean \(Self.variable($0))?" }
+                let suggestion = name.dropFirst(Self.prefix.count).lowercased().map { $0 == "_" ? "-" : $0 }
+                let hint = catalogue.nearest(to: String(suggestion)).map { "; did you mean \(Self.variable($0))?" }
                 layer.problems.append("\(name): unknown setting\(hint ?? "; unset this variable")")
                 continue
             }

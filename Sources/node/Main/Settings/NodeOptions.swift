@@ -82,19 +82,19 @@ struct NodeOptions: ParsableArguments {
     }
 
     /// The effective values of settings whose defaults depend on other settings.
-    var standing: [String: String] {
-        var anonymous = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates)
+    var effectiveDefaults: [String: String] {
+        var anonymous = self.access.effectiveAnonymous(certificatesAreRequired: self.requiresCertificates)
         if self.access.anonymous == nil, self.hasPasswordFiles { anonymous = .nobody }
-        var standing = ["anonymous": anonymous.rawValue]
+        var effectiveDefaults = ["anonymous": anonymous.rawValue]
         for settings in self.flagListeners {
-            standing["\(settings.name)-port"] = self.port(settings).defaultValueDescription
+            effectiveDefaults["\(settings.name)-port"] = self.port(settings).defaultValueDescription
         }
-        standing["console-port"] = self.consolePort.defaultValueDescription
-        standing["console-bind"] = self.consoleHost
-        standing["console-anonymous"] = self.consoleAnonymous.rawValue
-        standing["replicas"] =
+        effectiveDefaults["console-port"] = self.consolePort.defaultValueDescription
+        effectiveDefaults["console-bind"] = self.consoleHost
+        effectiveDefaults["console-anonymous"] = self.consoleAnonymous.rawValue
+        effectiveDefaults["replicas"] =
             self.storage.data != nil && self.addresses.gossipPort != .off && self.addresses.linkPort != .off ? "1" : "0"
-        return standing
+        return effectiveDefaults
     }
 }
 
@@ -188,7 +188,7 @@ struct ClusterOptions: ParsableArguments {
             "Maximum UDP payload for gossip; lower it for tunnels. (default: \(GossipConfiguration.standardPacketBytesMax))",
             valueName: "bytes"
         ),
-        transform: Number.bytes(1_000...GossipConfiguration.packetBytesMost)
+        transform: Number.bytes(1_000...GossipConfiguration.packetBytesLimit)
     )
     var gossipMtu = GossipConfiguration.standardPacketBytesMax
 
@@ -218,10 +218,10 @@ struct ClusterOptions: ParsableArguments {
 
     /// The certificates of links; nil if they use keys.
     var linkCertificates: ClusterNodeConfiguration.LinkCertificates? {
-        guard let certificate = self.linkTlsCert, let key = self.linkTlsKey, let authority = self.linkTlsCa else {
+        guard let certificate = self.linkTlsCert, let key = self.linkTlsKey, let ca = self.linkTlsCa else {
             return nil
         }
-        return .init(certificateFile: certificate.path, privateKeyFile: key.path, authorityFile: authority.path)
+        return .init(certificateFile: certificate.path, privateKeyFile: key.path, authorityFile: ca.path)
     }
 
     var hasKey: Bool { self.clusterKeyFile != nil || self.clusterSecret != nil }
@@ -249,7 +249,7 @@ struct ClusterOptions: ParsableArguments {
     }
 
     private var gossipConflicts: [String] {
-        let least = GossipConfiguration.packetBytesLeast(
+        let least = GossipConfiguration.packetBytesMin(
             isEncrypted: self.hasKey,
             label: self.gossipLabel ?? ""
         )

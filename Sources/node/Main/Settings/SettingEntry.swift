@@ -98,7 +98,7 @@ struct SettingLayer: Equatable {
     mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ source: SettingEntry.Source) {
         var values: [String] = CommaLists.split(values, key: setting.key)
         if setting.kind == .toggle {
-            guard let text = values.first, let isOn = Self.truth(text) else {
+            guard let text = values.first, let isOn = Self.boolean(text) else {
                 let place = SettingEntry(key: setting.key, values: [], source: source).place
                 let given = values.first ?? ""
                 self.problems.append("\(place): '\(given)' is not valid; expected true or false")
@@ -122,7 +122,7 @@ struct SettingLayer: Equatable {
         self.problems += problems.compactMap(\.self)
     }
 
-    static func truth(_ text: String) -> Bool? {
+    static func boolean(_ text: String) -> Bool? {
         switch text.lowercased() {
         case "true", "yes", "on", "1": true
         case "false", "no", "off", "0": false

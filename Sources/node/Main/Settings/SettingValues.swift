@@ -85,7 +85,7 @@ struct BindAddress: SettingValue, Equatable {
         "an address of this host without a port, such as 192.168.1.10 or ::1; set the port separately"
 
     init?(argument: String) {
-        guard HostName.isOne(argument[...]) else { return nil }
+        guard HostName.isValid(argument[...]) else { return nil }
         self.host = argument
     }
 

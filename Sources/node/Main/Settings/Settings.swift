@@ -70,11 +70,11 @@ struct Settings {
 
     /// All settings with their values and sources.
     var items: [SettingsRequest.Item] {
-        let standing = self.options.standing
+        let effectiveDefaults = self.options.effectiveDefaults
         return SettingCatalogue(self.options).settings.map { setting in
             SettingsRequest.Item(
                 setting: setting.key,
-                value: setting.text ?? standing[setting.key],
+                value: setting.text ?? effectiveDefaults[setting.key],
                 from: self.sources[setting.key]?.description
             )
         } + self.listenerItems + self.bridges.rows

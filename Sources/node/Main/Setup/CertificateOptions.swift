@@ -20,7 +20,7 @@ struct CertificateOptions: ParsableArguments {
     var isAnyGiven: Bool { !self.dnsName.isEmpty || self.certificateDays != nil || self.keyType != nil }
 
     func validate() throws {
-        if let wrong = self.dnsName.first(where: { SiteAuthority.Scope.names([$0]).isEmpty }) {
+        if let wrong = self.dnsName.first(where: { SiteCA.Scope.names([$0]).isEmpty }) {
             throw ValidationError("'\(wrong.escaped)' is not a DNS name such as mqtt.example.org")
         }
         guard (2...36_500).contains(self.certificateDays ?? 2) else {

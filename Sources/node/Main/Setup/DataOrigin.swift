@@ -31,9 +31,9 @@ enum DataOrigin {
         let siteKeys = try Self.keys(invited) { path in
             invitation.files.first { $0.source == path }.map { String(decoding: $0.content, as: UTF8.self) }
         }
-        let authority = try SiteLayout.text(layout.path(SiteAuthority.certificateName))
+        let ca = try SiteLayout.text(layout.path(SiteCA.certificateName))
         let isOfSite =
-            !ownKeys.isDisjoint(with: siteKeys) || authority != nil && authority == invitation.authorityCertificate
+            !ownKeys.isDisjoint(with: siteKeys) || ca != nil && ca == invitation.caCertificate
             || invitation.directory.map(data.hasMet(directory:)) == true
             || ownKeys.isEmpty && current.options.cluster.join.contains { $0.host == invitation.address }
         if isOfSite {

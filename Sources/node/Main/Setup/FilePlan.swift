@@ -113,18 +113,18 @@ struct FilePlan {
             report("\(file.change)\t\(file.path)")
         }
         guard !isDryRun else { return report("This was a dry run. Nothing was changed.") }
-        let certificate = self.layout.path(SiteAuthority.certificateName)
+        let certificate = self.layout.path(SiteCA.certificateName)
         if self.layout.service != nil, self.files.contains(where: { $0.path == certificate }) {
-            self.publishAuthority()
+            self.publishCA()
         }
     }
 
     /// Lets every user read the CA's certificate, unless that would expose another file that relies on the directory's mode.
-    private func publishAuthority() {
+    private func publishCA() {
         let directory = self.layout.directory
         var status = stat()
         guard let names = try? FileManager.default.contentsOfDirectory(atPath: directory) else { return }
-        for name in names where !name.hasPrefix(SiteAuthority.certificateName) {
+        for name in names where !name.hasPrefix(SiteCA.certificateName) {
             guard lstat("\(directory)/\(name)", &status) == 0, status.st_mode & S_IRWXO == 0 else { return }
         }
         if stat(directory, &status) == 0 { chmod(directory, status.st_mode & 0o7777 | S_IXOTH) }

@@ -13,7 +13,7 @@ struct HostNetwork {
     enum Reply {
         case accepted
         case refused
-        case silent
+        case unresponsive
     }
 
     private let devices: [NIONetworkDevice]
@@ -69,13 +69,13 @@ struct HostNetwork {
 
     /// Opens a TCP connection and closes it.
     static func probe(_ host: String, port: Int) -> Reply {
-        guard let address: SocketAddress = Self.resolve(host, port: port) else { return .silent }
+        guard let address: SocketAddress = Self.resolve(host, port: port) else { return .unresponsive }
         do {
             let bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             try bootstrap.connectTimeout(.seconds(3)).connect(to: address).wait().close(promise: nil)
             return .accepted
         } catch {
-            return (error as? IOError)?.errnoCode == ECONNREFUSED ? .refused : .silent
+            return (error as? IOError)?.errnoCode == ECONNREFUSED ? .refused : .unresponsive
         }
     }
 

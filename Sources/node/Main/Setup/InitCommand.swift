@@ -113,13 +113,13 @@ struct InitCommand: AsyncParsableCommand {
     /// New keys would lock out the devices that trust the existing ones, so not even `--force` replaces them.
     private func requireUnchangedKeyType(_ layout: SiteLayout) throws(SetupError) {
         guard let wanted = self.certificates.keyType else { return }
-        for path in [SiteAuthority.keyName, "server.key"].map(layout.path) {
+        for path in [SiteCA.keyName, "server.key"].map(layout.path) {
             guard let kind = SiteKey(text: try SiteLayout.text(path))?.kind, kind != wanted else { continue }
             throw SetupError(
                 """
                 \(path) is an \(kind) key, on which devices may depend; to change the type, move \
-                \(SiteAuthority.keyName) and server.key elsewhere, set up each host again with --force, and give all \
-                devices the new \(SiteAuthority.certificateName)
+                \(SiteCA.keyName) and server.key elsewhere, set up each host again with --force, and give all \
+                devices the new \(SiteCA.certificateName)
                 """
             )
         }
@@ -127,27 +127,27 @@ struct InitCommand: AsyncParsableCommand {
 
     private func renewCertificate(_ layout: SiteLayout) throws {
         let settings: Settings = try layout.invocation().settings()
-        guard let authority: SiteAuthority = try SiteAuthority.installed(in: layout),
+        guard let ca: SiteCA = try SiteCA.installed(in: layout),
             let path: String = settings.value(of: "tls-cert"), let keyPath: String = settings.value(of: "tls-key"),
-            let text: String = try SiteLayout.text(path), authority.hasIssued(text),
-            var scope = SiteAuthority.Scope(ofCertificate: text)
-        else { throw SiteAuthority.notIssued(in: layout) }
-        let wanted = SiteAuthority.Scope(hosts: self.certificates.dnsName, days: self.certificates.certificateDays)
+            let text: String = try SiteLayout.text(path), ca.hasIssued(text),
+            var scope = SiteCA.Scope(ofCertificate: text)
+        else { throw SiteCA.notIssued(in: layout) }
+        let wanted = SiteCA.Scope(hosts: self.certificates.dnsName, days: self.certificates.certificateDays)
         scope.names.formUnion(wanted.names)
         if self.certificates.certificateDays != nil {
             scope.validity = wanted.validity
-        } else if scope.validity != SiteAuthority.Scope.always {
-            scope.validity = SiteAuthority.Scope.period(seconds: scope.seconds)
+        } else if scope.validity != SiteCA.Scope.always {
+            scope.validity = SiteCA.Scope.period(seconds: scope.seconds)
         }
         var plan = FilePlan(layout)
         let name: String = settings.options.cluster.name ?? ClusterNode.defaultName(bind: nil)
-        try authority.add(to: &plan, host: name, scope, certificatePath: path, keyPath: keyPath)
+        try ca.add(to: &plan, host: name, scope, certificatePath: path, keyPath: keyPath)
         try plan.apply(force: true, isDryRun: self.setup.dryRun)
     }
 
     private func printNextSteps(_ services: SiteServices, _ change: SiteChange) throws {
         let program: String = ProgramName.current
-        let authority: String = services.layout.path(SiteAuthority.certificateName)
+        let ca: String = services.layout.path(SiteCA.certificateName)
         let own = try change.ownAddress ?? HostNetwork().addresses.first ?? "localhost"
         if !change.otherHosts.isEmpty {
             let option: String = self.setup.directory == nil ? "" : " --directory \(services.layout.directory)"
@@ -161,8 +161,8 @@ struct InitCommand: AsyncParsableCommand {
             }
         }
         guard change.isNew else { return }
-        let hasAuthority = change.hasAuthority
-        if hasAuthority { report("\nClients need the CA certificate \(authority).") }
+        let hasCA = change.hasCA
+        if hasCA { report("\nClients need the CA certificate \(ca).") }
         let server: String =
             "-h \(change.virtualAddress ?? own) -p \(services.settings.value(of: "mqtts-port") ?? "8883")"
         report(
@@ -171,7 +171,7 @@ struct InitCommand: AsyncParsableCommand {
             Add a first device, and connect with the password that is printed:
               \(program) role set devices --read 'plant/#' --write 'plant/#'
               \(program) user add sensor --role devices --generate
-              \(program) pub \(server) --cafile \(hasAuthority ? authority : "CA_FILE") -u sensor -P PASSWORD -t plant/test -m hello -q 1
+              \(program) pub \(server) --cafile \(hasCA ? ca : "CA_FILE") -u sensor -P PASSWORD -t plant/test -m hello -q 1
             """
         )
     }

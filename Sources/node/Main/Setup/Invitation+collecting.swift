@@ -43,11 +43,11 @@ extension Invitation {
         invitation.keepalived = keepalived?.text
         invitation.addresses = network.addresses.filter { $0 != keepalived?.virtualAddress }
         for path in settings.inputFiles { try invitation.addFile(path, layout) }
-        if let authority: SiteAuthority = try SiteAuthority.installed(in: layout),
-            let path: String = settings.value(of: "tls-cert"), authority.hasIssued(try SiteLayout.text(path) ?? "")
+        if let ca: SiteCA = try SiteCA.installed(in: layout),
+            let path: String = settings.value(of: "tls-cert"), ca.hasIssued(try SiteLayout.text(path) ?? "")
         {
-            invitation.authorityCertificate = authority.certificateText
-            invitation.authorityKey = authority.key.text
+            invitation.caCertificate = ca.certificateText
+            invitation.caKey = ca.key.text
         }
         return invitation
     }

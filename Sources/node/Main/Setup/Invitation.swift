@@ -36,14 +36,14 @@ struct Invitation: Codable, Equatable {
     var yaml: String?
     var keepalived: String?
     /// Present if the site's CA has issued the member's certificate. Release 0.5.0 then leaves its key file empty.
-    var authorityCertificate: String?
-    var authorityKey: String?
+    var caCertificate: String?
+    var caKey: String?
     var files: [File] = []
 
     private enum CodingKeys: String, CodingKey {
         case node, address, members, addresses, alive, directory, environment, yaml, keepalived
-        case authorityCertificate = "authorityCertificate"
-        case authorityKey = "authorityKey"
+        case caCertificate = "authorityCertificate"
+        case caKey = "authorityKey"
         case files
     }
 

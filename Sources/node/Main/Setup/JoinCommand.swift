@@ -148,7 +148,9 @@ struct JoinCommand: ParsableCommand {
             found = obstacles([.backup, .directory])
             if let reason = found.first, .now() > reportAt {
                 reportAt = .now() + Self.reportInterval
-                let bytes = services.send(StatusRequest())?.replicas?.hostedReplicas.reduce(0) { $0 + Int(clamping: $1.bytes) }
+                let bytes = services.send(StatusRequest())?.replicas?.hostedReplicas.reduce(0) {
+                    $0 + Int(clamping: $1.bytes)
+                }
                 report("Still waiting, with \(StatusText.bytes(bytes ?? 0)) copied: \(reason).")
             }
             return found.isEmpty
@@ -169,7 +171,7 @@ struct JoinCommand: ParsableCommand {
     private func requireVRRP(_ file: KeepalivedFile, partner: String, _ settings: Settings) throws {
         func isHeldByPartner() throws -> Bool {
             try !HostNetwork().has(file.virtualAddress)
-                && HostNetwork.probe(file.virtualAddress, port: Self.ports(settings).link) != .silent
+                && HostNetwork.probe(file.virtualAddress, port: Self.ports(settings).link) != .unresponsive
         }
         guard let own = IPv4Address(file.partner), let holder = IPv4Address(partner), own != holder,
             try isHeldByPartner(),

@@ -155,22 +155,22 @@ struct JoiningHost {
         let (path, keyPath): (String, String) = (self.layout.path(certificate.name), self.layout.path(key.name))
         var sources: [String] = ["tls-cert", "tls-key"].compactMap { self.given[$0] }
         if sources.isEmpty {
-            guard var scope = SiteAuthority.Scope(ofCertificate: String(decoding: certificate.content, as: UTF8.self))
+            guard var scope = SiteCA.Scope(ofCertificate: String(decoding: certificate.content, as: UTF8.self))
             else {
                 return
             }
             let member: [String] = [self.invitation.node, self.invitation.address].compactMap(\.self)
             let own: [String] = [self.name, self.address].compactMap(\.self)
-            if let authority = SiteAuthority(
-                certificate: self.invitation.authorityCertificate,
-                key: self.invitation.authorityKey
+            if let ca = SiteCA(
+                certificate: self.invitation.caCertificate,
+                key: self.invitation.caKey
             ) {
                 // The dates are the member's, because a new host may not know the time yet.
-                scope.names = scope.names.subtracting(SiteAuthority.Scope.names(member)).union(
-                    SiteAuthority.Scope.names(own)
+                scope.names = scope.names.subtracting(SiteCA.Scope.names(member)).union(
+                    SiteCA.Scope.names(own)
                 )
                 // All hosts have one key, so that a device that pins it can connect after a failover.
-                return try authority.add(
+                return try ca.add(
                     to: &plan,
                     host: self.name,
                     scope,

@@ -28,7 +28,7 @@ struct MosquittoMigration {
     /// The file with the fingerprint of the last database that was imported completely.
     private var receiptFile: String { "\(self.layout.dataDirectory)/imported-from-mosquitto" }
 
-    private var wayBack: String {
+    private var rollbackAdvice: String {
         self.layout.hasSystemd
             ? "To go back:\n  systemctl disable --now dunlin && systemctl enable --now mosquitto"
             : "To go back, stop the node and start mosquitto."
@@ -48,7 +48,7 @@ struct MosquittoMigration {
         report("")
         guard !self.setup.dryRun else { return try converted.plan.apply(force: self.setup.force, isDryRun: true) }
         if self.controlsServices { try self.stopBrokers() }
-        defer { report("\nmosquitto's settings and data are unchanged. \(self.wayBack)") }
+        defer { report("\nmosquitto's settings and data are unchanged. \(self.rollbackAdvice)") }
         try await self.requireFreePorts(converted.trialSettings([]))
         try converted.plan.apply(force: self.setup.force, isDryRun: false)
         try await self.importData(converted.plan, log)

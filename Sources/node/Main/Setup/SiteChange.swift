@@ -12,7 +12,7 @@ struct SiteChange {
     let otherHosts: [String]
     let virtualAddress: String?
     /// The site's CA has issued the host's certificate.
-    private(set) var hasAuthority: Bool = false
+    private(set) var hasCA: Bool = false
     var isNew: Bool { self.existing == nil }
 
     private let layout: SiteLayout
@@ -69,7 +69,7 @@ struct SiteChange {
         file.virtualAddress = address
         try file.add(to: &self.plan, partner: isNamed ? self.otherHosts : [file.partner], self.network)
         let isKnown = try address == previous || SiteLayout.text(self.layout.clusterKeyFile) != nil && self.isNew
-        guard isKnown || self.network.has(address) || HostNetwork.probe(address, port: 8883) == .silent else {
+        guard isKnown || self.network.has(address) || HostNetwork.probe(address, port: 8883) == .unresponsive else {
             throw SetupError(
                 "\(address) is already in use; choose another virtual address, or run \"join\" if the other host is set up"
             )
@@ -86,42 +86,42 @@ struct SiteChange {
             return
         }
         let path = self.layout.path("server.pem")
-        let (installed, text) = (try SiteAuthority.installed(in: self.layout), try SiteLayout.text(path) ?? "")
-        let hasOwnCA = try SiteLayout.text(self.layout.path(SiteAuthority.certificateName)) != nil
+        let (installed, text) = (try SiteCA.installed(in: self.layout), try SiteLayout.text(path) ?? "")
+        let hasOwnCA = try SiteLayout.text(self.layout.path(SiteCA.certificateName)) != nil
         guard self.isNew || hasOwnCA && self.current.given("tls-cert") == path && installed?.hasIssued(text) != false
         else {
-            if options.isAnyGiven { throw SiteAuthority.notIssued(in: self.layout) }
+            if options.isAnyGiven { throw SiteCA.notIssued(in: self.layout) }
             return try self.warnOfUncoveredAddress()
         }
         let addresses = self.ownAddress.map { [$0] } ?? self.network.addresses
         let names = [self.name, "localhost", "127.0.0.1"] + addresses + options.dnsName
-        var scope = SiteAuthority.Scope(
+        var scope = SiteCA.Scope(
             hosts: names + [self.virtualAddress].compactMap(\.self),
             days: options.certificateDays
         )
-        if let old = SiteAuthority.Scope(ofCertificate: text) {
+        if let old = SiteCA.Scope(ofCertificate: text) {
             if old.seconds == scope.seconds || !self.isNew && options.certificateDays == nil {
                 scope.validity = old.validity
             }
             let replaced = [self.previousAddress, self.virtualAddress == nil ? nil : previousVirtualAddress]
             if !self.isNew {
-                scope.names.formUnion(old.names.subtracting(SiteAuthority.Scope.names(replaced.compactMap(\.self))))
+                scope.names.formUnion(old.names.subtracting(SiteCA.Scope.names(replaced.compactMap(\.self))))
             }
         }
-        let authority = try installed ?? SiteAuthority(newIn: self.layout, kind: options.keyType ?? .ecdsa)
-        try authority.add(
+        let ca = try installed ?? SiteCA(newIn: self.layout, kind: options.keyType ?? .ecdsa)
+        try ca.add(
             to: &self.plan,
             host: self.name,
             scope,
             certificatePath: path,
             keyPath: self.layout.path("server.key")
         )
-        self.hasAuthority = true
+        self.hasCA = true
     }
 
     private func warnOfUncoveredAddress() throws {
         guard let address = self.virtualAddress, let path = self.current.given("tls-cert"),
-            SiteAuthority.Scope(ofCertificate: try SiteLayout.text(path) ?? "")?.covers(anyOf: [address]) == false
+            SiteCA.Scope(ofCertificate: try SiteLayout.text(path) ?? "")?.covers(anyOf: [address]) == false
         else { return }
         report("Warning: \(path.escaped) does not list \(address). Clients must connect by a name that it lists.")
     }

@@ -39,7 +39,7 @@ final class StopSignals: Sendable {
     }
 
     /// Handles the signals from now on, until the process ends.
-    func takeOver() {
+    func install() {
         for number in Self.numbers {
             #if canImport(Darwin)
             signal(number, SIG_IGN)
@@ -54,15 +54,15 @@ final class StopSignals: Sendable {
     }
 
     private func onSignal(_ number: CInt) {
-        self.carryOut(self.state.withLock { $0.requests.onSignal(now: .now()) }, status: 128 + number)
+        self.perform(self.state.withLock { $0.requests.onSignal(now: .now()) }, status: 128 + number)
     }
 
     /// Stops the node, as a first signal would.
     func requestStop() {
-        self.carryOut(self.state.withLock { $0.requests.onCommand() }, status: 0)
+        self.perform(self.state.withLock { $0.requests.onCommand() }, status: 0)
     }
 
-    private func carryOut(_ action: StopRequests.Action?, status: CInt) {
+    private func perform(_ action: StopRequests.Action?, status: CInt) {
         switch action {
         case nil: break
         case .exit:

@@ -12,7 +12,7 @@ struct OffloadedLinkTests {
     private struct Pair {
         let a: RunningNode
         let b: RunningNode
-        let proxy: CuttingProxy
+        let proxy: PartitioningProxy
         private let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
         private let gate = DispatchSemaphore(value: 0)
 
@@ -21,16 +21,16 @@ struct OffloadedLinkTests {
         /// - Parameter stalled: the node whose worker is blocked.
         init(
             stalled: String? = nil,
-            patience: TimeAmount = .hours(1)
+            timeout: TimeAmount = .hours(1)
         ) async throws {
             let configure: @Sendable (inout LinkConfiguration) -> Void = {
-                $0.silenceMax = .hours(1)
+                $0.idleMax = .hours(1)
                 $0.offload = ManualWorkers.limits
-                $0.offload.patience = patience
+                $0.offload.timeout = timeout
             }
             self.a = try await RunningNode.start("a", configure: configure)
             self.b = try await RunningNode.start("b", configure: configure)
-            self.proxy = CuttingProxy(target: self.b.address)
+            self.proxy = PartitioningProxy(target: self.b.address)
             for (name, node) in [("a", self.a), ("b", self.b)] {
                 let worker = self.group.next()
                 if name == stalled { worker.execute { [gate] in gate.wait() } }
@@ -78,7 +78,7 @@ struct OffloadedLinkTests {
             next += count
             try await pair.a.run { _, hub in hub.send(control: ByteBuffer(string: "\(round)"), to: "b") }
             controls.append("\(round) after \(next)")
-            if round % 10 == 5 { pair.proxy.cut() }
+            if round % 10 == 5 { pair.proxy.dropConnections() }
             if round % 10 == 9 { try await pair.expectMessages(next) }
         }
         #expect(try await pair.b.wait { seen, _ in seen.controls.count >= 30 })
@@ -92,7 +92,7 @@ struct OffloadedLinkTests {
 
     @Test("a link whose window has filled behind a stalled worker continues", arguments: ["a", "b"])
     func stalledWorker(name: String) async throws {
-        let pair = try await Pair(stalled: name, patience: .milliseconds(20))
+        let pair = try await Pair(stalled: name, timeout: .milliseconds(20))
         var records = ByteBuffer()
         for _ in 0..<40 { TestRecord.append(qos: 1, payload: [UInt8](repeating: 7, count: 50_000), to: &records) }
         for round in 1...2 {

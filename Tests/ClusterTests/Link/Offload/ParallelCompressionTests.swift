@@ -59,8 +59,8 @@ struct ParallelCompressionTests {
                 manual.step(using: &generator)
                 let scale = Int.random(in: 0...16, using: &generator)
                 let length = min(rest.readableBytes, Int.random(in: 1...(1 << scale), using: &generator))
-                if length > 0, !input.isFull, let cut = rest.readSlice(length: length) {
-                    input.receive(cut)
+                if length > 0, !input.isFull, let slice = rest.readSlice(length: length) {
+                    input.receive(slice)
                     isReady = true
                 }
                 while isReady { isReady = try input.advance() }
@@ -116,15 +116,15 @@ struct ParallelCompressionTests {
     }
 
     @Test("a corrupt byte causes neither a crash nor an endless loop", arguments: Self.seeds)
-    func damaged(seed: UInt64) throws {
+    func corrupted(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let wire = try self.compress([20, 1_000, 1_000, 20, 1_000], &generator).wire
         for _ in 0..<50 {
-            var damaged = wire
+            var corrupted = wire
             let index = Int.random(in: 0..<wire.readableBytes, using: &generator)
-            damaged.setInteger(UInt8.random(in: 0...255, using: &generator), at: index)
+            corrupted.setInteger(UInt8.random(in: 0...255, using: &generator), at: index)
             do {
-                _ = try self.decompress(damaged, isParallel: true, &generator)
+                _ = try self.decompress(corrupted, isParallel: true, &generator)
             } catch let error as LinkError {
                 #expect(error.code == .compression)
             }

@@ -26,7 +26,7 @@ struct LinkHandshakeTests {
     private struct Pair {
         let a: RunningNode
         let b: RunningNode
-        let proxy: CuttingProxy
+        let proxy: PartitioningProxy
         let logs: (a: LogLines, b: LogLines)
 
         static func run(
@@ -43,7 +43,7 @@ struct LinkHandshakeTests {
                 $0.credentials = second
                 $0.compressionLevel = nil
             }
-            let proxy = CuttingProxy(target: b.address)
+            let proxy = PartitioningProxy(target: b.address)
             try await a.meet("b", at: proxy.start())
             // The link from `b` does not matter: `a` is not at the address that `b` has.
             try await b.meet("a", at: SocketAddress(ipAddress: "127.0.0.1", port: 1))
@@ -113,7 +113,7 @@ struct LinkHandshakeTests {
                 try await pair.send(UInt64(sent))
                 #expect(try await pair.b.wait { seen, _ in seen.messages == sent })
                 #expect(try await pair.a.statistics().first?.connects == UInt64(sent))
-                pair.proxy.cut()
+                pair.proxy.dropConnections()
                 let isUp = try await pair.a.wait { _, statistics in
                     statistics.first?.isUp == true && statistics.first?.connects == UInt64(sent + 1)
                 }
@@ -140,14 +140,14 @@ struct LinkHandshakeTests {
     }
 
     @Test("when only one node has a key, both log the reason for the failure", arguments: [true, false])
-    func oneSide(isOpener: Bool) async throws {
+    func oneSide(isInitiator: Bool) async throws {
         let (key, none) = (try Self.credentials([0]), LinkCredentials.none)
-        try await Pair.run(isOpener ? key : none, isOpener ? none : key) { pair in
+        try await Pair.run(isInitiator ? key : none, isInitiator ? none : key) { pair in
             try await pair.expectLogs(
-                isOpener
+                isInitiator
                     ? "the peer closed the connection during the handshake; check that it has the same --cluster-key-file"
                     : "closed the connection without responding; if it uses a cluster key",
-                isOpener
+                isInitiator
                     ? "the initiator uses a cluster key or link certificates, but this node has neither"
                     : "this node requires a cluster key, but the initiator has none"
             )
@@ -157,9 +157,9 @@ struct LinkHandshakeTests {
     @Test("with certificates, each end verifies the other against its CA")
     func certificates() async throws {
         try await TestCertificates.run { certificates in
-            let strangers = TestCertificates(
+            let outsiders = TestCertificates(
                 directory: certificates.directory,
-                authority: try TestCertificates.makeAuthority("strangers")
+                ca: try TestCertificates.makeCA("strangers")
             )
             let first = try certificates.linkFiles("a")
             let second = try LinkCredentials(certificates: certificates.linkFiles("b"))
@@ -170,16 +170,16 @@ struct LinkHandshakeTests {
                 #expect(!pair.proxy.hasSeen("DNLK"))
                 #expect(pair.logs.a.contains("protection=certificate"))
             }
-            let stranger = try LinkCredentials(certificates: strangers.linkFiles("stranger"))
-            try await Pair.run(stranger, second) { pair in
+            let outsider = try LinkCredentials(certificates: outsiders.linkFiles("stranger"))
+            try await Pair.run(outsider, second) { pair in
                 try await pair.expectLogs(
                     "is not signed by a CA in --link-tls-ca",
                     "rejected this node's certificate"
                 )
             }
             // This initiator accepts the acceptor's certificate, but its own is from another CA.
-            var half = try strangers.linkFiles("half")
-            half.authority = first.authority
+            var half = try outsiders.linkFiles("half")
+            half.ca = first.ca
             try await Pair.run(LinkCredentials(certificates: half), second) { pair in
                 try await pair.expectLogs(
                     "rejected this node's certificate",
@@ -202,7 +202,7 @@ struct LinkHandshakeTests {
     // MARK: Unauthenticated peers
 
     @Test("a peer that sends valid frames without the key gets no response and changes nothing")
-    func perfectStranger() async throws {
+    func validFramesWithoutKey() async throws {
         let log = LogLines()
         let credentials = try Self.credentials([0])
         let node = try await RunningNode.start("a", log: log) { $0.credentials = credentials }
@@ -215,19 +215,19 @@ struct LinkHandshakeTests {
         LinkFrame.tableDelta(firstSequence: 1, changes: [TableChange(filter: Array("#".utf8), interest: 2)]).encode(
             into: &bytes
         )
-        let stranger = try await Stranger.connect(to: node.address, sending: bytes)
-        try await stranger.channel.closeFuture.get()
-        #expect(stranger.received == 0)
+        let outsider = try await UnauthenticatedPeer.connect(to: node.address, sending: bytes)
+        try await outsider.channel.closeFuture.get()
+        #expect(outsider.received == 0)
         #expect(try await node.wait { _, _ in log.contains("a cluster key, but the initiator has none") })
         let statistics = try #require(try await node.statistics().first)
         #expect(!statistics.isIncomingUp && statistics.tableSequence == 0 && statistics.messagesReceived == 0)
         #expect(try await node.seen().messages == 0)
-        #expect(try await node.run { _, hub in hub.strangerCount } == 0)
+        #expect(try await node.run { _, hub in hub.handshakeCount } == 0)
         try await node.stop()
     }
 
     @Test("a peer that uses TLS without the key gets no response to its hello")
-    func strangerInTLS() async throws {
+    func unauthenticatedPeerInTLS() async throws {
         let credentials = try Self.credentials([0])
         let node = try await RunningNode.start("a") { $0.credentials = credentials }
         try await node.meet("b", at: SocketAddress(ipAddress: "127.0.0.1", port: 1))
@@ -248,44 +248,44 @@ struct LinkHandshakeTests {
         plain.certificateVerification = .none
         for configuration in [guessing, plain] {
             let context = try NIOSSLContext(configuration: configuration)
-            let stranger = try await Stranger.connect(to: node.address, sending: bytes, context)
-            try await stranger.channel.closeFuture.get()
-            #expect(stranger.received == 0)
+            let outsider = try await UnauthenticatedPeer.connect(to: node.address, sending: bytes, context)
+            try await outsider.channel.closeFuture.get()
+            #expect(outsider.received == 0)
         }
         #expect(try await node.statistics().first?.isIncomingUp == false)
-        #expect(try await node.run { _, hub in hub.strangerCount } == 0)
+        #expect(try await node.run { _, hub in hub.handshakeCount } == 0)
         try await node.stop()
     }
 
     @Test("the number of unauthenticated connections is limited")
-    func manyStrangers() async throws {
+    func manyUnauthenticatedPeers() async throws {
         let credentials = try Self.credentials([0])
         let log = LogLines()
         let node = try await RunningNode.start("a", log: log) {
             $0.credentials = credentials
-            $0.strangersOfAddressMax = 3
+            $0.handshakesPerAddressMax = 3
         }
-        var strangers: [Stranger] = []
+        var outsiders: [UnauthenticatedPeer] = []
         for count in 1...3 {
-            strangers.append(try await Stranger.connect(to: node.address, sending: ByteBuffer()))
-            #expect(try await node.reaches(strangers: count))
+            outsiders.append(try await UnauthenticatedPeer.connect(to: node.address, sending: ByteBuffer()))
+            #expect(try await node.reaches(handshakes: count))
         }
-        try await Stranger.connect(to: node.address, sending: ByteBuffer()).channel.closeFuture.get()
+        try await UnauthenticatedPeer.connect(to: node.address, sending: ByteBuffer()).channel.closeFuture.get()
         #expect(log.contains("too many unauthenticated connections"))
-        for stranger in strangers { try await stranger.channel.close() }
-        #expect(try await node.reaches(strangers: 0))
+        for outsider in outsiders { try await outsider.channel.close() }
+        #expect(try await node.reaches(handshakes: 0))
         // A member's established link does not count as unauthenticated.
         let member = try await RunningNode.start("b") { $0.credentials = credentials }
         try await node.meet("b", at: member.address)
         try await member.meet("a", at: node.address)
         #expect(try await member.wait { _, statistics in statistics.first?.isUp == true })
-        #expect(try await node.reaches(strangers: 0))
+        #expect(try await node.reaches(handshakes: 0))
         try await node.stop()
         try await member.stop()
     }
 
     @Test("a connection that stalls at any point of the handshake is closed", arguments: [0, 1, 60])
-    func silentStranger(count: Int) async throws {
+    func idleUnauthenticatedPeer(count: Int) async throws {
         let credentials = try Self.credentials([0])
         let node = try await RunningNode.start("a") {
             $0.credentials = credentials
@@ -293,10 +293,10 @@ struct LinkHandshakeTests {
         }
         // A handshake record that claims more bytes than follow.
         let beginning = ByteBuffer(bytes: ([22, 3, 1, 2, 0] + [UInt8](repeating: 0, count: 60)).prefix(count))
-        let stranger = try await Stranger.connect(to: node.address, sending: beginning)
-        try await stranger.channel.closeFuture.get()
-        #expect(stranger.received == 0)
-        #expect(try await node.reaches(strangers: 0))
+        let outsider = try await UnauthenticatedPeer.connect(to: node.address, sending: beginning)
+        try await outsider.channel.closeFuture.get()
+        #expect(outsider.received == 0)
+        #expect(try await node.reaches(handshakes: 0))
         try await node.stop()
     }
 
@@ -313,7 +313,7 @@ struct LinkHandshakeTests {
 }
 
 /// A connection from a process that is not a member.
-private final class Stranger: ChannelInboundHandler, Sendable {
+private final class UnauthenticatedPeer: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
     private let bytes = Mutex(0)
@@ -330,8 +330,8 @@ private final class Stranger: ChannelInboundHandler, Sendable {
         to address: SocketAddress,
         sending bytes: ByteBuffer,
         _ context: NIOSSLContext? = nil
-    ) async throws -> Stranger {
-        let stranger = Stranger()
+    ) async throws -> UnauthenticatedPeer {
+        let outsider = UnauthenticatedPeer()
         let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -339,14 +339,14 @@ private final class Stranger: ChannelInboundHandler, Sendable {
                         let handler = try NIOSSLClientHandler(context: context, serverHostname: nil)
                         try channel.pipeline.syncOperations.addHandler(handler)
                     }
-                    try channel.pipeline.syncOperations.addHandler(stranger)
+                    try channel.pipeline.syncOperations.addHandler(outsider)
                 }
             }
             .connect(to: address).get()
-        stranger.connected.withLock { $0 = channel }
+        outsider.connected.withLock { $0 = channel }
         // With TLS this fails if there was no handshake.
         if bytes.readableBytes > 0 { channel.writeAndFlush(bytes, promise: nil) }
-        return stranger
+        return outsider
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -361,7 +361,7 @@ private final class Stranger: ChannelInboundHandler, Sendable {
 
 extension RunningNode {
     /// Waits until this many unauthenticated connections are open.
-    fileprivate func reaches(strangers: Int) async throws -> Bool {
-        try await self.waitForHub { $0.strangerCount == strangers }
+    fileprivate func reaches(handshakes: Int) async throws -> Bool {
+        try await self.waitForHub { $0.handshakeCount == handshakes }
     }
 }

@@ -22,29 +22,29 @@ struct LinkSecurityTests {
     }
 
     @Test("the first bytes distinguish a TLS handshake, a hello and other input")
-    func opening() {
+    func preamble() {
         let long = String(repeating: "n", count: 200)
         for name in ["a", long] {
             var hello = ByteBuffer()
             LinkFrame.hello(
                 LinkHello(origin: name, originEpoch: 1, target: "b", targetEpoch: 1, stream: 1)
             ).encode(into: &hello)
-            #expect(LinkOpening.classify(hello) == .hello)
+            #expect(LinkPreamble.classify(hello) == .hello)
         }
-        #expect(LinkOpening.classify(ByteBuffer()) == nil)
-        #expect(LinkOpening.classify(ByteBuffer(bytes: [22])) == .handshake)
-        #expect(LinkOpening.classify(ByteBuffer(bytes: [22, 3, 1, 2, 0])) == .handshake)
-        #expect(LinkOpening.classify(ByteBuffer(string: "GET / HTTP/1.1\r\n")) == .other)
-        #expect(LinkOpening.classify(ByteBuffer(bytes: [37])) == .other)
+        #expect(LinkPreamble.classify(ByteBuffer()) == nil)
+        #expect(LinkPreamble.classify(ByteBuffer(bytes: [22])) == .handshake)
+        #expect(LinkPreamble.classify(ByteBuffer(bytes: [22, 3, 1, 2, 0])) == .handshake)
+        #expect(LinkPreamble.classify(ByteBuffer(string: "GET / HTTP/1.1\r\n")) == .other)
+        #expect(LinkPreamble.classify(ByteBuffer(bytes: [37])) == .other)
     }
 
-    private func source(_ address: String) throws -> StrangerLimit.Source {
-        StrangerLimit.Source(try SocketAddress(ipAddress: address, port: 1))
+    private func source(_ address: String) throws -> HandshakeLimit.Source {
+        HandshakeLimit.Source(try SocketAddress(ipAddress: address, port: 1))
     }
 
     @Test("unauthenticated connections are limited per address or IPv6 network, with extra room for members")
-    func strangers() throws {
-        var limit = StrangerLimit(most: 3, mostOfSource: 2)
+    func handshakeLimit() throws {
+        var limit = HandshakeLimit(most: 3, mostOfSource: 2)
         let (first, second, third) = (
             try self.source("10.0.0.1"), try self.source("10.0.0.2"), try self.source("10.0.0.3")
         )

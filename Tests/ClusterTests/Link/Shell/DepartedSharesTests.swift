@@ -22,8 +22,8 @@ struct DepartedSharesTests {
     @Test("a route that outlasts a snapshot is released unless a member has returned", arguments: [false, true])
     func snapshot(returns: Bool) {
         var shares = DepartedShares(table: self.group(5, members: 2))
-        let kept = shares.routes(besides: []) { true }
-        #expect(kept == self.group(5))
+        let retained = shares.routes(besides: []) { true }
+        #expect(retained == self.group(5))
         if returns { _ = shares.routes(forChanges: self.group(1, members: 2)) { true } }
         let expected: [TableChange] = returns ? [] : self.group(nil)
         let released = shares.release()

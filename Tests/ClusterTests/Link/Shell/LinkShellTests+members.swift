@@ -16,13 +16,13 @@ extension LinkShellTests {
             try await a.publish(TestRecord.batch([(number, 1)]).records, count: 1, to: "b")
         }
         // Wait for twice the time after which an unresponsive link would be closed.
-        let silence = try await b.run { _, hub in hub.configuration.silenceMax }
-        let end = NIODeadline.now() + silence + silence
+        let idleMax = try await b.run { _, hub in hub.configuration.idleMax }
+        let end = NIODeadline.now() + idleMax + idleMax
         #expect(try await b.wait { _, _ in NIODeadline.now() > end })
         #expect(try await b.seen().messages == 0)
         #expect(try await a.seen().linkChanges == ["+b"])
         // A new connection is held as well.
-        proxy.cut()
+        proxy.dropConnections()
         #expect(try await a.wait { seen, _ in seen.linkChanges == ["+b", "-b", "+b"] })
         #expect(try await b.seen().messages == 0)
         try await b.run { _, hub in hub.release("a") }
@@ -85,7 +85,7 @@ extension LinkShellTests {
         }
         #expect(try await a.wait { seen, _ in seen.linkChanges == ["+b"] })
         try await a.run { _, hub in hub.memberFailed(name: "b", epoch: 1) }
-        proxy.cut()
+        proxy.dropConnections()
         #expect(try await a.waitForHub { $0.absentPeers["b"] != nil })
         try await a.run { _, hub in
             hub.memberAlive(name: "b", epoch: 1, address: b.address)
@@ -98,7 +98,7 @@ extension LinkShellTests {
     }
 
     @Test("a marker for a member that this node has not met yet is sent once the link is up", arguments: [false, true])
-    func unmet(isStored: Bool) async throws {
+    func neverLinked(isStored: Bool) async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b")
         try await a.run { _, hub in

@@ -13,10 +13,10 @@ struct LinkShellTests {
     /// Two nodes; `a`'s link to `b` goes through a proxy that can cut it.
     func pair(
         configure: @Sendable @escaping (inout LinkConfiguration) -> Void = { _ in }
-    ) async throws -> (a: RunningNode, b: RunningNode, proxy: CuttingProxy) {
+    ) async throws -> (a: RunningNode, b: RunningNode, proxy: PartitioningProxy) {
         let a = try await RunningNode.start("a", configure: configure)
         let b = try await RunningNode.start("b", configure: configure)
-        let proxy = CuttingProxy(target: b.address)
+        let proxy = PartitioningProxy(target: b.address)
         let address = try await proxy.start()
         try await a.meet("b", at: address)
         try await b.meet("a", at: a.address)
@@ -39,7 +39,7 @@ struct LinkShellTests {
             }
             try await a.publish(records, count: Int(perTick), to: "b")
             if first % 2_000 == 1_000 {
-                proxy.cut()
+                proxy.dropConnections()
                 cuts += 1
                 // The next cut must hit an open connection, so wait until something has come through this one.
                 #expect(try await b.wait { seen, _ in UInt64(seen.messages) >= first + perTick })
@@ -64,7 +64,7 @@ struct LinkShellTests {
         try await b.run { node, _ in node.storesLater = true }
         try await a.publish(TestRecord.batch([(1, 1), (2, 2)]).records, count: 2, to: "b")
         #expect(try await b.wait { seen, _ in seen.messages == 2 })
-        proxy.cut()
+        proxy.dropConnections()
         #expect(try await a.wait { _, statistics in statistics.first?.connects == 2 })
         #expect(try await b.wait { _, statistics in statistics.first?.duplicatesDropped == 2 })
         #expect(try await a.seen().finished["b"] == nil)
@@ -92,7 +92,7 @@ struct LinkShellTests {
                 hub.send(control: ByteBuffer(string: "\(round)"), to: "b")
             }
             if round % 50 == 25 {
-                proxy.cut()
+                proxy.dropConnections()
                 #expect(try await b.wait { seen, _ in seen.controls.count > round - 20 })
             }
         }
@@ -141,21 +141,21 @@ struct LinkShellTests {
     }
 
     @Test("messages for a gone peer's persistent sessions are kept until it returns")
-    func keptForThePeer() async throws {
+    func queuedForAbsentPeer() async throws {
         let a = try await RunningNode.start("a")
         let first = try await RunningNode.start("b")
-        let kept = 1 | TableChange.keptBit
+        let persistent = 1 | TableChange.persistentBit
         try await first.run { _, hub in
             hub.ownTableChanged([
-                TableChange(filter: Array("kept".utf8), interest: kept),
+                TableChange(filter: Array("kept".utf8), interest: persistent),
                 TableChange(filter: Array("passing".utf8), interest: 2),
             ])
         }
         try await a.meet("b", at: first.address)
         try await first.meet("a", at: a.address)
-        #expect(try await a.wait { seen, _ in seen.routes["b"] == ["kept": kept, "passing": 2] })
+        #expect(try await a.wait { seen, _ in seen.routes["b"] == ["kept": persistent, "passing": 2] })
         try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 1) }
-        #expect(try await a.seen().routes["b"] == ["kept": kept])
+        #expect(try await a.seen().routes["b"] == ["kept": persistent])
         try await first.stop()
         for number in 1...3 {
             try await a.publish(TestRecord.batch([(UInt64(number), 1)]).records, count: 1, to: "b")
@@ -163,7 +163,7 @@ struct LinkShellTests {
         // If the peer fails again before its table arrives, its routes are unchanged.
         try await a.meet("b", epoch: 2, at: first.address)
         try await a.run { _, hub in hub.memberDeparted(name: "b", epoch: 2) }
-        #expect(try await a.seen().routes["b"] == ["kept": kept])
+        #expect(try await a.seen().routes["b"] == ["kept": persistent])
         let second = try await RunningNode.start("b", epoch: 3)
         try await second.run { _, hub in
             hub.ownTableChanged([TableChange(filter: Array("other".utf8), interest: 0)])
@@ -308,7 +308,7 @@ struct LinkShellTests {
             }
             hub.ownTableChanged([TableChange(filter: Array("x/#".utf8), interest: nil)])
         }
-        proxy.cut()
+        proxy.dropConnections()
         #expect(try await b.wait { seen, _ in seen.routes["a"]?.count == 5_000 && seen.routes["a"]?["x/#"] == nil })
         let own = try await a.run { _, hub in hub.ownTable.digest }
         #expect(try await b.statistics().first?.tableDigest == own)
@@ -355,7 +355,7 @@ struct LinkShellTests {
     }
 
     @Test("a new boot epoch at a peer's address proves that the old process is dead")
-    func rebirth() async throws {
+    func peerRestart() async throws {
         let a = try await RunningNode.start("a")
         let b = try await RunningNode.start("b", epoch: 2)
         try await b.meet("a", at: a.address)
@@ -366,7 +366,7 @@ struct LinkShellTests {
     }
 
     @Test("a member that was briefly considered gone gets its routes back, and none of its messages is lost")
-    func outOfSight() async throws {
+    func unseenPeer() async throws {
         let (a, b, proxy) = try await self.pair()
         try await a.run { _, hub in hub.ownTableChanged([TableChange(filter: Array("t".utf8), interest: 2)]) }
         try await a.publish(TestRecord.batch([(1, 1)]).records, count: 1, to: "b")
@@ -468,7 +468,7 @@ struct LinkShellTests {
         "a connection that speaks another protocol is closed",
         arguments: ["GET / HTTP/1.1\r\n\r\n", "\u{10}\u{0C}\u{0}\u{4}MQTT\u{4}\u{2}\u{0}\u{3C}\u{0}\u{0}"]
     )
-    func stranger(bytes: String) async throws {
+    func foreignProtocol(bytes: String) async throws {
         let node = try await RunningNode.start("a")
         let client = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .connect(to: node.address).get()

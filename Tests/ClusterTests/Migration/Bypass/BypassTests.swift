@@ -75,7 +75,7 @@ struct BypassTests {
 
         func isAcceptedSoon(_ number: UInt64, at name: String = "a") -> Bool {
             self.now = self.now + .milliseconds(100)
-            for _ in 0..<3 { self.run(name) { $0.onSilenceCheck() } }
+            for _ in 0..<3 { self.run(name) { $0.onResponseCheck() } }
             return self.isAccepted(number)
         }
     }
@@ -101,11 +101,11 @@ struct BypassTests {
         nodes.freezeC()
         let numbers = (0..<5).map { nodes.connect("s\($0)") }
         for number in numbers {
-            for _ in 0..<2 { nodes.run("a") { $0.onSilenceCheck() } }
+            for _ in 0..<2 { nodes.run("a") { $0.onResponseCheck() } }
             #expect(nodes.cores["a"]?.bypass.isIdle == true)
             nodes.run("a") { $0.onNoSessions([number], from: "c", now: nodes.now) }
         }
-        #expect(nodes.cores["a"]?.needsSilenceCheck == false)
+        #expect(nodes.cores["a"]?.needsResponseCheck == false)
     }
 
     @Test("the last of several slow peers is not bypassed at once")
@@ -115,7 +115,7 @@ struct BypassTests {
         let number = nodes.connect("s")
         #expect(!nodes.isAcceptedSoon(number))
         nodes.stalled = ["ca"]
-        for _ in 0..<2 { nodes.run("a") { $0.onSilenceCheck() } }
+        for _ in 0..<2 { nodes.run("a") { $0.onResponseCheck() } }
         #expect(nodes.cores["a"]?.bypass.isIdle == true)
         #expect(nodes.isAcceptedSoon(number))
     }

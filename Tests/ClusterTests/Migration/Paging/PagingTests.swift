@@ -239,7 +239,7 @@ struct PagingTests {
         var node = PagingNode()
         node.receiveClaim(epoch: 8, from: "a")
         node.run { $0.onFenced(self.key, .held(epoch: 5, subscriptions: ByteBuffer()), now: $1) }
-        node.receive(.cut(claim: 1, source: "n", tableSequence: 0))
+        node.receive(.markerRequest(claim: 1, source: "n", tableSequence: 0))
         node.run { $0.onQuiesced(self.key, source: "n", now: $1) }
         for peer in ["a", "b"] { node.receive(.marker(self.key, source: "n"), from: peer) }
         node.run { $0.onCaptured(self.key, ByteBuffer(), now: $1) }
@@ -256,7 +256,7 @@ struct PagingTests {
         switch cause {
         case 0: node.receive(.cancelled(claim: 1))
         case 1: node.run { $0.onPeerAbsent("a", hasReplicas: true, now: $1) }
-        case 2: node.run { $0.onWantedHere(self.key, now: $1) }
+        case 2: node.run { $0.onLocalClaim(self.key, now: $1) }
         case 3: node.receiveClaim(epoch: 9, discards: true, from: "b")
         default: node.receive(.paging(claim: 1, .pull(bytes: 0, safeThrough: 0)))
         }

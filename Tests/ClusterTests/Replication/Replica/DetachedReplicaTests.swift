@@ -39,8 +39,8 @@ struct DetachedReplicaTests {
             let left: [String] = try TemporaryDirectory.names("\(root)/a")
             #expect(wills.isEmpty)
             #expect(left.isEmpty)
-            #expect(detached.head.primary != "a")
-            #expect(detached.head.position == replica.head.position)
+            #expect(detached.header.primary != "a")
+            #expect(detached.header.position == replica.header.position)
             #expect(detached.status().sessions == 1)
         }
     }
@@ -55,7 +55,7 @@ struct DetachedReplicaTests {
             for _ in 0..<2 {
                 let found: [ReplicaGenerations] = await ReplicaGenerations.find(in: root, Self.logger)
                 for replicas in found { await replicas.close() }
-                let epochs: [UInt64] = found.compactMap { $0.complete?.head.epoch }
+                let epochs: [UInt64] = found.compactMap { $0.complete?.header.epoch }
                 let left: [String] = try TemporaryDirectory.names("\(root)/a")
                 #expect(epochs == expected)
                 #expect(left == ["8-1"])

@@ -9,7 +9,7 @@ import Testing
 @Suite("A replica node whose disk stalls")
 struct ReplicaBacklogTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
-    private var late: NIODeadline { self.start + ReplicaBacklog.patience }
+    private var late: NIODeadline { self.start + ReplicaBacklog.stallTimeout }
 
     private func batch(_ number: UInt64, bytes: Int = 1) -> ReplicaReceiver.Batch {
         let session = Stored.Session(

@@ -55,7 +55,7 @@ struct ReplicaGenerationsTests {
             var replicas = ReplicaGenerations(of: "a", in: isOnDisk ? directory : nil)
             let first = Self.batch(1, generation: 1, isFirst: true, isLast: true)
             #expect(try await replicas.apply(first, epoch: 7) == true)
-            #expect(replicas.best?.head.isComplete == true)
+            #expect(replicas.best?.header.isComplete == true)
             #expect(try await replicas.apply(Self.batch(2, generation: 1), epoch: 7) == true)
             #expect(try await replicas.apply(Self.batch(3, generation: 2, isFirst: true), epoch: 7) == true)
             #expect(try await self.sessions(replicas.best) == [1, 2])
@@ -85,9 +85,9 @@ struct ReplicaGenerationsTests {
             let found = await ReplicaGenerations.find(in: directory, Self.logger)
             #expect(Set(found.map(\.primary)) == ["a", "../a b ß"])
             for replicas in found {
-                #expect(replicas.newest?.head.epoch == 7)
-                #expect(replicas.newest?.head.position == ReplicaPosition(generation: 1, batch: 2, page: 1))
-                #expect(replicas.newest?.head.isComplete == (replicas.primary == "a"))
+                #expect(replicas.newest?.header.epoch == 7)
+                #expect(replicas.newest?.header.position == ReplicaPosition(generation: 1, batch: 2, page: 1))
+                #expect(replicas.newest?.header.isComplete == (replicas.primary == "a"))
                 #expect(replicas.best?.status().sessions == 2)
                 await replicas.close()
             }

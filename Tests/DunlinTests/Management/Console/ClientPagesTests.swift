@@ -9,7 +9,7 @@ struct ClientPagesTests {
     private let nodes: [String: [String]] = ["a": ["c1", "c2", "c3"], "b": [], "c": ["c4"], "d": ["c5", "c6"]]
 
     private func respond(_ request: ClientsRequest, _ node: String) throws(ConsoleProblem) -> ClientsRequest.Response {
-        guard let all = self.nodes[node] else { throw ConsoleProblem(NodeNote(name: node, reason: .unlinked)) }
+        guard let all = self.nodes[node] else { throw ConsoleProblem(UnavailableNode(name: node, reason: .unlinked)) }
         let rest = all.filter { $0 > request.after ?? "" }
         let items = rest.prefix(request.limit ?? 0).map {
             ClientsRequest.Item(id: $0, state: .connected, queuedMessages: 0)
@@ -46,7 +46,7 @@ struct ClientPagesTests {
             try self.respond(request, name)
         }
         #expect(page.items.count == 4 && page.next == nil)
-        #expect(page.nodes == [NodeNote(name: "b2", reason: .unlinked)])
+        #expect(page.nodes == [UnavailableNode(name: "b2", reason: .unlinked)])
     }
 
     @Test("a node that ignores the search by user is reported as old")
@@ -57,7 +57,7 @@ struct ClientPagesTests {
             return response
         }
         #expect(page.items.map(\.body.id) == ["c4"])
-        #expect(page.nodes == [NodeNote(name: "a", reason: .old)])
+        #expect(page.nodes == [UnavailableNode(name: "a", reason: .old)])
     }
 
     @Test("a cursor is URL-safe for any node name, and other strings are rejected")

@@ -10,7 +10,7 @@ struct ClusterHistoryTests {
         Array(repeating: value * seconds, count: 7) + [seconds]
     }
 
-    private func combine(_ nodes: [[Double]]..., missing: [NodeNote] = []) -> ClusterHistory {
+    private func combine(_ nodes: [[Double]]..., missing: [UnavailableNode] = []) -> ClusterHistory {
         let responses = nodes.map { HistoryRequest.Response(points: $0, totals: ["queued": 2, "retained": 5]) }
         return ClusterHistory(.hour, end: 0, responses: responses, missing: missing)
     }
@@ -35,7 +35,7 @@ struct ClusterHistoryTests {
 
     @Test("a missing node or a malformed point makes the total partial")
     func partial() {
-        #expect(self.combine([self.point(1)], missing: [NodeNote(name: "b", reason: .old)]).partial == [0])
+        #expect(self.combine([self.point(1)], missing: [UnavailableNode(name: "b", reason: .old)]).partial == [0])
         #expect(self.combine([self.point(1)], [[1, 2]]).partial == [0])
     }
 }

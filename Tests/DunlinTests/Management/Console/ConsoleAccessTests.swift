@@ -67,8 +67,8 @@ struct ConsoleAccessTests {
     func tokens() throws {
         let headers = [("Host", "example.org"), ("Via", "proxy")]
         for kind in ["Bearer", "bearer"] {
-            let right = headers + [("Authorization", "\(kind) \(Self.token)")]
-            #expect(try Self.problem(.nobody, from: "8.8.8.8", right) == nil)
+            let valid = headers + [("Authorization", "\(kind) \(Self.token)")]
+            #expect(try Self.problem(.nobody, from: "8.8.8.8", valid) == nil)
         }
         for wrong in ["Bearer \(Self.token)x", "Bearer", "Basic \(Self.token)", Self.token, ""] {
             let headers = [("Host", "127.0.0.1"), ("Authorization", wrong)]
@@ -103,7 +103,7 @@ struct ConsoleAccessTests {
         let now = NIODeadline.now()
         let hash = try await PasswordHash.hash("secret", iterations: 4096)
         var access = ConsoleAccess(anonymous: { .nobody })
-        access.users.rights = [UserName("ann"): .view]
+        access.users.permissions = [UserName("ann"): .view]
         access.users.passwords = try PasswordFile("").setting(user: "ann", hash: hash).setting(
             user: "device",
             hash: hash
@@ -112,7 +112,7 @@ struct ConsoleAccessTests {
             #expect(await ConsoleLogin(user: user, password: password).check(access) == nil, "\(user)")
         }
         let found = try #require(await ConsoleLogin(user: "ann", password: "secret").check(access))
-        #expect(found.visitor == Visitor(right: .view, name: "ann"))
+        #expect(found.principal == ConsolePrincipal(permission: .view, name: "ann"))
         access.sessions.open("t1", found.owner, now: now)
         let headers = HTTPHeaders([("Authorization", "Bearer t1")])
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/", headers: headers)
@@ -144,15 +144,15 @@ struct ConsoleAccessTests {
     @Test("a token file may have comments, blank lines and CRLF line ends")
     func tokenFile() throws {
         let tokens = try ConsoleTokens("# Prometheus\r\n\r\n  metrics\t\(Self.token)  \r\n# end")
-        #expect(tokens[Self.token]?.right == .metrics)
-        #expect(tokens["end"]?.right == nil)
+        #expect(tokens[Self.token]?.permission == .metrics)
+        #expect(tokens["end"]?.permission == nil)
     }
 
     @Test("a token has the highest of its permissions, which includes the lower ones")
-    func rights() throws {
+    func permissions() throws {
         let tokens = try ConsoleTokens("view \(Self.token)\nmetrics \(Self.token)")
-        #expect(tokens[Self.token]?.right == .view)
-        #expect(ConsoleRight.allCases.sorted() == ConsoleRight.allCases && ConsoleRight.metrics < .view)
+        #expect(tokens[Self.token]?.permission == .view)
+        #expect(ConsolePermission.allCases.sorted() == ConsolePermission.allCases && ConsolePermission.metrics < .view)
     }
 
     @Test("an error in a token file gives the line number but not the token")

@@ -79,14 +79,14 @@ struct ConsoleLoginTests {
         }
         try apply(.addUser(name: "ann", user: DirectoryUser(passwordHash: hash.description)))
         var access = ConsoleAccess(anonymous: { .nobody })
-        access.users = ConsoleUsers(rights: [UserName("ann"): .operate], directory: shared, usesDirectory: true)
+        access.users = ConsoleUsers(permissions: [UserName("ann"): .operate], directory: shared, usesDirectory: true)
         let login = ConsoleLogin(user: "ann", password: "secret")
         let found = try #require(await login.check(access))
         access.sessions.open("t", found.owner, now: self.now)
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/", headers: ["Authorization": "Bearer t"])
         let request = try #require(ConsoleRequest(head, from: nil))
-        access.users.rights[UserName("ann")] = .view
-        #expect(try access.require(.view, request, now: self.now).right == .view)
+        access.users.permissions[UserName("ann")] = .view
+        #expect(try access.require(.view, request, now: self.now).permission == .view)
 
         access.users.passwords = try PasswordFile("").setting(user: "ann", hash: hash)
         try apply(change)

@@ -91,7 +91,7 @@ struct ConsoleValueTests {
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/mqtt", headers: headers)
         let source = try SocketAddress(ipAddress: "::1", port: 99)
         let request = try #require(ConsoleRequest(head, from: source))
-        let upgrade = try #require(WebSocketUpgrade(request))
+        let upgrade = try #require(ConsoleUpgradeRequest(request))
         #expect(upgrade.request.bearerToken == "secret")
         let proxied = upgrade.proxied
         #expect(

@@ -17,7 +17,9 @@ struct LiveReaderTests {
             names: names,
             request: { EventsRequest(after: $0) },
             send: { request, name throws(ConsoleProblem) in
-                guard let all = events[name] else { throw ConsoleProblem(NodeNote(name: name, reason: .silent)) }
+                guard let all = events[name] else {
+                    throw ConsoleProblem(UnavailableNode(name: name, reason: .unresponsive))
+                }
                 let next = UInt64(all.count)
                 return EventsRequest.Response(items: Array(all.dropFirst(Int(request.after ?? 0))), next: next)
             }
@@ -33,7 +35,7 @@ struct LiveReaderTests {
         let first = try await Self.reader(["a", "b", "c"], events).part(after: LiveCursor())
         #expect(first.items.map(\.body.text) == ["a1", "b2", "a3", "a3 too", "b4"])
         #expect(first.items.map(\.node) == ["a", "b", "a", "a", "b"])
-        #expect(first.missing == [NodeNote(name: "c", reason: .silent)])
+        #expect(first.missing == [UnavailableNode(name: "c", reason: .unresponsive)])
         let later = events.merging(["c": [Self.event("1", "c1")]]) { $1 }
         let cursor = try #require(LiveCursor(first.cursor.text))
         let second = try await Self.reader(["a", "b", "c"], later).part(after: cursor)

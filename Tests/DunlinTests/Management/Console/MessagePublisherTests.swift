@@ -20,10 +20,10 @@ struct MessagePublisherTests {
     @Test("a message that has timed out still counts against the limit")
     func timeout() async {
         let publisher = MessagePublisher(pendingMax: 1, timeout: .milliseconds(1))
-        let (gate, opener) = AsyncStream<Void>.makeStream()
-        defer { opener.finish() }
+        let (gate, release) = AsyncStream<Void>.makeStream()
+        defer { release.finish() }
         let first = await publisher.confirm { for await _ in gate {} }
-        #expect(first?.kind == .nodeSilent)
+        #expect(first?.kind == .nodeUnresponsive)
         let second = await publisher.confirm {}
         #expect(second?.kind == .tooMany)
     }

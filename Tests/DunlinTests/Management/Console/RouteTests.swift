@@ -17,8 +17,8 @@ struct RouteTests {
             let key = String(reference.dropFirst("#/components/parameters/".count))
             return shared[key]?["name"] as? String
         }
-        #expect(Set(paths.keys) == Set(Route.allCases.map { "/\($0.rawValue)" }))
-        for route in Route.allCases {
+        #expect(Set(paths.keys) == Set(APIRoute.allCases.map { "/\($0.rawValue)" }))
+        for route in APIRoute.allCases {
             let operations = paths["/\(route.rawValue)"] ?? [:]
             #expect(Set(operations.keys) == Set(route.methods.map(\.rawValue)), "\(route)")
             for method in route.methods {
@@ -27,19 +27,19 @@ struct RouteTests {
                 #expect(names.sorted() == route.parameters(method).sorted(), "\(method) \(route)")
                 // Operations that are open to every user have no `x-permission`.
                 let permission: String = operations[method.rawValue]?["x-permission"] as? String ?? "metrics"
-                #expect(permission == route.right(method)?.rawValue, "\(method) \(route)")
+                #expect(permission == route.permission(method)?.rawValue, "\(method) \(route)")
             }
         }
     }
 
     @Test("every change and every route that shows payloads requires the operate permission")
-    func rights() {
-        let acting = Route.allCases.flatMap { route in
-            route.methods.filter { $0 != .get && route != .session }.map { route.right($0) }
+    func permissions() {
+        let acting = APIRoute.allCases.flatMap { route in
+            route.methods.filter { $0 != .get && route != .session }.map { route.permission($0) }
         }
         #expect(acting.count == 15 && acting.allSatisfy { $0 == .operate })
-        #expect([Route.retained, .message, .trace, .queue].allSatisfy { $0.right(.get) == .operate })
-        #expect(Route.clients.right(.get) == .view && Route.clients.right(.delete) == nil)
+        #expect([APIRoute.retained, .message, .trace, .queue].allSatisfy { $0.permission(.get) == .operate })
+        #expect(APIRoute.clients.permission(.get) == .view && APIRoute.clients.permission(.delete) == nil)
     }
 
     private static func parameters(_ query: String) throws -> RouteParameters {

@@ -94,7 +94,7 @@ struct AlertTests {
     @Test func longLivedCertificatesGetMoreNotice() {
         let day = 86_400
         for (lifetime, notice) in [(30, 14), (90, 15), (360, 60), (3_650, 90)] {
-            let use = CertificateUse(.bridge("hq"), .authority, validity: 0...lifetime * day)
+            let use = CertificateUse(.bridge("hq"), .ca, validity: 0...lifetime * day)
             #expect(use.alert(on: "n1", at: (lifetime - notice) * day) == nil)
             #expect(use.alert(on: "n1", at: (lifetime - notice) * day + 1)?.subject == "bridge hq CA")
         }

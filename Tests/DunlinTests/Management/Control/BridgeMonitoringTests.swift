@@ -85,7 +85,7 @@ struct BridgeMonitoringTests {
     @Test("nodes that do not respond are named and not compared")
     func missingNodes() throws {
         let peers = [
-            PeerResponse(name: "b", outcome: .silent), PeerResponse(name: "c", outcome: .unlinked),
+            PeerResponse(name: "b", outcome: .unresponsive), PeerResponse(name: "c", outcome: .unlinked),
             PeerResponse(name: "d", outcome: .response(ByteBuffer(string: "{"))),
         ]
         let survey = try self.survey(self.item("a", .connected), peers: peers)

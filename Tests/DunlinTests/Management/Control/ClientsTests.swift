@@ -24,8 +24,8 @@ struct ClientsTests {
 
     @Test("a client's JSON has every field, with null for missing values")
     func json() throws {
-        let away = ClientStatus(id: "b", userName: nil, connected: nil, since: 1_764_266_400_999, queuedMessages: 0)
-        let items = [try Self.connected("a", "10.0.0.7"), away].map { ClientsRequest.Item($0) }
+        let offline = ClientStatus(id: "b", userName: nil, connected: nil, since: 1_764_266_400_999, queuedMessages: 0)
+        let items = [try Self.connected("a", "10.0.0.7"), offline].map { ClientsRequest.Item($0) }
         let object = try JSONSerialization.jsonObject(with: JSONEncoder().encode(items))
         let fields = try #require(object as? [[String: Any]])
         #expect(fields.allSatisfy { $0.count == 10 })

@@ -139,7 +139,7 @@ struct ControlServerTests {
     func askers() async throws {
         try await Self.withServer { server, _ in
             var silent: [LocalSocket] = []
-            for _ in 0..<ControlAdmission.askersMax {
+            for _ in 0..<ControlAdmission.connectionsMax {
                 silent.append(try LocalSocket(connectingTo: server.path, within: .seconds(60)))
             }
             await #expect(throws: ControlFailure.self) { try await Self.send("one more", server.path) }
@@ -208,7 +208,7 @@ struct ControlServerTests {
         #endif
         #expect(address.withSockAddr { bind(descriptor, $0, socklen_t($1)) } == 0)
         close(descriptor)
-        #expect(LocalSocket.tenant(of: path) == .dead)
+        #expect(LocalSocket.occupant(of: path) == .dead)
     }
 
     @Test("an explicit path replaces a stale socket, and is refused if it is in use, too long or unreachable")

@@ -10,12 +10,12 @@ struct KeyTableTests {
 
     @Test("the table shows on how many nodes each key is primary, and which nodes lack it")
     func table() {
-        let silent = KeyRequest.Entry(name: "n4", outcome: .silent, message: "it did not answer", keys: nil)
+        let unresponsive = KeyRequest.Entry(name: "n4", outcome: .unresponsive, message: "it did not answer", keys: nil)
         let response = KeyRequest.Response(
             node: "n1",
             key: nil,
             members: [
-                Self.entry("n1", ["aa", "bb"]), Self.entry("n2", ["bb", "aa"]), Self.entry("n3", ["aa"]), silent,
+                Self.entry("n1", ["aa", "bb"]), Self.entry("n2", ["bb", "aa"]), Self.entry("n3", ["aa"]), unresponsive,
             ]
         )
         let rows = response.table.split(separator: "\n").map(String.init)

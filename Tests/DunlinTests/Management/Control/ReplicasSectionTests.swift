@@ -32,7 +32,7 @@ struct ReplicasSectionTests {
         let text = ReplicasSection(status).text
         #expect(text.contains("  replicated to  n2 syncing\n"))
         #expect(text.contains("no replica is in sync"))
-        #expect(ReplicasSection.systemFigures(status).first { $0.name == "replicas/backups" }?.value == 0)
+        #expect(ReplicasSection.systemTopicValues(status).first { $0.name == "replicas/backups" }?.value == 0)
     }
 
     @Test("in-sync, hosted and promoted replicas appear in the text and in $SYS")
@@ -45,7 +45,7 @@ struct ReplicasSectionTests {
             ]
             $0.promotedReplicas = [.init(primary: "n4", sessions: 7)]
             $0.unsafeAcknowledgements = 40
-            $0.aloneSeconds = 61
+            $0.unreplicatedSeconds = 61
         }
         let text = """
             replicas
@@ -56,22 +56,22 @@ struct ReplicasSectionTests {
 
             """
         #expect(ReplicasSection(status).text == text)
-        let figures = ReplicasSection.systemFigures(status)
+        let values = ReplicasSection.systemTopicValues(status)
         #expect(
-            figures.map(\.name) == [
+            values.map(\.name) == [
                 "replicas/backups", "replicas/copies", "replicas/stand-ins", "replicas/unsafe",
                 "replicas/alone-seconds", "replicas/under-replicated", "replicas/ledger-overflows",
                 "replicas/unsafe-backlog",
             ]
         )
-        #expect(figures.map(\.value) == [1, 1, 1, 40, 61, 0, 0, 0])
+        #expect(values.map(\.value) == [1, 1, 1, 40, 61, 0, 0, 0])
     }
 
     @Test("an unsafe backlog appears in the text and in $SYS")
     func unsafeBacklog() {
         let status: ReplicaStatus = Self.status { $0.unsafeBacklog = 7 }
         #expect(ReplicasSection(status).text.contains("only in memory for unreachable nodes: 7\n"))
-        #expect(ReplicasSection.systemFigures(status).last?.value == 7)
+        #expect(ReplicasSection.systemTopicValues(status).last?.value == 7)
     }
 
     @Test("the status of a release without the unsafe backlog is decoded")

@@ -62,7 +62,7 @@ struct StatusTests {
         #expect(section.text.contains("  ok\n") && section.text.contains("4 (10 changes), 500 µs per write"))
         #expect(!section.text.contains("corruption"))
         section.failing = true
-        section.damage = .init(reason: "torn", file: "/d/old", kept: 3)
+        section.corruption = .init(reason: "torn", file: "/d/old", kept: 3)
         #expect(section.text.contains("writes are failing"))
         #expect(section.text.contains("torn; 3 records recovered from /d/old"))
         var response = Self.response()
@@ -158,7 +158,7 @@ struct StatusTests {
         let response = Self.response { _, gossip, _ in
             gossip.packetsReceived = 9
             gossip.replayed = 2
-            gossip.strangersDropped = 1
+            gossip.publicAddressesDropped = 1
             gossip.healthScore = 3
         }
         let text = try #require(response.gossip?.text)
@@ -179,10 +179,10 @@ struct StatusTests {
         var statistics = GossipStatistics()
         statistics.plaintextDropped = 5
         let members = [Member(name: "n1", address: "127.0.0.1", port: 7946, state: .suspect)]
-        let figures = GossipSection.systemFigures(members: members, statistics: statistics)
-        let values = Dictionary(figures.map { ($0.name, $0.value) }) { first, _ in first }
-        #expect(values.count == figures.count)
-        #expect(figures.count == 4 + 1 + statistics.activity.count + statistics.dropped.count)
+        let topicValues = GossipSection.systemTopicValues(members: members, statistics: statistics)
+        let values = Dictionary(topicValues.map { ($0.name, $0.value) }) { first, _ in first }
+        #expect(values.count == topicValues.count)
+        #expect(topicValues.count == 4 + 1 + statistics.activity.count + statistics.dropped.count)
         #expect(values["gossip/members/suspect"] == 1 && values["gossip/members/alive"] == 0)
         #expect(values["gossip/plaintext-dropped"] == 5)
     }

@@ -9,7 +9,7 @@ import Testing
 extension CutoverTests {
     /// A residual backlog with these payloads, encoded as the source sends it.
     private func residual(_ payloads: [String]) -> ByteBuffer {
-        var log = OutboundLog()
+        var log = SessionQueue()
         for payload in payloads {
             withMessage(topic: "t", payload: payload) {
                 log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
@@ -32,7 +32,7 @@ extension CutoverTests {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
             let laggingPeer = try await broker.attachPeer("c")
-            let client = try await broker.connect("s", keeps: true)
+            let client = try await broker.connect("s", isPersistent: true)
             try await client.subscribe("t", .exactlyOnce)
             let outgoing = try #require(try await self.fence("s", at: broker))
             try await outgoing.run {
@@ -45,7 +45,7 @@ extension CutoverTests {
             #expect(try await eventually { broker.sessionCount == 0 })
 
             // The client may return before the migration ends, and then gets a new session.
-            let (again, response) = try await broker.connected(.test("s", keeps: true))
+            let (again, response) = try await broker.connected(.test("s", isPersistent: true))
             #expect(!response.sessionPresent)
             try await again.subscribe("own")
             _ = try await peer.publish("t", "the new owner's")
@@ -73,7 +73,7 @@ extension CutoverTests {
     func staysWithResidual(wasPassedOn: Bool) async throws {
         try await TestBroker.run { broker in
             let laggingPeer = try await broker.attachPeer("c")
-            let client = try await broker.connect("s", keeps: true)
+            let client = try await broker.connect("s", isPersistent: true)
             try await client.subscribe("t")
             let outgoing = try #require(try await self.fence("s", at: broker))
             try await outgoing.run { $0.onMarker(from: nil) }
@@ -83,7 +83,7 @@ extension CutoverTests {
             if wasPassedOn { #expect(try await self.takeResidual(of: outgoing) == ["first"]) }
             _ = try await laggingPeer.publish("t", "second")
             try await outgoing.run { $0.takeBack() }
-            let (again, _) = try await broker.connected(.test("s", keeps: true))
+            let (again, _) = try await broker.connected(.test("s", isPersistent: true))
             for payload in ["first", "second"] { try await again.expectMessage("t", payload) }
         }
     }
@@ -95,7 +95,7 @@ extension CutoverTests {
             let claims = Claims()
             broker.broker.setSessionClaims(claims)
             let client = try await broker.client()
-            try await client.send(.connect(.test("s", keeps: true)))
+            try await client.send(.connect(.test("s", isPersistent: true)))
             let claim = try await claims.next()
             let session = try await self.receive(["t": 2], "s", at: broker)
             try await session.eventLoop.submit { session.value.onMarker(from: laggingPeer.slot) }.get()
@@ -105,7 +105,10 @@ extension CutoverTests {
             }.get()
             _ = try await laggingPeer.publish("t", "6")
             try await session.eventLoop.submit {
-                #expect(session.value.addResidual(self.residual(["2", "3"])) && session.value.addResidual(self.residual(["4"])))
+                #expect(
+                    session.value.addResidual(self.residual(["2", "3"]))
+                        && session.value.addResidual(self.residual(["4"]))
+                )
                 #expect(!session.value.addResidual(ByteBuffer(integer: UInt32(1))))
                 broker.broker.finish(claim, arrived: [session.value], refusal: nil) {}
             }.get()
@@ -124,14 +127,14 @@ extension CutoverTests {
         let laggingPeer = try await broker.attachPeer("c")
         broker.broker.setSessionClaims(claims)
         let client = try await broker.client()
-        try await client.send(.connect(.test("s", keeps: true)))
+        try await client.send(.connect(.test("s", isPersistent: true)))
         let claim = try await claims.next()
         #expect(claim.isNew)
         let session = try await self.receive(["t": 2], "s", at: broker)
         let image = self.image([])
         try await broker.broker.linkLoop.submit {
             #expect(session.value.add(image) && session.value.complete())
-            broker.broker.leaveOut(["c"], of: claim, migration: 7, until: session.value)
+            broker.broker.exclude(["c"], of: claim, migration: 7, until: session.value)
             broker.broker.finish(claim, arrived: [session.value], refusal: nil) {}
         }.get()
         guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
@@ -153,7 +156,7 @@ extension CutoverTests {
                 try await client.expectNothing()
                 // Connections go to the shards in turn.
                 client = try await broker.client()
-                try await client.send(.connect(.test("s", keeps: true)))
+                try await client.send(.connect(.test("s", isPersistent: true)))
                 let claim = try await claims.next()
                 #expect(!claim.isNew)
                 try await self.respond(claim, at: broker)
@@ -163,7 +166,7 @@ extension CutoverTests {
             let isDone = Flag()
             try await broker.broker.linkLoop.submit {
                 #expect(broker.broker.addResidual(residual, migration: 7, clientID: "s"))
-                broker.broker.takeFrom("c", migration: 7)
+                broker.broker.acceptFrom("c", migration: 7)
                 broker.broker.afterAdded {
                     broker.broker.forgetMigration(7)
                     isDone.set()
@@ -199,7 +202,7 @@ extension CutoverTests {
             let claims = Claims()
             let (_, laggingPeer) = try await self.arrived(at: broker, claims)
             let client = try await broker.client()
-            var connect = Connect.test("s", keeps: true)
+            var connect = Connect.test("s", isPersistent: true)
             connect.cleanStart = true
             try await client.send(.connect(connect))
             try await self.respond(try await claims.next(), at: broker)

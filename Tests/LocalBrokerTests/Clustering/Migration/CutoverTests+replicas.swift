@@ -19,7 +19,7 @@ extension CutoverTests {
             $0.queueMemoryBytes = 1024
         }
         try await TestBroker.run(configuration) { broker async throws in
-            defer { replication.letGo() }
+            defer { replication.release() }
             broker.broker.setStorageReplication(replication, epoch: 1)
             try await body(broker)
         }
@@ -34,7 +34,7 @@ extension CutoverTests {
         let storedCount = { try await storage.read(.deliveries, after: nil, limit: 1000).count }
         try await self.run(storage, TestReplication()) { broker in
             let peer = try await broker.attachPeer("b")
-            let client = try await broker.connect("s", keeps: true)
+            let client = try await broker.connect("s", isPersistent: true)
             try await client.subscribe("t")
             try await client.disconnect()
             let publisher = try await broker.connect("p")
@@ -48,7 +48,7 @@ extension CutoverTests {
             #expect(self.payloads(try await outgoing.capture()) == (0...100).map(String.init))
             if stays {
                 try await outgoing.run { $0.takeBack() }
-                let (again, _) = try await broker.connected(.test("s", keeps: true))
+                let (again, _) = try await broker.connected(.test("s", isPersistent: true))
                 for number in 0..<120 { try await again.expectMessage("t", "\(number)") }
                 try await again.expectNothing()
             } else {
@@ -64,9 +64,9 @@ extension CutoverTests {
         try await self.run(MemoryStorage(), replication) { broker in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("t", .atMostOnce)
-            try await broker.connect("p", keeps: true).disconnect()
+            try await broker.connect("p", isPersistent: true).disconnect()
             replication.hold()
-            let (publisher, response) = try await broker.connected(.test("p", keeps: true))
+            let (publisher, response) = try await broker.connected(.test("p", isPersistent: true))
             #expect(response.sessionPresent)
             // The wait for the replica must not time out on a slow machine.
             _ = try await broker.connection(of: "p") { (connection: Connection) -> Void in
@@ -77,7 +77,7 @@ extension CutoverTests {
             try await publisher.send(.message("t", "second", .exactlyOnce, id: 1))
             try await subscriber.expectMessage("t", "first", .atMostOnce)
             try await subscriber.expectNothing()
-            replication.letGo()
+            replication.release()
             try await subscriber.expectMessage("t", "second", .atMostOnce)
         }
     }

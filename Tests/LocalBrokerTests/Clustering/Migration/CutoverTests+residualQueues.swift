@@ -19,7 +19,7 @@ extension CutoverTests {
         let home = SessionHome(node: 1, number: 2)
         let mark = ProvisionalSession(original: home, expiryPostponedSeconds: 3_600, isResidualQueue: true)
         var buffer = ByteBuffer()
-        mark.inheriting(OutboundLog()).encode(into: &buffer)
+        mark.inheriting(SessionQueue()).encode(into: &buffer)
         var residualQueue = SessionState()
         residualQueue.provisional = ProvisionalSession.decode(&buffer)
         let delay: UInt32 = isPostponed ? 300 : 0
@@ -43,7 +43,7 @@ extension CutoverTests {
         try await TestBroker.run(configuration) { broker async throws in
             broker.broker.setStorageReplication(TestReplication(), epoch: 1)
             let laggingPeer = try await broker.attachPeer("c")
-            let client = try await broker.connect("s", keeps: true)
+            let client = try await broker.connect("s", isPersistent: true)
             try await client.subscribe("t")
             let outgoing = try #require(try await self.fence("s", at: broker))
             _ = try await outgoing.capture()
@@ -61,13 +61,13 @@ extension CutoverTests {
             let outcome = try await laggingPeer.publish("t", "3")
             #expect(!outcome.areStored)
             try await outgoing.run { _ in residualQueue.value.confirm(1) }
-            if hasReturned { try await broker.connect("s", keeps: true).disconnect() }
+            if hasReturned { try await broker.connect("s", isPersistent: true).disconnect() }
         }
         try await TestBroker.run(configuration) { broker async throws in
             let held: [HeldSession] = try await broker.broker.heldSessions().get()
             let losesToAdopted: Bool = held.contains { $0.isProvisional && $0.epoch < ProvisionalSession.epoch }
             #expect(losesToAdopted != hasReturned)
-            let (client, _) = try await broker.connected(.test("s", keeps: true))
+            let (client, _) = try await broker.connected(.test("s", isPersistent: true))
             for payload in ["2", "3"] { try await client.expectMessage("t", payload) }
             try await client.expectNothing()
         }

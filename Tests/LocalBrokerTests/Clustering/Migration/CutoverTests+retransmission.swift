@@ -13,7 +13,7 @@ extension CutoverTests {
             let claims = Claims()
             broker.broker.setSessionClaims(claims)
             let client = try await broker.client()
-            try await client.send(.connect(.test("s", keeps: true)))
+            try await client.send(.connect(.test("s", isPersistent: true)))
             let claim = try await claims.next()
             let session = try await self.receive(["t": 2], "s", at: broker)
             try await session.eventLoop.submit { session.value.onMarker(from: peer.slot) }.get()
@@ -28,7 +28,7 @@ extension CutoverTests {
             var state = SessionState()
             state.failedPrimary = FailedPrimary(node: 7, batch: 0, messages: [])
             withMessage(topic: "t", payload: "1") {
-                state.log.append($0, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0)
+                state.queue.append($0, qos: .exactlyOnce, retain: false, subscriptionIdentifier: 0)
             }
             let image = SessionImage.encode(state, nowMilliseconds: 5)
             try await session.eventLoop.submit {

@@ -57,7 +57,9 @@ struct CutoverTests {
 
     func payloads(_ image: ByteBuffer) -> [String] {
         var payloads: [String] = []
-        SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.log.forEachUnfinished { _, record in
+        SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5)?.queue.forEachUnfinished {
+            _,
+            record in
             payloads.append(MessageRecord.read(record)?.payloadText ?? "")
         }
         return payloads
@@ -68,7 +70,7 @@ struct CutoverTests {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
             let other = try await broker.attachPeer("c")
-            let client = try await broker.connect("s", keeps: true)
+            let client = try await broker.connect("s", isPersistent: true)
             try await client.subscribe("t", .exactlyOnce)
             let outgoing = try #require(try await self.fence("s", at: broker))
             try await client.expectClosed(.sessionTakenOver)
@@ -93,7 +95,7 @@ struct CutoverTests {
 
             // A client that reconnects meanwhile waits for the outcome of the migration.
             let again = try await broker.client()
-            try await again.send(.connect(.test("s", keeps: true)))
+            try await again.send(.connect(.test("s", isPersistent: true)))
             try await outgoing.run { $0.takeBack() }
             guard case .connAck(let response) = try await again.next() else { throw TestClient.Failure.closed }
             #expect(response.sessionPresent)
@@ -112,7 +114,7 @@ struct CutoverTests {
             $0.queueMemoryBytes = 1024
         }
         try await TestBroker.run(configuration) { broker async throws in
-            let client = try await broker.connect("s", keeps: true)
+            let client = try await broker.connect("s", isPersistent: true)
             try await client.subscribe("t")
             try await client.disconnect()
             let publisher = try await broker.connect("p")
@@ -132,7 +134,7 @@ struct CutoverTests {
             }
             if isCaptured { try await outgoing.run { $0.takeBack() } }
             for number in 220..<240 { try await publisher.publish("t", "\(number)") }
-            let (again, response) = try await broker.connected(.test("s", keeps: true))
+            let (again, response) = try await broker.connected(.test("s", isPersistent: true))
             #expect(response.sessionPresent)
             for number in 0..<240 { try await again.expectMessage("t", "\(number)") }
             try await again.expectNothing()
@@ -142,14 +144,14 @@ struct CutoverTests {
     @Test("a session that has migrated away leaves no routes or state on the source")
     func forgets() async throws {
         try await TestBroker.run { broker in
-            let client = try await broker.connect("s", keeps: true)
+            let client = try await broker.connect("s", isPersistent: true)
             try await client.subscribe("t")
             let outgoing = try #require(try await self.fence("s", at: broker))
             try await outgoing.run { $0.leave(keepsRoutes: false) }
             #expect(
                 try await eventually { broker.sessionCount == 0 && broker.broker.shared.routes.ownRoutes().isEmpty }
             )
-            let (_, response) = try await broker.connected(.test("s", keeps: true))
+            let (_, response) = try await broker.connected(.test("s", isPersistent: true))
             #expect(!response.sessionPresent)
         }
     }
@@ -176,13 +178,13 @@ struct CutoverTests {
                 var others: [TestClient] = []
                 for index in 0..<round {
                     let other = try await broker.client()
-                    try await other.send(.connect(.test("other \(index)", keeps: true)))
+                    try await other.send(.connect(.test("other \(index)", isPersistent: true)))
                     try await self.respond(try await claims.next(), at: broker)
                     guard case .connAck = try await other.next() else { throw TestClient.Failure.closed }
                     others.append(other)
                 }
                 let client = try await broker.client()
-                try await client.send(.connect(.test("s", keeps: true)))
+                try await client.send(.connect(.test("s", isPersistent: true)))
                 let claim = try await claims.next()
                 #expect(claim.clientID == "s" && !claim.discards && claim.epoch > 0)
                 let session = try await self.receive(["t": 2], "s", at: broker)
@@ -212,16 +214,16 @@ struct CutoverTests {
     }
 
     @Test("an arriving session's routes are announced as persistent, so peers queue for it if this node is down")
-    func arrivesKept() async throws {
+    func arrivesPersistent() async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
             let claims = Claims()
             broker.broker.setSessionClaims(claims)
             let session = try await self.receive(["t": 1], "s", at: broker)
-            let wanted = [RouteChange(filter: Array("t".utf8), interest: RouteInterest(qos: 1, isKept: true))]
+            let wanted = [RouteChange(filter: Array("t".utf8), interest: RouteInterest(qos: 1, isPersistent: true))]
             #expect(broker.broker.shared.routes.ownRoutes() == wanted)
             let client = try await broker.client()
-            try await client.send(.connect(.test("s", keeps: true)))
+            try await client.send(.connect(.test("s", isPersistent: true)))
             let claim = try await claims.next()
             let image = self.image([])
             try await broker.broker.linkLoop.submit {
@@ -240,7 +242,7 @@ struct CutoverTests {
             let claims = Claims()
             broker.broker.setSessionClaims(claims)
             let client = try await broker.client()
-            try await client.send(.connect(.test("s", keeps: true)))
+            try await client.send(.connect(.test("s", isPersistent: true)))
             try await self.respond(try await claims.next(), at: broker, refusal: .serverBusy)
             guard case .connAck(let response) = try await client.next() else { throw TestClient.Failure.closed }
             #expect(response.reason == .serverBusy)
@@ -253,7 +255,7 @@ struct CutoverTests {
         try await TestBroker.run { broker in
             let claims = Claims()
             broker.broker.setSessionClaims(claims)
-            _ = try await broker.connect("s", keeps: true)
+            _ = try await broker.connect("s", isPersistent: true)
             #expect(claims.waiting.withLock { $0.isEmpty })
         }
     }
@@ -291,7 +293,7 @@ struct CutoverTests {
         var state = SessionState()
         for payload in payloads {
             withMessage(topic: "t", payload: payload) {
-                state.log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+                state.queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
             }
         }
         return SessionImage.encode(state, nowMilliseconds: 5)

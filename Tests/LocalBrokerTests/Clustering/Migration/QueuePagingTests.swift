@@ -104,10 +104,10 @@ struct QueuePagingTests {
         try await TestBroker.run { source async throws in
             try await TestBroker.run { target async throws in
                 for node in [source, target] { node.broker.enableReconciliation() }
-                let earlier = try await source.connect("s", keeps: true)
+                let earlier = try await source.connect("s", isPersistent: true)
                 try await earlier.subscribe("t")
                 try await earlier.disconnect()
-                let client = try await target.connect("s", keeps: true)
+                let client = try await target.connect("s", isPersistent: true)
                 try await client.subscribe("t")
                 let claim = try await self.claim(at: target)
                 let outgoing = try #require(try await self.cutover.fence("s", at: source))
@@ -145,7 +145,7 @@ struct QueuePagingTests {
         sourceDisk: MemoryStorage
     ) async throws {
         for node in [source, target] { node.broker.enableReconciliation() }
-        let client = try await source.connect("s", keeps: true)
+        let client = try await source.connect("s", isPersistent: true)
         try await client.subscribe("t")
         let publisher = try await source.connect("p")
         for number in 0..<2 {

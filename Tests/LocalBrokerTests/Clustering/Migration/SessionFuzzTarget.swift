@@ -20,17 +20,17 @@ struct SessionFuzzTarget: FuzzTarget {
         let plain = SessionImageTests().state()
         var full = plain
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
-        full.absence = Absence(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
+        full.offlineDeadlines = OfflineDeadlines(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
         full.failedPrimary = FailedPrimary(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
         let home = SessionHome(node: 1, number: 2, batch: 3)
-        var ledger = SessionLedger(restoring: full.log)
+        var ledger = SessionLedger(restoring: full.queue)
         ledger.addHome(home)
         ledger.addUnsubscribed(FilterKey(Array("b".utf8)))
         ledger.unidentified.insert(3, in: .max)
         full.addToHistory(MessageID(stream: 1, sequence: 4))
         full.ledger = ledger
         full.provisional = ProvisionalSession(original: home)
-        var log = OutboundLog()
+        var log = SessionQueue()
         withMessage(qos: .atLeastOnce, expiry: 9_000, stamp: 7) {
             log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
         }
@@ -55,7 +55,7 @@ struct SessionFuzzTarget: FuzzTarget {
         else { return isAccepted }
         try Self.checkRoundTrip(state)
         if let history = state.history { try Self.checkRows(history) }
-        try Self.deliver(state.log)
+        try Self.deliver(state.queue)
         return true
     }
 
@@ -74,21 +74,21 @@ struct SessionFuzzTarget: FuzzTarget {
     private static func checkRows(_ history: DeliveryHistory) throws {
         var history = history
         _ = history.limit(runs: 100, streams: 4, keeping: nil)
-        var rows: [HistoryRow] = []
+        var rows: [DeliveryHistoryRow] = []
         for case .put(.setting(let setting)) in history.takeChanges(session: 1, client: 2) {
-            if let row = HistoryRow(setting) { rows.append(row) }
+            if let row = DeliveryHistoryRow(setting) { rows.append(row) }
         }
         try Self.require(DeliveryHistory(restoring: rows).all == history.all, "storage changes the history")
     }
 
     /// Sends the messages as if the client had reconnected.
-    private static func deliver(_ log: OutboundLog) throws {
+    private static func deliver(_ log: SessionQueue) throws {
         var log = log
         var identifier: UInt32 = 0
         log.forEachUnfinished { entry, _ in identifier = max(identifier, entry.subscriptionIdentifier) }
         try Self.check(identifier: identifier)
         log.onReconnect()
-        while log.canSendAgain(window: 100) { log.sendNextAgain { _, _ in true } }
+        while log.canResend(window: 100) { log.resendNext { _, _ in true } }
         while log.canSend(window: 100) { log.sendNext { _, _ in true } }
     }
 

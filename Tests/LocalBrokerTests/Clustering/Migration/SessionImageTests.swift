@@ -20,7 +20,7 @@ struct SessionImageTests {
         }
         for number in 0..<6 {
             withMessage(topic: "a/b", payload: "\(number)", qos: .exactlyOnce) { message in
-                state.log.append(
+                state.queue.append(
                     message,
                     qos: number % 2 == 0 ? .exactlyOnce : .atLeastOnce,
                     retain: number == 5,
@@ -29,9 +29,9 @@ struct SessionImageTests {
                 )
             }
         }
-        for _ in 0..<4 { state.log.sendNext { _, _ in true } }
-        _ = state.log.onReceived(1, isError: false)
-        _ = state.log.onAck(2)
+        for _ in 0..<4 { state.queue.sendNext { _, _ in true } }
+        _ = state.queue.onReceived(1, isError: false)
+        _ = state.queue.onAck(2)
         for packetID in [3, 65_535] as [UInt16] { _ = state.received.insert(packetID) }
         var owed = RetainedDelivery(
             filter: Array("a/+".utf8),
@@ -45,7 +45,7 @@ struct SessionImageTests {
 
     struct Seen: Equatable {
         var payload: String
-        var stage: OutboundLog.State
+        var stage: SessionQueue.State
         var packetID: UInt16
         var qos: QoS
         var retain: Bool
@@ -55,7 +55,7 @@ struct SessionImageTests {
 
     func messages(_ state: SessionState) -> [Seen] {
         var seen: [Seen] = []
-        state.log.forEachUnfinished { entry, record in
+        state.queue.forEachUnfinished { entry, record in
             seen.append(
                 Seen(
                     payload: MessageRecord.read(record)?.payloadText ?? "",
@@ -103,13 +103,13 @@ struct SessionImageTests {
         #expect(decoded.retained.map(\.cursor.key) == [[1, 2]])
         #expect(self.messages(decoded) == self.messages(state))
         #expect(self.messages(decoded).map(\.payload) == ["0", "2", "3", "4", "5"])
-        #expect(decoded.log.waitingCount == 2 && decoded.log.unfinishedCount == 3)
+        #expect(decoded.queue.waitingCount == 2 && decoded.queue.unfinishedCount == 3)
         // The client acknowledges messages from before the migration, and packet identifiers continue.
-        let isCompleted = decoded.log.onComplete(1)
-        let isReceived = decoded.log.onReceived(3, isError: false)
+        let isCompleted = decoded.queue.onComplete(1)
+        let isReceived = decoded.queue.onReceived(3, isError: false)
         #expect(isCompleted && isReceived)
         var next: UInt16 = 0
-        decoded.log.sendNext { entry, _ in
+        decoded.queue.sendNext { entry, _ in
             next = entry.packetID
             return true
         }
@@ -119,7 +119,7 @@ struct SessionImageTests {
     @Test(
         "an offline session's expiry and will are transferred as remaining times"
     )
-    func absence() throws {
+    func offlineDeadlines() throws {
         var state = self.state()
         let will = Will(
             topic: "w",
@@ -131,30 +131,32 @@ struct SessionImageTests {
         var stored = try StoredWill(will)
         stored.delaySeconds = 40
         stored.expirySeconds = 50
-        func migrated(_ absence: Absence?) throws -> Absence? {
-            state.absence = absence
+        func migrated(_ deadlines: OfflineDeadlines?) throws -> OfflineDeadlines? {
+            state.offlineDeadlines = deadlines
             let image = SessionImage.encode(state, nowMilliseconds: 10_000)
             let subscribed = try self.subscribed(state)
             // The destination has a different clock.
-            return try #require(SessionImage.decode(image, subscribed: subscribed, nowMilliseconds: 77_000)).absence
+            return try #require(SessionImage.decode(image, subscribed: subscribed, nowMilliseconds: 77_000))
+                .offlineDeadlines
         }
         #expect(try migrated(nil) == nil)
-        let endless = try #require(try migrated(Absence(endsAt: nil, will: nil, willDueAt: 0)))
+        let endless = try #require(try migrated(OfflineDeadlines(endsAt: nil, will: nil, willDueAt: 0)))
         #expect(endless.endsAt == nil && endless.will == nil)
-        let both = try #require(try migrated(Absence(endsAt: 12_000, will: stored, willDueAt: 11_000)))
+        let both = try #require(try migrated(OfflineDeadlines(endsAt: 12_000, will: stored, willDueAt: 11_000)))
         #expect(both.endsAt == 79_000 && both.willDueAt == 78_000)
         #expect(both.will?.topic == stored.topic && both.will?.payload == stored.payload)
         #expect(both.will?.qos == .atLeastOnce && both.will?.retain == true)
         #expect(both.will?.delaySeconds == 40 && both.will?.expirySeconds == 50)
         // An overdue deadline is due immediately.
-        #expect(try migrated(Absence(endsAt: 9_000, will: nil, willDueAt: 0))?.endsAt == 77_000)
+        #expect(try migrated(OfflineDeadlines(endsAt: 9_000, will: nil, willDueAt: 0))?.endsAt == 77_000)
     }
 
     @Test("the image includes the state for recognizing messages resent after a node failure")
     func failedPrimary() throws {
         var state = self.state()
         let messages = [
-            FailedPrimary.Message(packetID: 3, batch: 8, isReplicated: true), FailedPrimary.Message(packetID: 4, batch: 9),
+            FailedPrimary.Message(packetID: 3, batch: 8, isReplicated: true),
+            FailedPrimary.Message(packetID: 4, batch: 9),
             FailedPrimary.Message(packetID: 5, batch: 9, isRetransmitted: true),
         ]
         state.failedPrimary = FailedPrimary(node: 77, batch: 6, messages: messages)
@@ -176,7 +178,7 @@ struct SessionImageTests {
     @Test("a version 2 image, which release 0.3.0 can send, is read")
     func readsVersion2() throws {
         let state = try #require(SessionImage.decode(Self.version2, subscribed: SessionState(), nowMilliseconds: 5))
-        #expect(state.expirySeconds == 60 && state.log.lastPacketID == 7)
+        #expect(state.expirySeconds == 60 && state.queue.lastPacketID == 7)
         #expect(state.received.all == [5] && state.owedReleases.all == [9])
         #expect(self.messages(state).count == 1)
     }
@@ -197,7 +199,7 @@ struct SessionImageTests {
         var state = self.state()
         let before = self.messages(state)
         withMessage(topic: "a/b", payload: "qos 0", qos: .atMostOnce) {
-            state.log.append($0, qos: .atMostOnce, retain: false, subscriptionIdentifier: 0)
+            state.queue.append($0, qos: .atMostOnce, retain: false, subscriptionIdentifier: 0)
         }
         let image = SessionImage.encode(state, nowMilliseconds: 5)
         let subscribed = try self.subscribed(state)
@@ -209,7 +211,7 @@ struct SessionImageTests {
     func fuzz() throws {
         var state = self.state()
         let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
-        state.absence = Absence(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
+        state.offlineDeadlines = OfflineDeadlines(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
         state.failedPrimary = FailedPrimary(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
         let subscribed = try self.subscribed(state)
         let whole = Array(SessionImage.encode(state, nowMilliseconds: 5).readableBytesView)
@@ -228,9 +230,9 @@ struct SessionImageTests {
             guard
                 var decoded = SessionImage.decode(ByteBuffer(bytes: bytes), subscribed: subscribed, nowMilliseconds: 5)
             else { continue }
-            decoded.log.onReconnect()
-            while decoded.log.canSendAgain(window: 100) { decoded.log.sendNextAgain { _, _ in true } }
-            while decoded.log.canSend(window: 100) { decoded.log.sendNext { _, _ in true } }
+            decoded.queue.onReconnect()
+            while decoded.queue.canResend(window: 100) { decoded.queue.resendNext { _, _ in true } }
+            while decoded.queue.canSend(window: 100) { decoded.queue.sendNext { _, _ in true } }
         }
         for bytes in [[], [0, 0, 0, 1], [255, 255, 255, 255], [0, 0, 0, 1, 3, 0, 0, 0, 0, 0, 1, 97]] as [[UInt8]] {
             #expect(SessionImage.decodeSubscriptions(ByteBuffer(bytes: bytes)) == nil)
@@ -238,16 +240,16 @@ struct SessionImageTests {
     }
 
     @Test("merging two sessions keeps the local subscription options and omits messages already received")
-    func unites() {
+    func merges() {
         var here = SessionState()
         here.subscriptions[FilterKey(Array("a/+".utf8))] = HeldSubscription(
             options: SubscriptionOptions(qos: 2),
             identifier: 1
         )
         withMessage(topic: "t", payload: "here", qos: .atLeastOnce) {
-            here.log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+            here.queue.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
         }
-        here.log.appendWaiting(of: here.merge(self.state()))
+        here.queue.appendWaiting(of: here.merge(self.state()))
         #expect(here.subscriptions.count == 2)
         #expect(here.subscriptions[FilterKey(Array("a/+".utf8))]?.identifier == 1)
         let messages = self.messages(here)

@@ -15,7 +15,7 @@ struct PeerEncoderTests {
 
         /// The payload is the serial number.
         func add(_ serial: UInt64, _ qos: QoS = .atLeastOnce, peer: PeerSlot = 0, _ special: Special? = nil) -> Bool {
-            let receiver = Outbox.Receiver(
+            let receiver = CrossShardBuffer.Receiver(
                 slot: peer,
                 kind: special == .allPeers ? .allPeers : .peer,
                 qos: qos,
@@ -65,10 +65,10 @@ struct PeerEncoderTests {
     }
 
     @Test("an outlet counts the records, and drops QoS 0 while its peer is absent", arguments: [false, true])
-    func outlet(isAway: Bool) async throws {
+    func outlet(isOffline: Bool) async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
-            try await peer.setAway(isAway)
+            try await peer.setOffline(isOffline)
             let counts: [Int] = try await peer.broker.linkLoop.submit {
                 let driver = Driver()
                 for serial: UInt64 in [1, 3] {
@@ -78,7 +78,7 @@ struct PeerEncoderTests {
                 }
                 return [peer.outlet.value.pendingCount, Int(peer.outlet.value.appended)]
             }.get()
-            let expected = isAway ? ["2", "4"] : ["1", "2", "3", "4"]
+            let expected = isOffline ? ["2", "4"] : ["1", "2", "3", "4"]
             #expect(try await peer.records().map(\.payload) == expected)
             #expect(counts == [expected.count, 2])
         }

@@ -13,10 +13,10 @@ struct PeerPromiseTests {
     }
 
     @Test("a publisher on any shard is acknowledged once the peer with a persistent subscriber has the message")
-    func kept() async throws {
+    func persistent() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("t", isKept: true)
+            try await peer.subscribe("t", isPersistent: true)
             for index in 0..<3 {
                 let client = try await broker.connect("p\(index)")
                 try await self.send(client, "t", id: 1)
@@ -32,11 +32,11 @@ struct PeerPromiseTests {
     func sentAgain() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("t", isKept: true)
-            let first = try await broker.connect("p", keeps: true)
+            try await peer.subscribe("t", isPersistent: true)
+            let first = try await broker.connect("p", isPersistent: true)
             try await first.send(.message("t", "x", .exactlyOnce, id: 1))
             #expect(try await eventually { try await peer.records().count == 1 })
-            let second = try await broker.connect("p", keeps: true)
+            let second = try await broker.connect("p", isPersistent: true)
             try await second.send(.message("t", "x", .exactlyOnce, dup: true, id: 1))
             try await second.expectNothing()
             try await peer.confirm(1)
@@ -49,7 +49,7 @@ struct PeerPromiseTests {
     func order() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("kept", isKept: true)
+            try await peer.subscribe("kept", isPersistent: true)
             try await peer.subscribe("passing", "kept/not")
             let client = try await broker.connect("p")
             for topic in ["passing", "kept/not", "nobody's"] { try await client.publish(topic, "x") }
@@ -86,7 +86,7 @@ struct PeerPromiseTests {
     func absent() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("t", isKept: true)
+            try await peer.subscribe("t", isPersistent: true)
             let client = try await broker.connect("p")
             try await self.send(client, "t", id: 1)
             try await client.expectNothing()
@@ -96,10 +96,10 @@ struct PeerPromiseTests {
     }
 
     @Test("an unresponsive peer delays acknowledgements for a bounded time, and the timeouts are counted")
-    func silent() async throws {
+    func unresponsive() async throws {
         try await TestBroker.run(.test { $0.peerWaitMax = .milliseconds(1) }) { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("t", isKept: true)
+            try await peer.subscribe("t", isPersistent: true)
             let client = try await broker.connect("p")
             try await self.send(client, "t", id: 1)
             try await client.expect(.ack(Ack(.pubAck, packetID: 1)))
@@ -119,7 +119,7 @@ struct PeerPromiseTests {
         }
         try await TestBroker.run(configuration) { broker in
             let peer = try await broker.attachPeer("b")
-            let subscriber = try await broker.connect("s", keeps: true)
+            let subscriber = try await broker.connect("s", isPersistent: true)
             try await subscriber.subscribe("kept")
             try await broker.connect("o").subscribe("passing")
             #expect(try await peer.publish("passing", "x").areStored)

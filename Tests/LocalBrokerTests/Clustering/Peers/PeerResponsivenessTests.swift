@@ -31,7 +31,7 @@ struct PeerResponsivenessTests {
         var peer = PeerResponsiveness()
         for second: Int64 in 0..<60 {
             peer.onCheck(sent: 1_000, confirmed: UInt64(second), normal: self.normal, now: self.time(second))
-            #expect(!peer.isOverdue && peer.standstillTime(at: self.time(second)) == .zero)
+            #expect(!peer.isOverdue && peer.stallTime(at: self.time(second)) == .zero)
         }
     }
 }

@@ -51,11 +51,11 @@ struct PeerTests {
     }
 
     @Test("retained messages are queued for an absent peer only if it has a persistent subscriber for them")
-    func retainedForTheAway() async throws {
+    func retainedForOfflineClients() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b")
-            try await peer.subscribe("t", isKept: true)
-            try await peer.setAway(true)
+            try await peer.subscribe("t", isPersistent: true)
+            try await peer.setOffline(true)
             let publisher = try await broker.connect("p")
             try await publisher.publish("u", "x", retain: true)
             try await publisher.publish("t", "y", retain: true)
@@ -207,7 +207,7 @@ struct PeerTests {
         try await inner.bindListeners()
         await inner.acceptClients()
         let broker = TestBroker(broker: inner, address: try #require(inner.addresses.first))
-        let first = try await broker.connect("a", keeps: true)
+        let first = try await broker.connect("a", isPersistent: true)
         try await first.subscribe("t", .atMostOnce)
         let second = try await broker.connect("b")
         try await second.subscribe("t", .atLeastOnce)
@@ -217,7 +217,7 @@ struct PeerTests {
         let t = Array("t".utf8)
         let wanted = [
             RouteChange(filter: t, qos: 0), RouteChange(filter: t, qos: 1),
-            RouteChange(filter: Array("u".utf8), interest: RouteInterest(qos: 2, isKept: true)),
+            RouteChange(filter: Array("u".utf8), interest: RouteInterest(qos: 2, isPersistent: true)),
             RouteChange(filter: t, qos: 0),
         ]
         #expect(try await eventually { recorder.changes.withLock { $0 } == wanted })

@@ -110,7 +110,7 @@ struct RoutedBatchTests {
         try await TestBroker.run(.test { $0.storage = .custom(FaultyStorage()) }) { broker in
             let peer = try await broker.attachPeer("b")
             for name in ["s0", "s1", "s2"] {
-                let client = try await broker.connect(name, keeps: true)
+                let client = try await broker.connect(name, isPersistent: true)
                 try await client.subscribe(name, .exactlyOnce)
                 let shard = try #require(try await broker.shard(of: name))
                 for qos in [QoS.atMostOnce, .atLeastOnce, .exactlyOnce] {

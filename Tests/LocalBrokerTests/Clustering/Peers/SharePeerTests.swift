@@ -214,21 +214,21 @@ struct SharePeerTests {
         "a local offline member is preferred to a peer's, and a persistent one there delays the acknowledgement",
         arguments: [true, false]
     )
-    func offline(isKept: Bool) async throws {
+    func offline(isPersistent: Bool) async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.join(self.group, online: 0, offline: .waiting, isKept: isKept)
+            try await peer.join(self.group, online: 0, offline: .waiting, isPersistent: isPersistent)
             let publisher = try await broker.connect("p")
             try await publisher.send(.message("t", "away", .atLeastOnce, id: 1))
             #expect(try await eventually { try await peer.records() == [self.share("away", groups: [self.group])] })
-            if isKept {
+            if isPersistent {
                 try await publisher.expectNothing()
                 try await peer.confirm(1)
             }
             try await publisher.expect(.ack(Ack(.pubAck, packetID: 1)))
-            let kept = try await broker.connect("kept", keeps: true)
-            try await kept.subscribe(Subscription(filter: self.group, maximumQoS: .atLeastOnce))
-            try await kept.disconnect()
+            let persistent = try await broker.connect("kept", isPersistent: true)
+            try await persistent.subscribe(Subscription(filter: self.group, maximumQoS: .atLeastOnce))
+            try await persistent.disconnect()
             try await broker.connect("q").subscribe("x")
             try await publisher.publish("t", "own")
             let back = try await broker.reconnect("kept")

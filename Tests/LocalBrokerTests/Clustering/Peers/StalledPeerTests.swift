@@ -16,7 +16,7 @@ struct StalledPeerTests {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let healthy = try await broker.attachPeer("b", confirms: false)
             let stalled = try await broker.attachPeer("c", confirms: false)
-            try await stalled.subscribe("persistent", isKept: true)
+            try await stalled.subscribe("persistent", isPersistent: true)
             let client = try await broker.connect("p")
             for (index, topic) in ["t", "t", "persistent"].enumerated() {
                 try await client.send(.message(topic, "x", .atLeastOnce, retain: true, id: 7))
@@ -37,7 +37,7 @@ struct StalledPeerTests {
     func written() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("persistent", isKept: true)
+            try await peer.subscribe("persistent", isPersistent: true)
             let client = try await broker.connect("p")
             for (index, topic) in ["t", "t", "persistent"].enumerated() {
                 try await client.send(.message(topic, "x", .atLeastOnce, retain: true, id: 7))

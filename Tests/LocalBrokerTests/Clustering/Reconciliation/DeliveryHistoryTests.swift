@@ -94,9 +94,12 @@ struct DeliveryHistoryTests {
     func invalidRows() {
         var runs = NumberRuns()
         runs.insert(self.id(1))
-        let valid: Stored.Setting = HistoryRow(session: 5, index: 0, client: self.clientHash, runs: runs).setting
+        let valid: Stored.Setting = DeliveryHistoryRow(session: 5, index: 0, client: self.clientHash, runs: runs)
+            .setting
         #expect(valid.isReplicated)
-        var settings: [Stored.Setting] = [valid, HistoryRow(session: 4, index: 0, client: 1, runs: runs).setting]
+        var settings: [Stored.Setting] = [
+            valid, DeliveryHistoryRow(session: 4, index: 0, client: 1, runs: runs).setting,
+        ]
         for name in ["ledger/4", "ledger/4/-1", "ledger/4/65536", "ledger/4/01"] {
             settings.append(Stored.Setting(name: name, value: valid.value))
         }

@@ -12,7 +12,7 @@ struct EndedSessionLogTests {
         var peer = OriginalSessions()
         _ = peer.onEndedElsewhere(log.all)
         let home = SessionHome(node: 20, number: 3, batch: 1)
-        #expect(peer.fate(of: home, client: ClientID(text: "ended")) == .ended)
-        #expect(peer.fate(of: home, client: ClientID(text: "other")) == .unknown)
+        #expect(peer.status(of: home, client: ClientID(text: "ended")) == .ended)
+        #expect(peer.status(of: home, client: ClientID(text: "other")) == .unknown)
     }
 }

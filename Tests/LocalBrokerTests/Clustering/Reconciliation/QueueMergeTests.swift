@@ -7,8 +7,8 @@ import Testing
 @Suite("Merging a queue in pages")
 struct QueueMergeTests {
     /// Each message has its packet identifier as its sequence number.
-    private func log(_ ids: [UInt16]) -> OutboundLog {
-        var log = OutboundLog()
+    private func log(_ ids: [UInt16]) -> SessionQueue {
+        var log = SessionQueue()
         for id in ids {
             withMessage { (message: MessageView) -> Void in
                 var message: MessageView = message
@@ -30,7 +30,7 @@ struct QueueMergeTests {
         var merge = QueueMerge(of: other, into: own, extent: .pages(mayHaveShrunk: mayHaveShrunk))
         var added: [UInt64] = []
         for page in pages {
-            let missing: OutboundLog = merge.filter(self.log(page), into: &own, tail: NumberRuns())
+            let missing: SessionQueue = merge.filter(self.log(page), into: &own, tail: NumberRuns())
             missing.forEachWaiting { _, record in added.append(MessageRecord.read(record)?.id.sequence ?? 0) }
         }
         return added
@@ -44,7 +44,7 @@ struct QueueMergeTests {
         other.ledger = SessionLedger(restoring: self.log(ids))
         for split in 0...ids.count {
             var own = SessionState()
-            own.log = self.log([2])
+            own.queue = self.log([2])
             own.addToHistory(MessageID(stream: 1, sequence: 3))
             let added = self.merge([Array(ids[..<split]), Array(ids[split...])], of: other, into: &own)
             #expect(added == [1, 5])
@@ -55,8 +55,8 @@ struct QueueMergeTests {
     @Test("only identifiers that may be unfinished are released")
     func releases() {
         var other = SessionState()
-        other.log = self.log([1, 2, 3])
-        other.log.markSent(through: 2)
+        other.queue = self.log([1, 2, 3])
+        other.queue.markSent(through: 2)
         var own = SessionState()
         own.addToHistory(MessageID(stream: 1, sequence: 1))
         own.updateLedger { _ = $0.completed.insert(1) }

@@ -24,13 +24,13 @@ struct SessionMergeTests {
             withMessage { (message: MessageView) -> Void in
                 var message: MessageView = message
                 message.id = MessageID(stream: stream, sequence: sequence)
-                state.log.append(message, qos: qos, retain: false, subscriptionIdentifier: 0, share: share)
+                state.queue.append(message, qos: qos, retain: false, subscriptionIdentifier: 0, share: share)
             }
         }
         return state
     }
 
-    private func sequences(_ log: OutboundLog) -> [UInt64] {
+    private func sequences(_ log: SessionQueue) -> [UInt64] {
         var found: [UInt64] = []
         log.forEachUnfinished { _, record in
             if let message = MessageRecord.read(record) { found.append(message.id.sequence) }
@@ -58,7 +58,7 @@ struct SessionMergeTests {
 
     @Test("a queue that is restored wholly in the tail may have been sent, despite a gap in its identifiers")
     func restoredTail() {
-        var log = OutboundLog()
+        var log = SessionQueue()
         for id: UInt16 in [10, 20] {
             log.restoreInTail(
                 Stored.Delivery(
@@ -92,7 +92,7 @@ struct SessionMergeTests {
             for number in parts[1] { tail.insert(number, in: 1) }
             for number in parts[2] { own.addToHistory(MessageID(stream: 1, sequence: number)) }
             for number in parts[3] { other.addToHistory(MessageID(stream: 1, sequence: number)) }
-            let added: OutboundLog = own.merge(other, tail: tail)
+            let added: SessionQueue = own.merge(other, tail: tail)
             #expect(self.sequences(added) == parts[4], "seed \(seed)")
             let delivered: NumberRuns = own.history?.all ?? NumberRuns()
             #expect(own.ledger != nil)
@@ -105,7 +105,7 @@ struct SessionMergeTests {
     @Test("a delivery through a share group is distinct from a direct one")
     func shares() {
         var own: SessionState = self.state([1])
-        let added: OutboundLog = own.merge(self.state([1], group: "$share/g/a/b"))
+        let added: SessionQueue = own.merge(self.state([1], group: "$share/g/a/b"))
         #expect(self.sequences(added) == [1])
     }
 
@@ -114,7 +114,7 @@ struct SessionMergeTests {
         var own: SessionState = self.state([0], stream: 0)
         var other: SessionState = own
         if isReplica { other.provisional = ProvisionalSession(original: self.home) }
-        let added: OutboundLog = own.merge(other)
+        let added: SessionQueue = own.merge(other)
         #expect(added.isEmpty == isReplica)
     }
 
@@ -122,10 +122,10 @@ struct SessionMergeTests {
     func releases() {
         var own: SessionState = self.state([1], qos: .exactlyOnce)
         var other: SessionState = self.state([1, 2, 3], qos: .exactlyOnce)
-        own.log.sendNext { _, _ in true }
-        for _ in 0..<3 { other.log.sendNext { _, _ in true } }
-        _ = other.log.onReceived(2, isError: false)
-        let added: OutboundLog = own.merge(other)
+        own.queue.sendNext { _, _ in true }
+        for _ in 0..<3 { other.queue.sendNext { _, _ in true } }
+        _ = other.queue.onReceived(2, isError: false)
+        let added: SessionQueue = own.merge(other)
         #expect(self.sequences(added) == [3])
         #expect(own.owedReleases.all == [2, 3])
     }
@@ -133,12 +133,12 @@ struct SessionMergeTests {
     private func subscriber(after packetID: UInt16) -> SessionState {
         var state = SessionState()
         state.expirySeconds = 60
-        state.log.lastPacketID = packetID
+        state.queue.lastPacketID = packetID
         state.subscriptions[self.filter] = HeldSubscription(options: SubscriptionOptions(rawValue: 2), identifier: 0)
         return state
     }
 
-    private func packetIDs(_ log: OutboundLog) -> [UInt16] { log.entries.map(\.packetID) }
+    private func packetIDs(_ log: SessionQueue) -> [UInt16] { log.entries.map(\.packetID) }
 
     @Test(
         "an unfinished QoS 2 delivery keeps its identifier, unless the merged session could use that too",
@@ -147,8 +147,8 @@ struct SessionMergeTests {
     func carriedIdentifiers(last: UInt16, isBridge: Bool, isCarried: Bool) {
         var own = self.subscriber(after: last)
         var other = self.state([1, 2, 3, 4], qos: .exactlyOnce)
-        for _ in 0..<3 { other.log.sendNext { _, _ in true } }
-        _ = other.log.onReceived(1, isError: false)
+        for _ in 0..<3 { other.queue.sendNext { _, _ in true } }
+        _ = other.queue.onReceived(1, isError: false)
         let added = own.merge(other, isBridge: isBridge)
         #expect(self.sequences(added) == [2, 3, 4])
         #expect(self.packetIDs(added) == (isCarried ? [2, 3, 0] : [0, 0, 0]))
@@ -159,15 +159,15 @@ struct SessionMergeTests {
     @Test("a message that both copies have queued takes the identifier with which one of them has sent it")
     func sentByOtherReplica() {
         var own = self.subscriber(after: 5_001)
-        own.log.appendWaiting(of: self.state([1, 2], qos: .exactlyOnce).log)
-        for (index, packetID) in zip(own.log.entries.indices, [UInt16(5_000), 5_001]) {
-            own.log.entries[index].packetID = packetID
+        own.queue.appendWaiting(of: self.state([1, 2], qos: .exactlyOnce).queue)
+        for (index, packetID) in zip(own.queue.entries.indices, [UInt16(5_000), 5_001]) {
+            own.queue.entries[index].packetID = packetID
         }
         var other = self.state([1, 2], qos: .exactlyOnce)
-        other.log.sendNext { _, _ in true }
+        other.queue.sendNext { _, _ in true }
         let added = own.merge(other)
         #expect(self.sequences(added) == [])
-        #expect(self.packetIDs(own.log) == [1, 5_001])
+        #expect(self.packetIDs(own.queue) == [1, 5_001])
         #expect(own.carriedIdentifiers.all == [1] && own.owedReleases.all == [])
     }
 
@@ -175,14 +175,14 @@ struct SessionMergeTests {
     func carriedTwice() {
         var sent = self.state([1], qos: .exactlyOnce)
         var rival = self.state([2], qos: .exactlyOnce)
-        sent.log.sendNext { _, _ in true }
-        rival.log.sendNext { _, _ in true }
+        sent.queue.sendNext { _, _ in true }
+        rival.queue.sendNext { _, _ in true }
         var first = self.subscriber(after: 5_000)
         var second = self.subscriber(after: 9_000)
         let once = first.merge(sent)
-        first.log.appendWaiting(of: once)
+        first.queue.appendWaiting(of: once)
         let twice = second.merge(first)
-        second.log.appendWaiting(of: twice)
+        second.queue.appendWaiting(of: twice)
         #expect(self.packetIDs(twice) == [1])
         #expect(second.carriedIdentifiers.all == [1] && second.owedReleases.all == [])
         let renumbered = second.merge(rival)
@@ -194,7 +194,7 @@ struct SessionMergeTests {
     func unsubscribed() {
         var own = SessionState()
         own.updateLedger { $0.addUnsubscribed(self.filter) }
-        let added: OutboundLog = own.merge(self.state([1]))
+        let added: SessionQueue = own.merge(self.state([1]))
         #expect(added.isEmpty)
         #expect(own.settledFilters == [self.filter])
     }
@@ -215,7 +215,7 @@ struct SessionMergeTests {
         #expect(ledger.unsubscribed.isEmpty)
         #expect(ledger.mayHaveLived(at: 1) && ledger.mayHaveLived(at: 300))
         #expect(!ledger.mayHaveLived(at: 301))
-        ledger.merge(SessionLedger(restoring: OutboundLog()))
+        ledger.merge(SessionLedger(restoring: SessionQueue()))
         #expect(ledger.mayHaveLived(at: 301))
     }
 
@@ -230,13 +230,13 @@ struct SessionMergeTests {
         let found: Session? = broker.shards[0].sessions[ClientID(text: "client")]
         let session: Session = try #require(found)
         session.state.ledger = SessionLedger()
-        if hasMessage { session.state.log = self.state([1]).log }
+        if hasMessage { session.state.queue = self.state([1]).queue }
         for isHealthy in [true, false, true] { broker.shards[0].reconciler.sweep(isHealthy: isHealthy) }
         #expect(session.state.ledger != nil)
         broker.shards[0].reconciler.sweep(isHealthy: true)
         let isKept: Bool = session.state.ledger != nil
         #expect(isKept == hasMessage)
-        session.state.log = OutboundLog()
+        session.state.queue = SessionQueue()
         broker.shards[0].reconciler.sweep(isHealthy: true)
         #expect(session.state.ledger == nil)
     }
@@ -249,9 +249,9 @@ struct SessionMergeTests {
             SessionImage.decode(bytes, subscribed: SessionState(), nowMilliseconds: 0)
         }
         var state: SessionState = self.state([5, 6])
-        state.log.lastPacketID = 65_534
-        for _ in 0..<2 { state.log.sendNext { _, _ in true } }
-        var ledger = SessionLedger(restoring: state.log)
+        state.queue.lastPacketID = 65_534
+        for _ in 0..<2 { state.queue.sendNext { _, _ in true } }
+        var ledger = SessionLedger(restoring: state.queue)
         ledger.releasesFirst = true
         ledger.addHome(self.home)
         ledger.addUnsubscribed(self.filter)
@@ -270,7 +270,7 @@ struct SessionMergeTests {
             #expect(decode(part) == nil, "\(length) bytes")
         }
         let decoded: SessionState = try #require(decode(bytes))
-        #expect(self.sequences(decoded.log) == [5, 6])
+        #expect(self.sequences(decoded.queue) == [5, 6])
         let read: SessionLedger = try #require(decoded.ledger)
         #expect(read.isRestored && read.releasesFirst)
         #expect(read.homes == ledger.homes)
@@ -312,15 +312,15 @@ struct SessionMergeTests {
             peer.onEndedElsewhere(here.ended),
         ]
         #expect(news == [true, false, true, false])
-        #expect(peer.fate(of: self.home, client: ClientID(text: "c")) == .ended)
+        #expect(peer.status(of: self.home, client: ClientID(text: "c")) == .ended)
         #expect(peer.ended.isEmpty)
         peer.age()
-        #expect(peer.fate(of: self.home, client: ClientID(text: "c")) == .nodeDead)
+        #expect(peer.status(of: self.home, client: ClientID(text: "c")) == .nodeDead)
         for node in UInt64(100)..<164 { _ = peer.onDead(node: node) }
-        #expect(peer.fate(of: self.home, client: ClientID(text: "c")) == .unknown)
+        #expect(peer.status(of: self.home, client: ClientID(text: "c")) == .unknown)
         here.age()
-        #expect(here.fate(of: self.home, client: ClientID(text: "c")) == .ended)
+        #expect(here.status(of: self.home, client: ClientID(text: "c")) == .ended)
         here.age()
-        #expect(here.fate(of: self.home, client: ClientID(text: "c")) == .unknown)
+        #expect(here.status(of: self.home, client: ClientID(text: "c")) == .unknown)
     }
 }

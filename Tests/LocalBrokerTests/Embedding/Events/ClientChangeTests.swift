@@ -10,14 +10,14 @@ struct ClientChangeTests {
     @Test("client changes have the same text and order as the corresponding events")
     func order() async throws {
         try await TestBroker.run { broker in
-            let told = Mutex<[String]>([])
-            broker.broker.onClientChange { client, change in told.withLock { $0.append(change.text(for: client)) } }
+            let reported = Mutex<[String]>([])
+            broker.broker.onClientChange { client, change in reported.withLock { $0.append(change.text(for: client)) } }
             let client = try await broker.connect("c")
             try await client.disconnect()
-            _ = try await eventually { told.withLock(\.count) >= 3 }
+            _ = try await eventually { reported.withLock(\.count) >= 3 }
             let ending = ConnectionEnding.goodbye(.normalDisconnection)
             #expect(
-                told.withLock { $0 } == [
+                reported.withLock { $0 } == [
                     "connected: c", "disconnected: c, \(ending)", "session ended: c, connection closed",
                 ]
             )
@@ -27,21 +27,21 @@ struct ClientChangeTests {
     @Test("dropped messages are reported in batches, by cause")
     func dropped() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 10 }) { broker in
-            let told = Mutex<[DroppedMessages]>([])
+            let reported = Mutex<[DroppedMessages]>([])
             broker.broker.onClientChange { _, change in
-                if case .dropped(let messages) = change { told.withLock { $0.append(messages) } }
+                if case .dropped(let messages) = change { reported.withLock { $0.append(messages) } }
             }
-            let away = try await broker.connect("c", keeps: true)
-            try await away.subscribe("t")
-            try await away.disconnect()
+            let offline = try await broker.connect("c", isPersistent: true)
+            try await offline.subscribe("t")
+            try await offline.disconnect()
             let publisher = try await broker.connect("p")
             for _ in 0..<50 { try await publisher.publish("t", "x") }
             let isComplete = try await eventually {
-                let counts: [Int] = told.withLock { $0.map(\.count) }
+                let counts: [Int] = reported.withLock { $0.map(\.count) }
                 return counts.reduce(0, +) == 40
             }
             #expect(isComplete)
-            let messages: [DroppedMessages] = told.withLock { $0 }
+            let messages: [DroppedMessages] = reported.withLock { $0 }
             #expect(messages.allSatisfy { $0.clientID == "c" && $0.cause == .queueFull })
             // They are reported about once a second, not individually.
             #expect(messages.count < 10)

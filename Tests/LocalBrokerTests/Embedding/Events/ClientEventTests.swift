@@ -120,7 +120,7 @@ struct ClientEventTests {
             let events = Self.read(broker)
             let count = 60
             // Each connection is accepted by another shard.
-            for _ in 0..<count { _ = try await broker.connected(.test("c", keeps: true)) }
+            for _ in 0..<count { _ = try await broker.connected(.test("c", isPersistent: true)) }
             _ = try await eventually { events.events.count >= 2 * count - 1 }
             let gone = "disconnected: c, \(ConnectionEnding.ended(.sessionTakenOver))"
             let expected = (0..<count).flatMap { $0 == 0 ? ["connected: c"] : [gone, "connected: c"] }
@@ -140,7 +140,7 @@ struct ClientEventTests {
             connection: broker.makeConnection(onShard: 1),
             packetSizeMax: 1000
         )
-        try second.send([.connect(.test("c", keeps: true))])
+        try second.send([.connect(.test("c", isPersistent: true))])
         broker.loops[1].run()
         // Let the first shard handle the request and respond without running its loop, which would end the tick.
         for _ in 0..<2 { broker.shards[0].drainMailbox() }
@@ -158,7 +158,7 @@ struct ClientEventTests {
     func sessions(ending: SessionEnding) async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker, .sessionEnded)
-            let client = try await broker.connect("c", keeps: true) {
+            let client = try await broker.connect("c", isPersistent: true) {
                 if ending == .expired { $0.sessionExpiryInterval = 1 }
             }
             try await client.disconnect()
@@ -175,7 +175,7 @@ struct ClientEventTests {
     func migrated() async throws {
         try await TestBroker.run { broker in
             let events = Self.read(broker)
-            _ = try await broker.connect("c", keeps: true)
+            _ = try await broker.connect("c", isPersistent: true)
             let cutover = CutoverTests()
             let outgoing = try #require(try await cutover.fence("c", at: broker))
             try await outgoing.run { $0.leave(keepsRoutes: false) }
@@ -193,14 +193,14 @@ struct ClientEventTests {
         "a client that disconnects before CONNACK produces no connection or session events",
         arguments: [false, true]
     )
-    func unheard(keeps: Bool) async throws {
+    func unheard(isPersistent: Bool) async throws {
         try await TestBroker.run { broker in
             _ = try await broker.attachPeer("b")
             let claims = CutoverTests.Claims()
             broker.broker.setSessionClaims(claims)
             let events = Self.read(broker, [.clients, .refused])
             let client = try await broker.client()
-            try await client.send(.connect(.test("c", keeps: keeps)))
+            try await client.send(.connect(.test("c", isPersistent: isPersistent)))
             let claim = try await claims.next()
             try await client.abort()
             #expect(try await eventually { try await broker.connectionCount() == 0 })

@@ -33,7 +33,7 @@ struct EventReaderTests {
         let broker = try await Broker.start(configuration: .test())
         let events = broker.events()
         let test = TestBroker(broker: broker, address: try #require(broker.addresses.first))
-        _ = try await test.connect("c", keeps: true)
+        _ = try await test.connect("c", isPersistent: true)
         await broker.stop()
         // Buffered events can still be read after the broker has stopped.
         let lines = EventLines(events)

@@ -108,9 +108,9 @@ struct MessageEventTests {
     func dropped() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 2 }) { broker in
             let events = EventLines(broker.broker.events(.dropped))
-            let away = try await broker.connect("away", keeps: true)
-            try await away.subscribe("q")
-            try await away.disconnect()
+            let offline = try await broker.connect("away", isPersistent: true)
+            try await offline.subscribe("q")
+            try await offline.disconnect()
             let small = try await broker.connect("small") { $0.maximumPacketSize = 100 }
             try await small.subscribe("s")
             let publisher = try await broker.connect("p")
@@ -139,7 +139,7 @@ struct MessageEventTests {
         let feed = broker.shared.events.open(.dropped, FeedBuffer())
         let shard = broker.shards[0]
         for client in ["a", "b"] {
-            let location = SessionDirectory.Location(shard: 0, token: 1)
+            let location = SessionShardMap.Location(shard: 0, token: 1)
             let session = Session(clientID: ClientID(text: client), slot: 0, location: location, phase: .present)
             for _ in 0..<5000 { shard.noteDropped(of: session, .slow) }
             shard.noteDropped(2, of: session, .expired)

@@ -31,9 +31,9 @@ struct BrokerSubscribeTests {
     }
 
     @Test("messages are queued for an offline client, including those of a share group")
-    func absent() async throws {
+    func offline() async throws {
         try await TestBroker.run { broker in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.disconnect()
             #expect(
                 await broker.broker.subscribe("c", to: self.wanted("a", "$share/g/b")) == [.grantedQoS1, .grantedQoS1]
@@ -52,7 +52,7 @@ struct BrokerSubscribeTests {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test { $0.storage = .directory(directory) }
             try await TestBroker.run(configuration) { broker async throws in
-                try await broker.connect("c", keeps: true).disconnect()
+                try await broker.connect("c", isPersistent: true).disconnect()
                 #expect(await broker.broker.subscribe("c", to: self.wanted("a", "b")) == [.grantedQoS1, .grantedQoS1])
                 #expect(await broker.broker.unsubscribe("c", from: ["b"]) == [.success])
             }
@@ -99,7 +99,7 @@ struct BrokerSubscribeTests {
         #expect(await broker.unsubscribe("c", from: ["a"]) == [.clientIdentifierNotValid])
         #expect(await broker.subscribe("c", to: []) == [])
         let client = try await TestClient(to: #require(broker.addresses.first), version: .v5)
-        try await client.send(.connect(.test("c", keeps: true)))
+        try await client.send(.connect(.test("c", isPersistent: true)))
         try await client.expectAccepted()
         await broker.stop()
         #expect(await broker.subscribe("c", to: self.wanted("a")) == [.serverShuttingDown])

@@ -42,7 +42,7 @@ struct DeliverHookTests {
     @Test("the hook also applies to retained messages and to messages for offline clients")
     func retained() async throws {
         try await TestBroker.run(self.configuration(HookRecord())) { broker in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("later")
             try await client.disconnect()
             let publisher = try await broker.connect("p")

@@ -84,7 +84,9 @@ extension TestClient {
     func unsubscribe(_ filters: String...) async throws -> [ReasonCode] {
         let id = self.nextPacketID()
         try await self.send(.unsubscribe(Unsubscribe(packetID: id, filters: filters)))
-        guard case .unsubAck(let response) = try await self.next(), response.packetID == id else { throw Failure.closed }
+        guard case .unsubAck(let response) = try await self.next(), response.packetID == id else {
+            throw Failure.closed
+        }
         return response.reasons
     }
 }

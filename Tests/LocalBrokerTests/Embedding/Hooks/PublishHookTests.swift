@@ -153,7 +153,7 @@ struct PublishHookTests {
         try await TestBroker.run(.hooked { $0.hooks.publish = hook }) { broker in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("#")
-            let client = try await broker.connect("c", .v311, keeps: true)
+            let client = try await broker.connect("c", .v311, isPersistent: true)
             try await client.send(.message("a", "1", .atLeastOnce, id: 1), .message("a", "2", .atLeastOnce, id: 2))
             try await client.expectClosed()
             let back = try await broker.reconnect("c", .v311)
@@ -358,7 +358,7 @@ extension Broker {
                         _ = shard.delivery.publish($0)
                     }
                     // Otherwise the message that the hook is deciding on could overtake this one.
-                    shard.delivery.postOutboxes()
+                    shard.delivery.postCrossShardBuffers()
                     done.resume()
                 }
             )

@@ -91,7 +91,7 @@ struct SubscribeHookTests {
         try await self.run { broker in
             let publisher = try await broker.connect("p")
             for isLater in [false, true] {
-                var client = try await broker.connect("c", keeps: true)
+                var client = try await broker.connect("c", isPersistent: true)
                 #expect(try await client.subscribe("mine") == [.grantedQoS0])
                 try await publisher.publish("clients/c", "1")
                 try await client.expectMessage("clients/c", "1", .atMostOnce)
@@ -111,7 +111,7 @@ struct SubscribeHookTests {
     func broughtAlong() async throws {
         let record = HookRecord()
         try await self.run(record) { broker in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("a")
             try await client.disconnect()
             let back = try await broker.reconnect("c")

@@ -83,7 +83,7 @@ struct WaitingHookTests {
                 try await client.send(.message("a", "x", .atLeastOnce, id: 1))
                 clients.append(client)
             }
-            let turns = broker.broker.shared.access.checks.hooks.turns
+            let turns = broker.broker.shared.access.checks.hooks.scheduler
             try await eventually("two are asked about") { gate.count == 2 && turns.waitingCount == 4 }
             gate.open()
             for client in clients { try await client.expectAck(.pubAck, 1) }
@@ -94,7 +94,7 @@ struct WaitingHookTests {
         "messages sent before a client closes pass the hook and are delivered before its will",
         arguments: [false, true]
     )
-    func clientDisconnected(saysGoodbye: Bool) async throws {
+    func clientDisconnected(sendsDisconnect: Bool) async throws {
         let gate = HookGate()
         let hook = PublishHook(topics: ["a"]) { _, _ in
             await gate.wait()
@@ -112,7 +112,7 @@ struct WaitingHookTests {
             )
             try await eventually("the hook is asked") { gate.count == 1 }
             try await client.send(.message("a", "4"))
-            if saysGoodbye { try await client.send(.disconnect(Disconnect())) }
+            if sendsDisconnect { try await client.send(.disconnect(Disconnect())) }
             try await client.abort()
             try await eventually("its socket is closed") { broker.broker.shared.admission.count == 1 }
             gate.open()
@@ -121,7 +121,7 @@ struct WaitingHookTests {
             try await subscriber.expectMessage("a", "2", .atLeastOnce)
             try await subscriber.expectMessage("b", "3", .atMostOnce)
             try await subscriber.expectMessage("a", "4", .atMostOnce)
-            if !saysGoodbye { try await subscriber.expectMessage("will", "", .atMostOnce) }
+            if !sendsDisconnect { try await subscriber.expectMessage("will", "", .atMostOnce) }
             try await eventually("the client's session ends") { broker.sessionCount == 1 }
             try await subscriber.expectNothing()
         }
@@ -196,7 +196,7 @@ struct WaitingHookTests {
         try await TestBroker.run(.hooked { $0.hooks.publish = hook }) { broker in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("#")
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.send(.message("a", "0"), .message("a", "1", .atLeastOnce, id: 1))
             try await eventually("the hook is asked") { gate.count == 1 }
             let back = try await broker.reconnect("c")

@@ -10,7 +10,7 @@ struct LocalEncoderTests {
     private let encoder = LocalEncoder(
         maximumPacketSize: 100,
         topics: TopicLimits(maximumLength: 30, maximumLevels: 4),
-        clock: SteadyClock(startMilliseconds: 1000, at: .now()),
+        clock: MonotonicClock(startMilliseconds: 1000, at: .now()),
         disallowedTopics: DisallowedTopics(
             isStrict: true,
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }

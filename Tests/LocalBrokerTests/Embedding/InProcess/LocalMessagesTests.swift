@@ -254,7 +254,7 @@ struct LocalMessagesTests {
     }
 
     @Test("the application can subscribe to $SYS topics")
-    func figures() async throws {
+    func statistics() async throws {
         try await TestBroker.run { broker in
             var messages = try await broker.broker.messages(matching: "$SYS/broker/version").makeAsyncIterator()
             let message = try #require(await messages.next())

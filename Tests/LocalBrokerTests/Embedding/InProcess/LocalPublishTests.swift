@@ -137,7 +137,7 @@ struct LocalPublishTests {
     func peers() async throws {
         try await TestBroker.run { broker in
             let peer = try await broker.attachPeer("b", confirms: false)
-            try await peer.subscribe("kept", isKept: true)
+            try await peer.subscribe("kept", isPersistent: true)
             try await peer.subscribe("passing")
             try await broker.broker.publish(Message("passing", "x", qos: .atLeastOnce))
             // Different publisher names map to different shards.
@@ -167,7 +167,7 @@ struct LocalPublishTests {
             $0.systemIntervalSeconds = 0
         }
         try await TestBroker.run(configuration) { broker in
-            let client = try await broker.connect("a", keeps: true)
+            let client = try await broker.connect("a", isPersistent: true)
             try await client.subscribe("t")
             storage.hold()
             let isDone = TestCounter()
@@ -178,7 +178,7 @@ struct LocalPublishTests {
                 }
                 try await eventually("the message is being written") { storage.heldCount > 0 }
                 #expect(isDone.count == 0)
-                storage.letGo()
+                storage.release()
                 try await group.waitForAll()
             }
             storage.error = .failed(reason: "test")
@@ -315,7 +315,7 @@ struct LocalPublishTests {
         let broker = try await Broker.start(configuration: .test())
         let peer = try await TestBroker(broker: broker, address: #require(broker.addresses.first))
             .attachPeer("b", confirms: false)
-        try await peer.subscribe("t", isKept: true)
+        try await peer.subscribe("t", isPersistent: true)
         let task = Task { try await broker.publish(Message("t", "x", qos: .atLeastOnce)) }
         try await eventually("the peer is sent the message") { try await peer.records().count == 1 }
         await broker.stop()

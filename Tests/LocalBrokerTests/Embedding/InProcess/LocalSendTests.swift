@@ -25,9 +25,9 @@ struct LocalSendTests {
     }
 
     @Test("direct QoS 1 and 2 messages are queued for an offline client with a persistent session")
-    func away() async throws {
+    func offline() async throws {
         try await TestBroker.run(.test { $0.storage = .custom(MemoryStorage()) }) { broker in
-            try await broker.connect("kept", keeps: true).disconnect()
+            try await broker.connect("kept", isPersistent: true).disconnect()
             try await broker.connect("passing").disconnect()
             #expect(try await broker.broker.send(Message("t", "0"), to: "kept"))
             #expect(try await broker.broker.send(Message("t", "1", qos: .atLeastOnce), to: "kept"))
@@ -45,7 +45,7 @@ struct LocalSendTests {
     @Test("a direct message reaches a client that keeps changing shards")
     func moving() async throws {
         try await TestBroker.run { broker in
-            var client = try await broker.connect("a", keeps: true)
+            var client = try await broker.connect("a", isPersistent: true)
             for index in 0..<50 {
                 async let isSent = broker.broker.send(Message("t", "\(index)", qos: .atLeastOnce), to: "a")
                 client = try await broker.reconnect("a")

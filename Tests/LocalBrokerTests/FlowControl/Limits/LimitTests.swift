@@ -160,15 +160,15 @@ struct ConnectionLimitTests {
     @Test("at the session limit, a new client's session is not persistent, and MQTT 5 reports that")
     func sessions() async throws {
         try await TestBroker.run(.test { $0.maximumSessions = 1 }) { broker in
-            try await broker.connect("a", keeps: true).disconnect()
-            let (client, response) = try await broker.connected(.test("b", keeps: true))
+            try await broker.connect("a", isPersistent: true).disconnect()
+            let (client, response) = try await broker.connected(.test("b", isPersistent: true))
             #expect(response.properties.sessionExpiryInterval == 0)
             try await client.disconnect()
             #expect(try await eventually { broker.sessionCount == 1 })
             // An existing session stays persistent.
-            let (_, back) = try await broker.connected(.test("a", keeps: true))
+            let (_, back) = try await broker.connected(.test("a", isPersistent: true))
             #expect(back.sessionPresent && back.properties.sessionExpiryInterval == nil)
-            #expect(await broker.statistics.sessionsNotKept == 1)
+            #expect(await broker.statistics.sessionsNotPersisted == 1)
         }
     }
 
@@ -263,27 +263,27 @@ struct MessageLimitTests {
     }
 
     @Test("under drop-oldest, a full queue keeps the newest messages", arguments: [true, false])
-    func dropOldest(isAway: Bool) async throws {
+    func dropOldest(isOffline: Bool) async throws {
         try await TestBroker.run(
             .test {
                 $0.queueFullPolicy = .dropOldest
                 $0.maximumQueuedMessages = 3
             }
         ) { broker in
-            var client = try await broker.connect("a", keeps: true) { $0.receiveMaximum = 1 }
+            var client = try await broker.connect("a", isPersistent: true) { $0.receiveMaximum = 1 }
             try await client.subscribe("t")
-            if isAway { try await client.disconnect() }
+            if isOffline { try await client.disconnect() }
             let publisher = try await broker.connect("p")
             for number in 0..<10 { try await publisher.publish("t", "\(number)") }
             try await broker.settle()
-            if isAway {
+            if isOffline {
                 client = try await broker.reconnect("a")
             } else {
                 try await client.expectMessage("t", "0")
             }
             for number in 7..<10 { try await client.expectMessage("t", "\(number)") }
             try await client.expectNothing()
-            #expect(await broker.statistics.droppedQueueFull == (isAway ? 7 : 6))
+            #expect(await broker.statistics.droppedQueueFull == (isOffline ? 7 : 6))
         }
     }
 
@@ -295,7 +295,7 @@ struct MessageLimitTests {
                 $0.maximumQueuedMessages = 3
             }
         ) { broker in
-            let client = try await broker.connect("a", keeps: true) { $0.receiveMaximum = 1 }
+            let client = try await broker.connect("a", isPersistent: true) { $0.receiveMaximum = 1 }
             try await client.subscribe("t")
             let publisher = try await broker.connect("p")
             for number in 0..<10 { try await publisher.publish("t", "\(number)") }

@@ -91,7 +91,7 @@ struct PacketSheddingTests {
             let count = PacketShedding.shed(&buffer, head: 0, version: .v5, keepBytes: keepBytes)
             #expect(count > 0 && buffer.readableBytes <= keepBytes && buffer.readableBytes > keepBytes - size - 16)
             let expected = before.getSlice(at: before.writerIndex - buffer.readableBytes, length: buffer.readableBytes)
-            PacketShedding.giveBack(&buffer)
+            PacketShedding.releaseMemory(&buffer)
             #expect(buffer == expected)
             #expect((buffer.readerIndex == 0) == (keepBytes == 1 << 20))
         }

@@ -56,25 +56,25 @@ struct RoutingChangeTests {
         "the first and last persistent session at QoS 1 or 2 cause a route change, even among many sessions",
         arguments: [1, 100]
     )
-    func kept(others: UInt32) {
-        func kept(_ number: UInt32, qos: UInt8) -> RouteOperation {
+    func persistent(others: UInt32) {
+        func persistent(_ number: UInt32, qos: UInt8) -> RouteOperation {
             var route = Route(subscriber: sessionID(number), options: SubscriptionOptions(qos: qos))
-            route.options.isKept = true
+            route.options.isPersistent = true
             return .subscribe(filter: Array("a".utf8), route)
         }
-        func change(_ qos: UInt8, isKept: Bool) -> RouteChange {
-            RouteChange(filter: Array("a".utf8), interest: RouteInterest(qos: qos, isKept: isKept))
+        func change(_ qos: UInt8, isPersistent: Bool) -> RouteChange {
+            RouteChange(filter: Array("a".utf8), interest: RouteInterest(qos: qos, isPersistent: isPersistent))
         }
         self.table.apply((1...others).map { .add("a", sessionID($0), qos: 1) })
-        #expect(self.log.take() == [change(1, isKept: false)])
-        self.table.apply([kept(1001, qos: 0)])
+        #expect(self.log.take() == [change(1, isPersistent: false)])
+        self.table.apply([persistent(1001, qos: 0)])
         #expect(self.log.take() == [])
-        self.table.apply([kept(1002, qos: 1), kept(1003, qos: 1), kept(1001, qos: 1)])
-        #expect(self.log.take() == [change(1, isKept: true)])
-        self.table.apply([.drop("a", sessionID(1002)), kept(1003, qos: 0)])
+        self.table.apply([persistent(1002, qos: 1), persistent(1003, qos: 1), persistent(1001, qos: 1)])
+        #expect(self.log.take() == [change(1, isPersistent: true)])
+        self.table.apply([.drop("a", sessionID(1002)), persistent(1003, qos: 0)])
         #expect(self.log.take() == [])
         self.table.apply([.drop("a", sessionID(1001))])
-        #expect(self.log.take() == [change(1, isKept: false)])
+        #expect(self.log.take() == [change(1, isPersistent: false)])
     }
 
     @Test("a filter and the same filter with /# are two filters")

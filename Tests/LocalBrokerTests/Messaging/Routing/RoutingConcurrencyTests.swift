@@ -119,11 +119,11 @@ struct RoutingPublicationTests {
         let table = isOneCopy ? RoutingTable.onlyReader(seed: 1) : RoutingTable(readers: 1, seed: 1)
         table.limitSteps(changesMax: 10) {}
         table.apply((0..<25).map { .add("a/\($0)", sessionID(1)) })
-        let told = Mutex<[RouteChange]>([])
-        let snapshot = table.observe { changes in told.withLock { $0 += changes } }
+        let reported = Mutex<[RouteChange]>([])
+        let snapshot = table.observe { changes in reported.withLock { $0 += changes } }
         while !table.poll() {}
         table.apply([.add("b", sessionID(1))])
-        let all = (snapshot + told.withLock { $0 }).map { String(decoding: $0.filter, as: UTF8.self) }
+        let all = (snapshot + reported.withLock { $0 }).map { String(decoding: $0.filter, as: UTF8.self) }
         #expect(all.sorted() == ((0..<25).map { "a/\($0)" } + ["b"]).sorted())
         #expect(!snapshot.isEmpty && snapshot.count < 25)
     }

@@ -25,7 +25,7 @@ struct RoutingModel {
                 self.set(filter, from, nil)
                 self.set(filter, to, qos)
             }
-        case .setAway:
+        case .setOffline:
             break
         case .updatePeer(let peer, let changes):
             for change in changes {

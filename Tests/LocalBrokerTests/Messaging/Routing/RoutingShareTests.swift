@@ -5,14 +5,14 @@ import Testing
 
 @Suite("Routing table: share groups")
 struct RoutingShareTests {
-    private func members(_ table: RoutingTable, _ topic: String) -> (present: [Route], away: [Route])? {
+    private func members(_ table: RoutingTable, _ topic: String) -> (present: [Route], offline: [Route])? {
         let reader = table.reader(0)
         reader.enter()
         defer { reader.leave() }
         let groups = reader.routes(topic).filter(\.subscriber.isGroup)
         guard let group = groups.first else { return nil }
         let members = reader.members(ofGroup: group.subscriber.slot)
-        return (Array(members.present), Array(members.away))
+        return (Array(members.present), Array(members.offline))
     }
 
     private func table() -> RoutingTable { RoutingTable(readers: 1, seed: 7) }
@@ -60,18 +60,18 @@ struct RoutingShareTests {
     }
 
     @Test("an offline member is listed separately, and stays offline when its route is retargeted")
-    func away() {
+    func offline() {
         let table = self.table()
         table.apply([.add("$share/g/t", sessionID(1)), .add("$share/g/t", sessionID(2))])
-        table.apply([.setAway(filter: octets("$share/g/t"), sessionID(1), true)])
-        #expect(self.members(table, "t")?.away.map(\.subscriber) == [sessionID(1)])
+        table.apply([.setOffline(filter: octets("$share/g/t"), sessionID(1), true)])
+        #expect(self.members(table, "t")?.offline.map(\.subscriber) == [sessionID(1)])
         table.apply([.retarget(filter: octets("$share/g/t"), from: sessionID(1), to: sessionID(9))])
-        #expect(self.members(table, "t")?.away.map(\.subscriber) == [sessionID(9)])
-        table.apply([.setAway(filter: octets("$share/g/t"), sessionID(9), false)])
+        #expect(self.members(table, "t")?.offline.map(\.subscriber) == [sessionID(9)])
+        table.apply([.setOffline(filter: octets("$share/g/t"), sessionID(9), false)])
         #expect(Set(self.members(table, "t")?.present.map(\.subscriber) ?? []) == [sessionID(2), sessionID(9)])
         // Marking a non-member as offline does not add it to the group.
-        table.apply([.setAway(filter: octets("$share/g/t"), sessionID(5), true)])
-        #expect(self.members(table, "t")?.away.isEmpty == true)
+        table.apply([.setOffline(filter: octets("$share/g/t"), sessionID(5), true)])
+        #expect(self.members(table, "t")?.offline.isEmpty == true)
     }
 
     @Test("after random changes, the groups agree with a reference model", arguments: 0..<8)
@@ -91,12 +91,12 @@ struct RoutingShareTests {
                 model[filter]?[member] = nil
                 table.apply([.drop(filter, member)])
             case 4:
-                let isAway = Bool.random(using: &generator)
-                if model[filter]?[member] != nil { model[filter]?[member] = isAway }
-                table.apply([.setAway(filter: octets(filter), member, isAway)])
+                let isOffline = Bool.random(using: &generator)
+                if model[filter]?[member] != nil { model[filter]?[member] = isOffline }
+                table.apply([.setOffline(filter: octets(filter), member, isOffline)])
             default:
                 let target = sessionID(UInt32.random(in: 200..<400, using: &generator))
-                if let isAway = model[filter]?.removeValue(forKey: member) { model[filter]?[target] = isAway }
+                if let isOffline = model[filter]?.removeValue(forKey: member) { model[filter]?[target] = isOffline }
                 table.apply([.retarget(filter: octets(filter), from: member, to: target)])
             }
         }
@@ -109,15 +109,15 @@ struct RoutingShareTests {
             guard let group else { continue }
             let members = reader.members(ofGroup: group)
             #expect(Set(members.present.map(\.subscriber)) == Set(expected.filter { !$0.value }.keys))
-            #expect(Set(members.away.map(\.subscriber)) == Set(expected.filter(\.value).keys))
-            #expect(members.present.count + members.away.count == expected.count)
+            #expect(Set(members.offline.map(\.subscriber)) == Set(expected.filter(\.value).keys))
+            #expect(members.present.count + members.offline.count == expected.count)
         }
         reader.leave()
         let groups = model.filter { !$0.value.isEmpty }.map { filter, members in
             self.change(
                 filter,
                 qos: 0,
-                online: RouteInterest.told(members.values.count { !$0 }),
+                online: RouteInterest.reported(members.values.count { !$0 }),
                 offline: members.values.contains(true) ? .waiting : .none
             )
         }
@@ -126,7 +126,7 @@ struct RoutingShareTests {
     }
 
     @Test("a group reports its member count, rounded when large, and whether any member is offline")
-    func told() {
+    func reported() {
         let table = self.table()
         let log = ChangeLog()
         log.listen(to: table)
@@ -134,13 +134,13 @@ struct RoutingShareTests {
         #expect(
             log.take() == [self.change("$share/g/t", qos: 0, online: 1), self.change("$share/g/t", qos: 1, online: 2)]
         )
-        table.apply([.setAway(filter: octets("$share/g/t"), sessionID(1), true)])
+        table.apply([.setOffline(filter: octets("$share/g/t"), sessionID(1), true)])
         #expect(log.take() == [self.change("$share/g/t", qos: 1, online: 1, offline: .waiting)])
         table.apply([.drop("$share/g/t", sessionID(1)), .drop("$share/g/t", sessionID(2))])
         #expect(log.take() == [self.change("$share/g/t", qos: 1, online: 1), RouteChange("$share/g/t", nil)])
         table.apply((0..<1000).map { .add("$share/g/t", sessionID($0)) })
         #expect(log.take().count == 15 + 8 * 6)
-        #expect([0, 15, 16, 17, 18, 255, 1000].map { RouteInterest.told($0) } == [0, 15, 16, 16, 18, 240, 960])
+        #expect([0, 15, 16, 17, 18, 255, 1000].map { RouteInterest.reported($0) } == [0, 15, 16, 16, 18, 240, 960])
     }
 
     @Test("a peer's members form one entry in the group, and cause no route change", arguments: [false, true])

@@ -8,12 +8,12 @@ struct ShareChooserTests {
     /// A group as one node sees it: its local members, and each peer's online member count and offline members.
     private struct Group {
         var present: [Route] = []
-        var away: [Route] = []
+        var offline: [Route] = []
         var peers: [Route] = []
 
-        init(present: Int, away: Int = 0, peers: [(online: UInt32, offline: OfflineMembers)] = []) {
+        init(present: Int, offline: Int = 0, peers: [(online: UInt32, offline: OfflineMembers)] = []) {
             self.present = (0..<present).map { Self.member(UInt32($0)) }
-            self.away = (0..<away).map { Self.member(UInt32(1000 + $0)) }
+            self.offline = (0..<offline).map { Self.member(UInt32(1000 + $0)) }
             self.peers = peers.enumerated().map { slot, peer in
                 let interest = RouteInterest(qos: 1, online: peer.online, offline: peer.offline)
                 return Route(peer: peerID(UInt32(slot)), interest)
@@ -32,10 +32,10 @@ struct ShareChooserTests {
             keepsUp: (Route) -> Bool = { _ in true }
         ) -> Route? {
             self.present.withUnsafeBufferPointer { present in
-                self.away.withUnsafeBufferPointer { away in
+                self.offline.withUnsafeBufferPointer { offline in
                     self.peers.withUnsafeBufferPointer { peers in
                         chooser.choose(
-                            ShareMembers(present: present, away: away, peers: peers),
+                            ShareMembers(present: present, offline: offline, peers: peers),
                             ofGroup: 3,
                             .init(key: key, isOwnOnly: isOwnOnly),
                             hashes: { hashes },
@@ -69,7 +69,7 @@ struct ShareChooserTests {
             func number(_ most: Int) -> Int { max(0, Int.random(in: -2...most, using: &generator)) }
             let group = Group(
                 present: number(4),
-                away: number(3),
+                offline: number(3),
                 peers: (0..<number(3)).map { _ in
                     (UInt32(number(20)), OfflineMembers(rawValue: UInt8(number(2))) ?? OfflineMembers.none)
                 }
@@ -85,7 +85,7 @@ struct ShareChooserTests {
                 )
                 let peers = isOwnOnly ? [] : group.peers
                 let online = group.present + peers.filter { $0.online > 0 }
-                let waiting = group.away.isEmpty ? peers.filter { $0.offline == .waiting } : group.away
+                let waiting = group.offline.isEmpty ? peers.filter { $0.offline == .waiting } : group.offline
                 let last = waiting.isEmpty ? peers.filter { $0.offline == .unreachable } : waiting
                 let candidates = online.isEmpty ? last : online
                 if candidates.isEmpty {
@@ -101,7 +101,7 @@ struct ShareChooserTests {
     func local() {
         let own = Group(present: 3, peers: [(9, .none)]).chosen(.local, times: 300)
         #expect(own == [sessionID(0): 100, sessionID(1): 100, sessionID(2): 100])
-        let group = Group(present: 0, away: 2, peers: [(10, .none), (0, .waiting), (30, .none)])
+        let group = Group(present: 0, offline: 2, peers: [(10, .none), (0, .waiting), (30, .none)])
         let counts = group.chosen(.local, times: 4000)
         #expect(counts.count == 2)
         #expect(abs((counts[peerID(0)] ?? 0) - 1000) < 20)
@@ -167,7 +167,7 @@ struct ShareChooserTests {
     @Test("with no member online, a local offline member is preferred, then one on a reachable peer")
     func offline() {
         #expect(
-            Group(present: 0, away: 2, peers: [(0, .waiting)]).chosen(.local, times: 10) == [
+            Group(present: 0, offline: 2, peers: [(0, .waiting)]).chosen(.local, times: 10) == [
                 sessionID(1000): 5, sessionID(1001): 5,
             ]
         )

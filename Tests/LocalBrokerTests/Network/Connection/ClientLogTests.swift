@@ -26,7 +26,7 @@ struct ClientLogTests {
     func takeover() async throws {
         let log = LogLines()
         try await Self.run(log) { broker in
-            let first = try await broker.connect("a", keeps: true)
+            let first = try await broker.connect("a", isPersistent: true)
             let from = try #require(first.channel.localAddress?.port)
             let second = try await broker.reconnect("a")
             try await first.expectClosed(.sessionTakenOver)

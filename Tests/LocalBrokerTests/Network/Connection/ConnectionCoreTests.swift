@@ -10,7 +10,7 @@ struct ConnectionCoreTests {
 
     private func core(_ phase: ConnectionCore.Phase) -> ConnectionCore {
         var core = ConnectionCore()
-        if phase != .awaitingConnect { core.onConnectTaken() }
+        if phase != .awaitingConnect { core.onConnectAccepted() }
         if phase == .connected { core.onConnected(keepAliveSeconds: 10) }
         if phase == .closed { core.onClosed() }
         return core
@@ -58,7 +58,7 @@ struct ConnectionCoreTests {
     @Test("a client that connected with an authentication method may re-authenticate")
     func again() {
         var core = self.core(.connecting)
-        core.onConnected(keepAliveSeconds: 0, mayAuthenticateAgain: true)
+        core.onConnected(keepAliveSeconds: 0, mayReauthenticate: true)
         #expect(core.onPacket(.auth) == .handle)
     }
 
@@ -66,9 +66,9 @@ struct ConnectionCoreTests {
     func silence() {
         for (keepAlive, limit) in [(0, nil), (1, 1500), (10, 15_000), (65_535, 98_302_500)] as [(UInt16, Int64?)] {
             var core = ConnectionCore()
-            core.onConnectTaken()
+            core.onConnectAccepted()
             core.onConnected(keepAliveSeconds: keepAlive)
-            #expect(core.silenceLimit == limit.map { .milliseconds($0) })
+            #expect(core.idleLimit == limit.map { .milliseconds($0) })
         }
     }
 
@@ -76,16 +76,16 @@ struct ConnectionCoreTests {
     func doubt() {
         var core = self.core(.connected)
         let start = NIODeadline.uptimeNanoseconds(5)
-        #expect(core.checkSilence(since: start, now: start + .milliseconds(14_999)) == .isAllowed)
-        #expect(core.checkSilence(since: start, now: start + .seconds(15)) == .isDoubtful)
+        #expect(core.checkIdle(since: start, now: start + .milliseconds(14_999)) == .isAllowed)
+        #expect(core.checkIdle(since: start, now: start + .seconds(15)) == .isDoubtful)
         // The client sent something between the checks, and nothing afterwards.
         let heard = start + .seconds(14)
-        #expect(core.checkSilence(since: heard, now: start + .seconds(16)) == .isAllowed)
-        #expect(core.checkSilence(since: heard, now: start + .seconds(29)) == .isDoubtful)
-        #expect(core.checkSilence(since: heard, now: start + .seconds(30)) == .isTooLong)
+        #expect(core.checkIdle(since: heard, now: start + .seconds(16)) == .isAllowed)
+        #expect(core.checkIdle(since: heard, now: start + .seconds(29)) == .isDoubtful)
+        #expect(core.checkIdle(since: heard, now: start + .seconds(30)) == .isTooLong)
         var patient = self.core(.connecting)
         patient.onConnected(keepAliveSeconds: 0)
-        #expect(patient.checkSilence(since: start, now: .distantFuture) == .isAllowed)
+        #expect(patient.checkIdle(since: start, now: .distantFuture) == .isAllowed)
     }
 }
 

@@ -24,10 +24,10 @@ struct ConnectionFuzzTests {
             let world = try FuzzWorld(seed: seed)
             world.run(steps: 150)
             if let rule = world.brokenRule {
-                let again = try FuzzWorld(seed: seed, isTelling: true)
+                let again = try FuzzWorld(seed: seed, isTracing: true)
                 again.run(steps: 150)
-                let story = again.story.suffix(60).joined(separator: "\n")
-                Issue.record("DUNLIN_FUZZ_SEED=\(seed) DUNLIN_FUZZ_INPUTS=1: \(rule)\n\(story)")
+                let trace = again.trace.suffix(60).joined(separator: "\n")
+                Issue.record("DUNLIN_FUZZ_SEED=\(seed) DUNLIN_FUZZ_INPUTS=1: \(rule)\n\(trace)")
                 return
             }
             inputs += UInt64(max(world.tally.inputs, 1))

@@ -87,7 +87,7 @@ struct ForeignProtocolTests {
         try await TestBroker.run(configuration) { broker in
             let shard = try #require(broker.broker.shards.first)
             try await shard.eventLoop.submit {
-                shard.value.limits.clientLines = Allowance(most: ShardLimits.clientLinesMax, in: .hours(1))
+                shard.value.limits.clientLines = WindowedRateLimit(limit: ShardLimits.clientLinesMax, in: .hours(1))
             }.get()
             for _ in 0..<(ShardLimits.clientLinesMax + 20) {
                 let wire = try await TestWire(to: broker.address)

@@ -81,7 +81,7 @@ struct TLSListenerTests {
         case nothing
         case valid
         case expired
-        case fromStranger
+        case fromUntrustedCA
     }
 
     @Test(
@@ -89,9 +89,9 @@ struct TLSListenerTests {
         arguments: [
             (.none, .nothing, true, nil), (.none, .valid, true, nil),
             (.optional, .nothing, true, nil), (.optional, .valid, true, "meter 7"),
-            (.optional, .expired, false, nil), (.optional, .fromStranger, false, nil),
+            (.optional, .expired, false, nil), (.optional, .fromUntrustedCA, false, nil),
             (.required, .nothing, false, nil), (.required, .valid, true, "meter 7"),
-            (.required, .expired, false, nil), (.required, .fromStranger, false, nil),
+            (.required, .expired, false, nil), (.required, .fromUntrustedCA, false, nil),
         ] as [(BrokerConfiguration.Listener.TLSOptions.ClientCertificates, Shown, Bool, String?)],
         [TLSVersion.tlsv12, .tlsv13]
     )
@@ -101,16 +101,16 @@ struct TLSListenerTests {
     ) async throws {
         let (mode, shown, isServed, name) = example
         try await TestCertificates.runBroker(clientCertificates: mode) { certificates, broker in
-            let stranger = TestCertificates(
+            let untrusted = TestCertificates(
                 directory: certificates.directory,
-                authority: try TestCertificates.makeAuthority("authority")
+                ca: try TestCertificates.makeCA("authority")
             )
             let certificate: TestCertificates.Signed? =
                 switch shown {
                 case .nothing: nil
                 case .valid: try certificates.sign("meter 7")
                 case .expired: try certificates.sign("meter 7", daysLeft: -1)
-                case .fromStranger: try stranger.sign("meter 7")
+                case .fromUntrustedCA: try untrusted.sign("meter 7")
                 }
             let prepare = try TestTransport.tls(client: certificate) { $0.maximumTLSVersion = version }
             let client = try await TestClient(to: broker.address, version: .v5, prepare: prepare)
@@ -130,7 +130,7 @@ struct TLSListenerTests {
 
     @Test("the last of several common names is used, and a subject without one has no name")
     func commonName() throws {
-        let certificates = TestCertificates(directory: "", authority: try TestCertificates.makeAuthority("authority"))
+        let certificates = TestCertificates(directory: "", ca: try TestCertificates.makeCA("authority"))
         func name(_ subject: DistinguishedName) throws -> String? {
             let signed = try certificates.sign(subject: subject)
             return PeerCertificate.commonName(
@@ -200,14 +200,14 @@ struct TLSListenerTests {
         WrongFile(
             testDescription: "a key file that is no key",
             spoil: { certificates, _ in
-                try certificates.write(certificates.authority.certificatePEM, to: "key.pem")
+                try certificates.write(certificates.ca.certificatePEM, to: "key.pem")
             },
             name: "/key.pem",
             reason: "contains no PEM private key"
         ),
         WrongFile(
             testDescription: "a key of another certificate",
-            spoil: { certificates, _ in try certificates.write(certificates.authority.keyPEM, to: "key.pem") },
+            spoil: { certificates, _ in try certificates.write(certificates.ca.keyPEM, to: "key.pem") },
             name: "/key.pem",
             reason: "does not match the certificate in"
         ),
@@ -339,7 +339,7 @@ struct TLSListenerTests {
     // MARK: Closing
 
     @Test("the broker sends a TLS close_notify after its DISCONNECT")
-    func goodbye() async throws {
+    func gracefulClose() async throws {
         try await TestCertificates.runBroker { _, broker in
             let wire = try await TestWire(to: broker.address, prepare: TestTransport.tls())
             try await wire.send(TestWebSocket.encode([.connect(.test("a"))]))

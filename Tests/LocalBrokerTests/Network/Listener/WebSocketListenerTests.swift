@@ -70,7 +70,7 @@ struct WebSocketListenerTests {
         try await Self.run { broker in
             try await broker.setMemory(level: 1, refusesClients: true)
             let wire = try await TestWire(to: broker.address)
-            let cookie = String(repeating: "c", count: Connection.maximumStrangerBytes)
+            let cookie = String(repeating: "c", count: Connection.maximumUnauthenticatedBytes)
             try await wire.send("GET /mqtt HTTP/1.1\r\nCookie: \(cookie)")
             try await wire.expectClosed()
             #expect(wire.text.hasPrefix("HTTP/1.1 503 "))
@@ -286,7 +286,7 @@ struct WebSocketListenerTests {
     }
 
     @Test("after DISCONNECT, the broker closes with 1000 even if the client does not respond")
-    func goodbye() async throws {
+    func gracefulClose() async throws {
         try await Self.run { broker in
             let client = try await TestWebSocket.open(broker)
             try await client.connect()

@@ -48,12 +48,12 @@ struct WebSocketRequestTests {
         }
     }
 
-    static let right = TestWebSocket.request
+    static let valid = TestWebSocket.request
 
     static let cases: [Case] = [
-        Case(testDescription: "right", request: Self.right("GET /mqtt HTTP/1.1", [:]), status: 101),
-        Case(testDescription: "with a query", request: Self.right("GET /mqtt?a=/b HTTP/1.1", [:]), status: 101),
-        Case(testDescription: "a whole URI", request: Self.right("GET http://h:80/mqtt?x HTTP/1.1", [:]), status: 101),
+        Case(testDescription: "right", request: Self.valid("GET /mqtt HTTP/1.1", [:]), status: 101),
+        Case(testDescription: "with a query", request: Self.valid("GET /mqtt?a=/b HTTP/1.1", [:]), status: 101),
+        Case(testDescription: "a whole URI", request: Self.valid("GET http://h:80/mqtt?x HTTP/1.1", [:]), status: 101),
         Case(
             testDescription: "names and tokens in any case, lists",
             request: "GET /mqtt HTTP/1.1\r\nhost: h\r\nUPGRADE: h2c, WebSocket\r\nconnection: keep-alive,  upgrade \r\n"
@@ -63,100 +63,100 @@ struct WebSocketRequestTests {
         ),
         Case(
             testDescription: "another path that is configured",
-            request: Self.right("GET /ws HTTP/1.1", [:]),
+            request: Self.valid("GET /ws HTTP/1.1", [:]),
             status: 101,
             path: "/ws"
         ),
-        Case(testDescription: "the root", request: Self.right("GET / HTTP/1.1", [:]), status: 101),
-        Case(testDescription: "the root with a query", request: Self.right("GET /?a=b HTTP/1.1", [:]), status: 101),
-        Case(testDescription: "a URI without a path", request: Self.right("GET ws://h HTTP/1.1", [:]), status: 101),
+        Case(testDescription: "the root", request: Self.valid("GET / HTTP/1.1", [:]), status: 101),
+        Case(testDescription: "the root with a query", request: Self.valid("GET /?a=b HTTP/1.1", [:]), status: 101),
+        Case(testDescription: "a URI without a path", request: Self.valid("GET ws://h HTTP/1.1", [:]), status: 101),
         Case(
             testDescription: "the root beside another path that is configured",
-            request: Self.right("GET / HTTP/1.1", [:]),
+            request: Self.valid("GET / HTTP/1.1", [:]),
             status: 101,
             path: "/ws"
         ),
-        Case(testDescription: "a slash more", request: Self.right("GET /mqtt/ HTTP/1.1", [:]), status: 101),
+        Case(testDescription: "a slash more", request: Self.valid("GET /mqtt/ HTTP/1.1", [:]), status: 101),
         Case(
             testDescription: "a slash less than is configured",
-            request: Self.right("GET /ws HTTP/1.1", [:]),
+            request: Self.valid("GET /ws HTTP/1.1", [:]),
             status: 101,
             path: "/ws/"
         ),
         Case(
             testDescription: "the usual path where another one is configured",
-            request: Self.right("GET /mqtt HTTP/1.1", [:]),
+            request: Self.valid("GET /mqtt HTTP/1.1", [:]),
             status: 404,
             path: "/ws"
         ),
-        Case(testDescription: "another path", request: Self.right("GET /other HTTP/1.1", [:]), status: 404),
-        Case(testDescription: "a longer path", request: Self.right("GET /mqtt/a HTTP/1.1", [:]), status: 404),
-        Case(testDescription: "no path", request: Self.right("GET ?a HTTP/1.1", [:]), status: 400),
-        Case(testDescription: "POST", request: Self.right("POST /mqtt HTTP/1.1", [:]), status: 405),
-        Case(testDescription: "HTTP/1.0", request: Self.right("GET /mqtt HTTP/1.0", [:]), status: 400),
+        Case(testDescription: "another path", request: Self.valid("GET /other HTTP/1.1", [:]), status: 404),
+        Case(testDescription: "a longer path", request: Self.valid("GET /mqtt/a HTTP/1.1", [:]), status: 404),
+        Case(testDescription: "no path", request: Self.valid("GET ?a HTTP/1.1", [:]), status: 400),
+        Case(testDescription: "POST", request: Self.valid("POST /mqtt HTTP/1.1", [:]), status: 405),
+        Case(testDescription: "HTTP/1.0", request: Self.valid("GET /mqtt HTTP/1.0", [:]), status: 400),
         Case(testDescription: "HTTP/0.9", request: "GET /mqtt\r\n\r\n", status: 400),
-        Case(testDescription: "no upgrade", request: Self.right("GET /mqtt HTTP/1.1", ["Upgrade": nil]), status: 426),
+        Case(testDescription: "no upgrade", request: Self.valid("GET /mqtt HTTP/1.1", ["Upgrade": nil]), status: 426),
         Case(
             testDescription: "no upgrade of the connection",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Connection": "keep-alive"]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Connection": "keep-alive"]),
             status: 426
         ),
         Case(
             testDescription: "another version",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Version": "8"]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Version": "8"]),
             status: 426
         ),
         Case(
             testDescription: "no key",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Key": nil]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Key": nil]),
             status: 400
         ),
         Case(
             testDescription: "a short key",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Key": "c2hvcnQ="]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Key": "c2hvcnQ="]),
             status: 400
         ),
         Case(
             testDescription: "two keys",
-            request: Self.right("GET /mqtt HTTP/1.1", ["sec-websocket-key": TestWebSocket.key]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["sec-websocket-key": TestWebSocket.key]),
             status: 400
         ),
-        Case(testDescription: "no host", request: Self.right("GET /mqtt HTTP/1.1", ["Host": nil]), status: 400),
+        Case(testDescription: "no host", request: Self.valid("GET /mqtt HTTP/1.1", ["Host": nil]), status: 400),
         Case(
             testDescription: "no subprotocol",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": nil]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": nil]),
             status: 400
         ),
         Case(
             testDescription: "another subprotocol",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "chat, mqtt5"]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "chat, mqtt5"]),
             status: 400
         ),
         Case(
             testDescription: "a body",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Content-Length": "5"]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Content-Length": "5"]),
             status: 400
         ),
         Case(
             testDescription: "a chunked body",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Transfer-Encoding": "chunked"]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Transfer-Encoding": "chunked"]),
             status: 400
         ),
         Case(
             testDescription: "an origin that is allowed",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Origin": "https://a.example"]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Origin": "https://a.example"]),
             status: 101,
             origins: .listed(["https://a.example"])
         ),
         Case(
             testDescription: "an origin that is not allowed",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Origin": "https://b.example"]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Origin": "https://b.example"]),
             status: 403,
             origins: .listed(["https://a.example"])
         ),
         Case(
             testDescription: "no browser where origins are allowed",
-            request: Self.right("GET /mqtt HTTP/1.1", [:]),
+            request: Self.valid("GET /mqtt HTTP/1.1", [:]),
             status: 101,
             origins: .listed([])
         ),
@@ -169,7 +169,7 @@ struct WebSocketRequestTests {
         Case(testDescription: "TLS", request: "\u{16}\u{3}\u{1}", status: 400),
         Case(
             testDescription: "an empty line first",
-            request: "\r\n" + Self.right("GET /mqtt HTTP/1.1", [:]),
+            request: "\r\n" + Self.valid("GET /mqtt HTTP/1.1", [:]),
             status: 101
         ),
         Case(testDescription: "SSH, which waits for an answer", request: "SSH-2.0-x\r\n", status: 400),
@@ -182,7 +182,7 @@ struct WebSocketRequestTests {
         ),
         Case(
             testDescription: "the cookies of a large site",
-            request: Self.right("GET /mqtt HTTP/1.1", ["Cookie": String(repeating: "c=1; ", count: 6000)]),
+            request: Self.valid("GET /mqtt HTTP/1.1", ["Cookie": String(repeating: "c=1; ", count: 6000)]),
             status: 101
         ),
         Case(
@@ -198,8 +198,8 @@ struct WebSocketRequestTests {
     ]
 
     static func padded(to length: Int) -> String {
-        let empty = Self.right("GET /mqtt HTTP/1.1", ["X": ""])
-        return Self.right("GET /mqtt HTTP/1.1", ["X": String(repeating: "x", count: length - empty.utf8.count)])
+        let empty = Self.valid("GET /mqtt HTTP/1.1", ["X": ""])
+        return Self.valid("GET /mqtt HTTP/1.1", ["X": String(repeating: "x", count: length - empty.utf8.count)])
     }
 
     @Test("each request gets its status, however it is split into reads", arguments: cases)
@@ -231,7 +231,7 @@ struct WebSocketRequestTests {
     @Test("the response has the accept key and the client's first supported subprotocol")
     func response() throws {
         #expect(WebSocketRequest.acceptKey(TestWebSocket.key) == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
-        let request = Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "x, mqttv3.1, mqtt"])
+        let request = Self.valid("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "x, mqttv3.1, mqtt"])
         let rest = String(repeating: "rest", count: WebSocketRequest.lengthMax / 4)
         let result = try Self.read(Array((request + rest).utf8))
         guard case .accept(let response)? = result.decision else {
@@ -249,9 +249,9 @@ struct WebSocketRequestTests {
     @Test("a corrupt request is accepted, refused or left incomplete, without a crash", arguments: 1...100)
     func fuzz(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
-        let right = Array(Self.right("GET /mqtt HTTP/1.1", [:]).utf8)
+        let valid = Array(Self.valid("GET /mqtt HTTP/1.1", [:]).utf8)
         for _ in 0..<50 {
-            var bytes = right
+            var bytes = valid
             for _ in 0..<Int.random(in: 1...4, using: &generator) {
                 let at = Int.random(in: 0..<bytes.count, using: &generator)
                 switch Int.random(in: 0...2, using: &generator) {

@@ -37,9 +37,9 @@ struct ClientListTests {
         try await TestBroker.run { broker in
             let start = BrokerShared.wallClock()
             let old = try await broker.connect("old", .v311)
-            let away = try await broker.connect("away", keeps: true)
-            try await away.subscribe("q")
-            try await away.abort()
+            let offline = try await broker.connect("away", isPersistent: true)
+            try await offline.subscribe("q")
+            try await offline.abort()
             #expect(try await eventually { try await Self.all(broker, isConnected: false).count == 1 })
             try await old.publish("q", "x")
             #expect(try await eventually { try await Self.all(broker).first?.queuedMessages == 1 })
@@ -93,7 +93,7 @@ struct ClientListTests {
     func moving() async throws {
         try await TestBroker.run { broker in
             let ids = (10..<30).map { "c\($0)" }
-            for id in ids { try await broker.connect(id, keeps: true).abort() }
+            for id in ids { try await broker.connect(id, isPersistent: true).abort() }
             #expect(try await eventually { try await Self.all(broker).count == ids.count })
             let end = End()
             try await withThrowingTaskGroup { group in
@@ -138,7 +138,7 @@ struct ClientListTests {
                 let slot = shard.value.sessions.slots.count
                 let session = shard.value.sessions.create(
                     ClientID(text: id),
-                    location: SessionDirectory.Location(shard: 0, token: UInt64(slot) + 1),
+                    location: SessionShardMap.Location(shard: 0, token: UInt64(slot) + 1),
                     phase: .present
                 )
                 change(session)

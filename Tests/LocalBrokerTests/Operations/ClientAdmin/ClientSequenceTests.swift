@@ -19,7 +19,7 @@ struct ClientSequenceTests {
             #expect(await Self.ids(broker.broker.clients()).isEmpty)
             var clients: [TestClient] = []
             for id in ["b", "a*2", "a1", "a", "\u{e1}", "a\u{301}"] {
-                clients.append(try await broker.connect(id, keeps: true))
+                clients.append(try await broker.connect(id, isPersistent: true))
             }
             try await clients[0].disconnect()
             let all = await Self.ids(broker.broker.clients())
@@ -36,7 +36,7 @@ struct ClientSequenceTests {
             // The identifiers are so long that 16 of them fill a page.
             let ids = (10..<50).map { "\($0)" + String(repeating: "x", count: 65_000) }
             var generator = SplitMix64(seed: 1)
-            for id in ids.shuffled(using: &generator) { try await broker.connect(id, keeps: true).abort() }
+            for id in ids.shuffled(using: &generator) { try await broker.connect(id, isPersistent: true).abort() }
             #expect(await Self.ids(broker.broker.clients()) == ids)
         }
     }
@@ -44,7 +44,7 @@ struct ClientSequenceTests {
     @Test("lookup by identifier finds connected and offline clients, and nothing without a session")
     func one() async throws {
         try await TestBroker.run { broker in
-            let client = try await broker.connect("c", .v311, keeps: true)
+            let client = try await broker.connect("c", .v311, isPersistent: true)
             let connected = try #require(await broker.broker.client("c"))
             #expect(connected.id == "c" && connected.connected?.version == .v311)
             #expect(connected.connected?.address == client.channel.localAddress)
@@ -59,7 +59,7 @@ struct ClientSequenceTests {
     @Test("lookup always finds a client that keeps changing shards")
     func moving() async throws {
         try await TestBroker.run { broker in
-            try await broker.connect("c", keeps: true).abort()
+            try await broker.connect("c", isPersistent: true).abort()
             try await withThrowingTaskGroup { group in
                 group.addTask {
                     for _ in 0..<100 { try await broker.reconnect("c").abort() }
@@ -74,7 +74,7 @@ struct ClientSequenceTests {
     func stopped() async throws {
         let broker = try await Broker.start(configuration: .test())
         let test = TestBroker(broker: broker, address: try #require(broker.addresses.first))
-        _ = try await test.connect("c", keeps: true)
+        _ = try await test.connect("c", isPersistent: true)
         await withTaskGroup { group in
             for _ in 0..<3 { group.addTask { await broker.stop() } }
         }

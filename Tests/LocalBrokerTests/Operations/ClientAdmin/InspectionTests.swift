@@ -11,7 +11,7 @@ struct InspectionTests {
     func details() async throws {
         try await TestBroker.run { broker in
             let will = Will(topic: "gone", payload: [], qos: .atMostOnce)
-            let client = try await broker.connect("c", keeps: true, will: will)
+            let client = try await broker.connect("c", isPersistent: true, will: will)
             try await client.subscribe("b/#", .exactlyOnce)
             try await client.subscribe("a", .atMostOnce)
             let present = try #require(await broker.broker.details(of: "c"))
@@ -22,8 +22,8 @@ struct InspectionTests {
             try await client.disconnect()
             try await broker.broker.publish(Message("b/1", "x", qos: .atLeastOnce))
             #expect(try await eventually { await broker.broker.details(of: "c")?.client.queuedMessages == 1 })
-            let absent = try #require(await broker.broker.details(of: "c"))
-            #expect(absent.traffic == nil && absent.keepAliveSeconds == nil && absent.queuedBytes > 0)
+            let offline = try #require(await broker.broker.details(of: "c"))
+            #expect(offline.traffic == nil && offline.keepAliveSeconds == nil && offline.queuedBytes > 0)
             #expect(await broker.broker.details(of: "nobody") == nil)
         }
     }
@@ -32,7 +32,7 @@ struct InspectionTests {
     func receivers() async throws {
         try await TestBroker.run { broker in
             for (id, filters) in [("a", ["p/+", "p/1"]), ("b", ["q"]), ("c", ["$share/g/p/#"])] {
-                let client = try await broker.connect(id, keeps: true)
+                let client = try await broker.connect(id, isPersistent: true)
                 for filter in filters { try await client.subscribe(filter) }
             }
             let found = await broker.broker.receivers(of: "p/1")
@@ -47,7 +47,7 @@ struct InspectionTests {
         try await TestBroker.run { broker in
             let all = [("a", ["p/+", "p/#"]), ("b", ["p/#", "#"]), ("c", ["$share/g/p/#"]), ("d", ["+/+"])]
             for (id, filters) in all {
-                let client = try await broker.connect(id, keeps: true)
+                let client = try await broker.connect(id, isPersistent: true)
                 for filter in filters { try await client.subscribe(filter) }
             }
             for (filter, holders) in [("p/#", ["a", "b"]), ("p/+", ["a"]), ("$share/g/p/#", ["c"]), ("p/1", [])] {
@@ -98,42 +98,43 @@ struct InspectionTests {
     }
 
     @Test("a temporarily banned client is refused as banned until the ban ends")
-    func keptOut() async throws {
+    func temporaryBan() async throws {
         try await TestBroker.run { broker in
-            await broker.broker.keepOut("c", forSeconds: 100)
+            await broker.broker.banTemporarily("c", forSeconds: 100)
             let client = try await broker.client(.v5)
             try await client.send(.connect(.test("c")))
             guard case .connAck(let response)? = try await client.next() else { throw TestClient.Failure.closed }
             #expect(response.reason == .banned)
             _ = try await broker.connect("d")
-            await broker.broker.keepOut("c", forSeconds: 0)
+            await broker.broker.banTemporarily("c", forSeconds: 0)
             _ = try await broker.connect("c")
         }
     }
 
     @Test("stored temporary bans keep their remaining time, and expired ones are released by the next change")
-    func keptOutRestored() {
+    func temporaryBanRestored() {
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
         let (current, expired) = (ClientID(text: "\u{e9}"), ClientID(text: "e\u{301}"))
         let rows = [
-            StoredKeepOut(client: current, endMilliseconds: 7000), StoredKeepOut(client: expired, endMilliseconds: 10),
+            StoredTemporaryBan(client: current, endMilliseconds: 7000),
+            StoredTemporaryBan(client: expired, endMilliseconds: 10),
         ]
-        #expect(rows.compactMap { StoredKeepOut($0.setting) } == rows)
-        var clients = KeptOutClients(rows, milliseconds: 5000, now: now)
+        #expect(rows.compactMap { StoredTemporaryBan($0.setting) } == rows)
+        var clients = TemporaryBans(rows, milliseconds: 5000, now: now)
         #expect(clients.contains(current, now: now + .seconds(1)) && !clients.contains(current, now: now + .seconds(2)))
         #expect(!clients.contains(expired, now: now))
-        let released = clients.keepOut(current, until: now, now: now)
+        let released = clients.ban(current, until: now, now: now)
         #expect(Set(released) == [current, expired])
     }
 
     @Test("the number of temporary bans is limited", .enabled(if: TestEnvironment.isFull))
-    func keptOutBounds() {
+    func temporaryBanBounds() {
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
-        var clients = KeptOutClients()
-        for number in 0...KeptOutClients.countMax {
-            clients.keepOut(ClientID(text: "\(number)"), until: now + .seconds(Int64(number + 1)), now: now)
+        var clients = TemporaryBans()
+        for number in 0...TemporaryBans.countMax {
+            clients.ban(ClientID(text: "\(number)"), until: now + .seconds(Int64(number + 1)), now: now)
         }
-        #expect(clients.count == KeptOutClients.countMax)
+        #expect(clients.count == TemporaryBans.countMax)
         #expect(!clients.contains(ClientID(text: "0"), now: now) && clients.contains(ClientID(text: "1"), now: now))
         #expect(!clients.contains(ClientID(text: "1"), now: now + .seconds(2)))
     }

@@ -13,7 +13,7 @@ struct SteeringTests {
     @Test("a disconnected client gets the reason, text and server reference, and keeps its session")
     func disconnect() async throws {
         try await TestBroker.run { broker in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             #expect(await broker.broker.disconnect("c", .useAnotherServer, text: "moving", server: "b:1883"))
             guard case .disconnect(let packet)? = try await client.next() else { throw TestClient.Failure.closed }
             #expect(packet.reason == .useAnotherServer)
@@ -40,12 +40,12 @@ struct SteeringTests {
             let watcher = try await broker.connect("watcher")
             try await watcher.subscribe("will/#")
             var will = Will(topic: "will/now", payload: Array("gone".utf8), qos: .atLeastOnce)
-            _ = try await broker.connect("a", keeps: true, will: will)
+            _ = try await broker.connect("a", isPersistent: true, will: will)
             #expect(await broker.broker.disconnect("a"))
             try await watcher.expectMessage("will/now", "gone")
             will.topic = "will/later"
             will.properties.willDelayInterval = 1000
-            _ = try await broker.connect("b", keeps: true, will: will)
+            _ = try await broker.connect("b", isPersistent: true, will: will)
             #expect(await broker.broker.disconnect("b"))
             try await watcher.expectNothing()
             // A delayed will is published at the latest when the session ends.
@@ -111,7 +111,7 @@ struct SteeringTests {
             $0.systemIntervalSeconds = 0
         }
         try await TestBroker.run(configuration) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("t")
             let publisher = try await broker.connect("p")
             if !isConnected { try await client.disconnect() }
@@ -127,7 +127,7 @@ struct SteeringTests {
                 #expect(try await storage.all(table).isEmpty)
             }
             #expect(broker.broker.shared.routes.ownRoutes().isEmpty)
-            let (again, response) = try await broker.connected(.test("c", keeps: true))
+            let (again, response) = try await broker.connected(.test("c", isPersistent: true))
             #expect(!response.sessionPresent)
             try await publisher.publish("t", "y")
             try await again.expectNothing()
@@ -157,7 +157,7 @@ struct SteeringTests {
             let claims = CutoverTests.Claims()
             broker.broker.setSessionClaims(claims)
             let client = try await broker.client()
-            try await client.send(.connect(.test("c", keeps: true)))
+            try await client.send(.connect(.test("c", isPersistent: true)))
             let claim = try await claims.next()
             async let isDone = isDeletion ? broker.broker.deleteSession("c") : broker.broker.disconnect("c")
             #expect(try await eventually { try await Self.isHeld("c", at: broker) })
@@ -187,7 +187,7 @@ struct SteeringTests {
                 group.addTask {
                     for _ in 0..<100 {
                         let client = try await broker.client()
-                        try await client.send(.connect(.test("c", keeps: true)))
+                        try await client.send(.connect(.test("c", isPersistent: true)))
                         _ = try await client.next()
                         // The broker may have closed it already.
                         try? await client.abort()

@@ -40,7 +40,7 @@ struct ClientEventTopicTests {
                     guard shared.localEncoder().append(filler, to: &records) == nil else { return }
                 }
                 let batch = LocalBatch(publisher: ClientID(text: ""), records: records, receipt: nil)
-                _ = shared.entrances[0].offer(batch, bytesMax: Int.max, shared.mailboxes[0])
+                _ = shared.inboxes[0].offer(batch, bytesMax: Int.max, shared.mailboxes[0])
             }.get()
             let late = try await broker.connect("late")
             try await late.subscribe("other")

@@ -90,7 +90,7 @@ struct SystemTopicBrokerTests {
     func others() async throws {
         let inner = try await Broker.make(configuration: .test { $0.systemIntervalSeconds = 1 })
         let calls = Atomic<Int>(0)
-        inner.addSystemFigures { [("ring/asked", calls.add(1, ordering: .relaxed).newValue)] }
+        inner.addSystemTopicValues { [("ring/asked", calls.add(1, ordering: .relaxed).newValue)] }
         try await inner.bindListeners()
         await inner.acceptClients()
         let broker = TestBroker(broker: inner, address: try #require(inner.addresses.first))
@@ -107,10 +107,10 @@ struct SystemTopicBrokerTests {
     func status() async throws {
         try await TestBroker.run { broker in
             let before = try await broker.broker.status()
-            let away = try await broker.connect("away", keeps: true)
-            try await away.subscribe("q/#", .atLeastOnce)
-            try await away.subscribe("r")
-            try await away.abort()
+            let offline = try await broker.connect("away", isPersistent: true)
+            try await offline.subscribe("q/#", .atLeastOnce)
+            try await offline.subscribe("r")
+            try await offline.abort()
             #expect(try await eventually { try await broker.broker.status().clientsDisconnected == 1 })
             let client = try await broker.connect("p")
             try await client.publish("q/1", "four", .atLeastOnce)
@@ -141,7 +141,7 @@ struct SystemTopicBrokerTests {
             let count = 2 * Shard.statusStep + 10
             try await shard.eventLoop.submit {
                 for index in 0..<count {
-                    let location = SessionDirectory.Location(shard: 0, token: UInt64(index))
+                    let location = SessionShardMap.Location(shard: 0, token: UInt64(index))
                     let session = shard.value.sessions.create(
                         ClientID(text: "\(index)"),
                         location: location,

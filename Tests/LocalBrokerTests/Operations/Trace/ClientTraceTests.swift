@@ -32,13 +32,13 @@ struct ClientTraceTests {
         #expect(!traces.isWanted)
         for number in 0..<ClientTraces.countMax { #expect(traces.open(ClientID(text: "\(number)"), now: start) != nil) }
         #expect(traces.isWanted && traces.open(ClientID(text: "x"), now: start) == nil)
-        #expect(traces.open(ClientID(text: "x"), now: start + ClientTrace.patience)?.isNew == true)
+        #expect(traces.open(ClientID(text: "x"), now: start + ClientTrace.pollTimeout)?.isNew == true)
     }
 
     @Test("a trace records packets in both directions from the first request on, even across a reconnect")
     func packets() async throws {
         try await TestBroker.run { broker in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             let publisher = try await broker.connect("p")
             let begin = try #require(await broker.broker.trace("c", after: 0))
             #expect(begin.packets.isEmpty)

@@ -12,10 +12,10 @@ struct BridgeTests {
 
     private static func connect(
         _ version: ProtocolVersion = .v311,
-        keeps: Bool = false,
+        isPersistent: Bool = false,
         will: Will? = nil
     ) -> Connect {
-        var connect = Connect.test("host.plant", version, keeps: keeps, will: will)
+        var connect = Connect.test("host.plant", version, isPersistent: isPersistent, will: will)
         connect.isBridge = true
         return connect
     }
@@ -57,10 +57,10 @@ struct BridgeTests {
             $0.systemIntervalSeconds = 0
         }
         try await TestBroker.run(configuration) { broker in
-            try await broker.connected(Self.connect(keeps: true)).0.subscribe("t")
+            try await broker.connected(Self.connect(isPersistent: true)).0.subscribe("t")
         }
         try await TestBroker.run(configuration) { broker in
-            let (bridge, response) = try await broker.connected(Self.connect(keeps: true))
+            let (bridge, response) = try await broker.connected(Self.connect(isPersistent: true))
             #expect(response.sessionPresent)
             try await bridge.publish("t", "own")
             try await bridge.expectNothing()

@@ -64,7 +64,7 @@ struct ConnectTests {
     @Test("a session expiry above the limit is reduced and reported in CONNACK")
     func expiryLimit() async throws {
         try await TestBroker.run(.test { $0.maximumSessionExpiry = 100 }) { broker in
-            let response = try await broker.connected(.test("a", keeps: true)).1
+            let response = try await broker.connected(.test("a", isPersistent: true)).1
             #expect(response.properties.sessionExpiryInterval == 100)
         }
     }
@@ -161,7 +161,7 @@ struct ConnectTests {
             for round in 0..<4 {
                 let client = try await broker.client()
                 try await client.send(
-                    .connect(.test("a", keeps: true)),
+                    .connect(.test("a", isPersistent: true)),
                     .subscribe(Subscribe(packetID: 1, subscriptions: [.init(filter: "t", maximumQoS: .atLeastOnce)])),
                     .pingReq,
                     .message("u", "x", .exactlyOnce, id: UInt16(10 + round))

@@ -75,7 +75,7 @@ struct HostileClientTests {
         try await TestBroker.run(.test { $0.receiveMaximum = 2 }) { broker in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("t", .atMostOnce)
-            var client = try await broker.connect("a", keeps: true)
+            var client = try await broker.connect("a", isPersistent: true)
             for id in 1...3 { try await client.send(.message("t", "\(id)", .exactlyOnce, id: UInt16(id))) }
             for id in 1...2 { try await client.expect(.ack(Ack(.pubRec, packetID: UInt16(id)))) }
             try await client.expectClosed(.receiveMaximumExceeded)
@@ -116,15 +116,17 @@ struct HostileClientTests {
     @Test(
         "an acknowledgement of the wrong type closes the connection, and delivery resumes on the next one",
         arguments: [
-            WrongAcknowledgement(qos: .atLeastOnce, kind: .pubRec), WrongAcknowledgement(qos: .atLeastOnce, kind: .pubComp),
-            WrongAcknowledgement(qos: .exactlyOnce, kind: .pubAck), WrongAcknowledgement(qos: .exactlyOnce, kind: .pubComp),
+            WrongAcknowledgement(qos: .atLeastOnce, kind: .pubRec),
+            WrongAcknowledgement(qos: .atLeastOnce, kind: .pubComp),
+            WrongAcknowledgement(qos: .exactlyOnce, kind: .pubAck),
+            WrongAcknowledgement(qos: .exactlyOnce, kind: .pubComp),
             WrongAcknowledgement(qos: .exactlyOnce, isReceived: true, kind: .pubAck),
         ],
         [ProtocolVersion.v311, .v5]
     )
     func wrongAcknowledgement(acknowledgement: WrongAcknowledgement, version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
-            var client = try await broker.connect("a", version, keeps: true)
+            var client = try await broker.connect("a", version, isPersistent: true)
             try await client.subscribe("t", .exactlyOnce)
             try await broker.connect("p").publish("t", "x", acknowledgement.qos)
             let id = try await client.expectMessage("t", "x", acknowledgement.qos, acknowledges: false)

@@ -7,7 +7,8 @@ import Testing
 
 @Suite("The broker of a promoted replica")
 struct PromotedReplicaTests {
-    private func promotedReplica(at host: Broker, _ storage: MemoryStorage, heldSeconds: UInt32) async throws -> Broker {
+    private func promotedReplica(at host: Broker, _ storage: MemoryStorage, heldSeconds: UInt32) async throws -> Broker
+    {
         try await host.makePromotedReplica(
             name: "n~1",
             storage: storage,
@@ -57,7 +58,9 @@ struct PromotedReplicaTests {
             try await storage.write([.put(.session(session))], isDurable: false)
             let promotedReplica = try await self.promotedReplica(at: test.broker, storage, heldSeconds: heldSeconds)
             let endsAt = try await promotedReplica.linkLoop.submit {
-                promotedReplica.linkShard.sessions.values.first.flatMap { promotedReplica.linkShard.migration.absence(of: $0).endsAt }
+                promotedReplica.linkShard.sessions.values.first.flatMap {
+                    promotedReplica.linkShard.migration.offlineDeadlines(of: $0).endsAt
+                }
             }.get()
             await promotedReplica.stop()
             // A provisional persistent session is kept for another day, to be merged with its original.

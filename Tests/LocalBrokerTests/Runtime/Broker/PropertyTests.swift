@@ -43,7 +43,7 @@ struct PropertyTests {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
             try await publisher.publish("t", "kept", retain: true)
-            let client = try await broker.connect("a", keeps: true)
+            let client = try await broker.connect("a", isPersistent: true)
             try await self.subscribe(client, 3, Subscription(filter: "t", maximumQoS: .atLeastOnce))
             #expect(try await client.nextMessage().properties.subscriptionIdentifiers == [3])
             try await self.subscribe(
@@ -93,7 +93,7 @@ struct PropertyTests {
                 properties.topicAlias = alias
                 try await client.send(.message(topic, "x", properties: properties))
             }
-            let high = try await broker.connect("a", keeps: true)
+            let high = try await broker.connect("a", isPersistent: true)
             try await send(high, "t", 33)
             try await high.expectClosed(.topicAliasInvalid)
             let first = try await broker.reconnect("a")
@@ -111,7 +111,7 @@ struct PropertyTests {
     @Test("a client that accepts aliases is sent the topic name only once")
     func outboundAlias() async throws {
         try await TestBroker.run { broker in
-            let subscriber = try await broker.connect("s", keeps: true) { $0.topicAliasMaximum = 1 }
+            let subscriber = try await broker.connect("s", isPersistent: true) { $0.topicAliasMaximum = 1 }
             try await subscriber.subscribe("#", .exactlyOnce)
             let publisher = try await broker.connect("p")
             for qos in QoS.allCases { try await publisher.publish("a/topic", "x", qos) }
@@ -206,9 +206,9 @@ struct PropertyTests {
     @Test("a keep alive of 0 or above the limit is overridden by Server Keep Alive [MQTT-3.2.2-21]")
     func serverKeepAlive() async throws {
         try await TestBroker.run(.test { $0.maximumKeepAlive = 60 }) { broker in
-            for (requested, told) in [(120, 60), (0, 60), (60, nil), (10, nil)] as [(UInt16, UInt16?)] {
+            for (requested, reported) in [(120, 60), (0, 60), (60, nil), (10, nil)] as [(UInt16, UInt16?)] {
                 let response = try await broker.connected(.test("a", keepAlive: requested)).1
-                #expect(response.properties.serverKeepAlive == told)
+                #expect(response.properties.serverKeepAlive == reported)
             }
             _ = try await broker.connect("old", .v311, keepAlive: 120)
         }
@@ -263,7 +263,7 @@ struct PropertyTests {
     func ownWill() async throws {
         try await TestBroker.run { broker in
             let will = Will(topic: "will", payload: Array("gone".utf8), qos: .atLeastOnce, retain: false)
-            let client = try await broker.connect("a", keeps: true, will: will)
+            let client = try await broker.connect("a", isPersistent: true, will: will)
             try await client.subscribe(Subscription(filter: "will", maximumQoS: .atLeastOnce, noLocal: true))
             let watcher = try await broker.connect("w")
             try await watcher.subscribe("will")

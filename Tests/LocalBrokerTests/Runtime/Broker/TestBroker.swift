@@ -40,18 +40,18 @@ struct TestBroker {
         return (client, response)
     }
 
-    /// Connects a client with a clean session, or with a persistent one if `keeps` is true.
+    /// Connects a client with a clean session, or with a persistent one if `isPersistent` is true.
     func connect(
         _ id: String,
         _ version: ProtocolVersion = .v5,
-        keeps: Bool = false,
+        isPersistent: Bool = false,
         will: Will? = nil,
         keepAlive: UInt16 = 0,
         receiveBuffer: Int? = nil,
         _ configure: (inout Properties) -> Void = { _ in }
     ) async throws -> TestClient {
         try await self.connected(
-            .test(id, version, keeps: keeps, will: will, keepAlive: keepAlive, configure),
+            .test(id, version, isPersistent: isPersistent, will: will, keepAlive: keepAlive, configure),
             receiveBuffer: receiveBuffer
         ).0
     }
@@ -63,7 +63,7 @@ struct TestBroker {
         _ configure: (inout Properties) -> Void = { _ in },
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws -> TestClient {
-        let (client, response) = try await self.connected(.test(id, version, keeps: true, configure))
+        let (client, response) = try await self.connected(.test(id, version, isPersistent: true, configure))
         #expect(response.sessionPresent == (version != .v31), sourceLocation: sourceLocation)
         return client
     }
@@ -126,19 +126,19 @@ extension Connect {
     static func test(
         _ id: String,
         _ version: ProtocolVersion = .v5,
-        keeps: Bool = false,
+        isPersistent: Bool = false,
         will: Will? = nil,
         keepAlive: UInt16 = 0,
         _ configure: (inout Properties) -> Void = { _ in }
     ) -> Connect {
         var connect = Connect(
             version: version,
-            cleanStart: !keeps,
+            cleanStart: !isPersistent,
             keepAlive: keepAlive,
             clientIdentifier: id,
             will: will
         )
-        if version == .v5, keeps { connect.properties.sessionExpiryInterval = 1000 }
+        if version == .v5, isPersistent { connect.properties.sessionExpiryInterval = 1000 }
         configure(&connect.properties)
         return connect
     }

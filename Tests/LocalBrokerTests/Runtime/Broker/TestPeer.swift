@@ -22,9 +22,9 @@ struct TestPeer: Sendable {
     let slot: PeerSlot
 
     /// Adds routes to the peer for these filters, and waits until they are applied.
-    func subscribe(_ filters: String..., qos: UInt8 = 2, isKept: Bool = false) async throws {
+    func subscribe(_ filters: String..., qos: UInt8 = 2, isPersistent: Bool = false) async throws {
         let changes = filters.map {
-            RouteChange(filter: Array($0.utf8), interest: RouteInterest(qos: qos, isKept: isKept))
+            RouteChange(filter: Array($0.utf8), interest: RouteInterest(qos: qos, isPersistent: isPersistent))
         }
         try await self.onLink { self.broker.applyPeerRoutes(self.slot, changes) }
         _ = try await eventually { self.broker.shared.routes.poll() }
@@ -36,9 +36,9 @@ struct TestPeer: Sendable {
         online: UInt32,
         offline: OfflineMembers = .none,
         qos: UInt8 = 2,
-        isKept: Bool = false
+        isPersistent: Bool = false
     ) async throws {
-        let interest = RouteInterest(qos: qos, isKept: isKept, online: online, offline: offline)
+        let interest = RouteInterest(qos: qos, isPersistent: isPersistent, online: online, offline: offline)
         try await self.change(RouteChange(filter: octets(filter), interest: interest))
     }
 
@@ -65,8 +65,8 @@ struct TestPeer: Sendable {
         try await self.onLink { self.broker.setLinked(self.slot, isLinked) }
     }
 
-    func setAway(_ isAway: Bool) async throws {
-        try await self.onLink { self.broker.setAway(self.outlet.value, isAway) }
+    func setOffline(_ isOffline: Bool) async throws {
+        try await self.onLink { self.broker.setAbsent(self.outlet.value, isOffline) }
     }
 
     func setCongested(_ isCongested: Bool) async throws {

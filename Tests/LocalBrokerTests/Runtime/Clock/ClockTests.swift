@@ -14,7 +14,7 @@ struct ClockTests {
 
     @Test("the broker's clock starts at the wall time and advances monotonically")
     func steady() {
-        let clock = SteadyClock(startMilliseconds: 5_000, at: .uptimeNanoseconds(1_000_000_000))
+        let clock = MonotonicClock(startMilliseconds: 5_000, at: .uptimeNanoseconds(1_000_000_000))
         #expect(clock.milliseconds(at: .uptimeNanoseconds(1_000_000_000)) == 5_000)
         #expect(clock.milliseconds(at: .uptimeNanoseconds(3_500_000_000)) == 7_500)
         #expect(clock.milliseconds(at: .uptimeNanoseconds(0)) == 5_000)
@@ -25,49 +25,51 @@ struct ClockTests {
         arguments: [1_030_000, 1_000_000 + 9 * day, 0] as [UInt64]
     )
     func sameBoot(wall: UInt64) {
-        let stored = StoredClock(Self.reading("x", uptime: 100, wall: 1_000_000), steadyMilliseconds: 900_000)
-        let clock = stored.clock(goingOnAt: Self.reading("x", uptime: 30_100, wall: wall))
+        let stored = StoredClock(Self.reading("x", uptime: 100, wall: 1_000_000), monotonicMilliseconds: 900_000)
+        let clock = stored.clock(resumingAt: Self.reading("x", uptime: 30_100, wall: wall))
         #expect(clock.startMilliseconds == 930_000)
     }
 
     @Test("after a reboot, the wall clock measures the downtime unless it has gone backwards")
     func otherBoot() {
-        let stored = StoredClock(Self.reading("x", uptime: 100, wall: 1_000_000), steadyMilliseconds: 900_000)
+        let stored = StoredClock(Self.reading("x", uptime: 100, wall: 1_000_000), monotonicMilliseconds: 900_000)
         for boot in ["y", nil] {
-            let later = stored.clock(goingOnAt: Self.reading(boot, uptime: 50, wall: 1_060_000))
+            let later = stored.clock(resumingAt: Self.reading(boot, uptime: 50, wall: 1_060_000))
             #expect(later.startMilliseconds == 960_000)
-            let behind = stored.clock(goingOnAt: Self.reading(boot, uptime: 500_000, wall: 0))
+            let behind = stored.clock(resumingAt: Self.reading(boot, uptime: 500_000, wall: 0))
             #expect(behind.startMilliseconds == 900_000)
         }
         // Two readings without a boot ID are not assumed to come from the same boot.
-        let nameless = StoredClock(Self.reading(nil, uptime: 100, wall: 1_000_000), steadyMilliseconds: 900_000)
-        #expect(nameless.clock(goingOnAt: Self.reading(nil, uptime: 200, wall: 1_060_000)).startMilliseconds == 960_000)
+        let nameless = StoredClock(Self.reading(nil, uptime: 100, wall: 1_000_000), monotonicMilliseconds: 900_000)
+        #expect(
+            nameless.clock(resumingAt: Self.reading(nil, uptime: 200, wall: 1_060_000)).startMilliseconds == 960_000
+        )
     }
 
     @Test("a stored clock survives a round trip, and malformed settings are rejected")
     func setting() {
         for boot in ["0f0e-1", nil] {
-            let stored = StoredClock(Self.reading(boot, uptime: 7, wall: 8), steadyMilliseconds: 9)
+            let stored = StoredClock(Self.reading(boot, uptime: 7, wall: 8), monotonicMilliseconds: 9)
             #expect(StoredClock(stored.setting) == stored)
         }
         for value in ["", "x 1 2", "x 1 2 3 4", "x 1 2 -3", "x a 2 3"] {
             #expect(StoredClock(Stored.Setting(name: StoredClock.settingName, value: value)) == nil)
         }
         #expect(StoredClock(Stored.Setting(name: "name", value: "x 1 2 3")) == nil)
-        let endless = StoredClock(Self.reading("x", uptime: 0, wall: 0), steadyMilliseconds: .max)
-        #expect(endless.clock(goingOnAt: Self.reading("x", uptime: 5, wall: 0)).startMilliseconds == .max)
+        let endless = StoredClock(Self.reading("x", uptime: 0, wall: 0), monotonicMilliseconds: .max)
+        #expect(endless.clock(resumingAt: Self.reading("x", uptime: 5, wall: 0)).startMilliseconds == .max)
     }
 
     @Test("a step of the wall clock is detected, and the clocks are stored after a step and every hour")
     func watch() {
-        var watch = ClockWatch(wallMilliseconds: 10_000, steadyMilliseconds: 10_000)
-        #expect(watch.look(wallMilliseconds: 11_400, steadyMilliseconds: 11_000) == .init())
-        let forward = watch.look(wallMilliseconds: 12_000 + Self.day, steadyMilliseconds: 12_000)
+        var watch = ClockWatch(wallMilliseconds: 10_000, monotonicMilliseconds: 10_000)
+        #expect(watch.look(wallMilliseconds: 11_400, monotonicMilliseconds: 11_000) == .init())
+        let forward = watch.look(wallMilliseconds: 12_000 + Self.day, monotonicMilliseconds: 12_000)
         #expect(forward == .init(step: Int64(Self.day), isStoringDue: true))
-        #expect(watch.look(wallMilliseconds: 13_000 + Self.day, steadyMilliseconds: 13_000) == .init())
-        #expect(watch.look(wallMilliseconds: 14_000, steadyMilliseconds: 14_000).step == -Int64(Self.day))
-        #expect(watch.look(wallMilliseconds: 3_613_999, steadyMilliseconds: 3_613_999) == .init())
-        let hour = watch.look(wallMilliseconds: 3_614_000, steadyMilliseconds: 3_614_000)
+        #expect(watch.look(wallMilliseconds: 13_000 + Self.day, monotonicMilliseconds: 13_000) == .init())
+        #expect(watch.look(wallMilliseconds: 14_000, monotonicMilliseconds: 14_000).step == -Int64(Self.day))
+        #expect(watch.look(wallMilliseconds: 3_613_999, monotonicMilliseconds: 3_613_999) == .init())
+        let hour = watch.look(wallMilliseconds: 3_614_000, monotonicMilliseconds: 3_614_000)
         #expect(hour == .init(step: nil, isStoringDue: true))
     }
 

@@ -43,7 +43,7 @@ struct ACLFileTests {
     }
 
     @Test("read permits subscribing, write permits publishing, and a rule without either permits both")
-    func rights() throws {
+    func permissions() throws {
         let rules = try self.rules("topic read r/#\ntopic write w/#\ntopic readwrite b/#\ntopic c/#\n")
         #expect([("r/a"), ("w/a"), ("b/a"), ("c/a")].map { self.publishes(rules, $0) } == [false, true, true, true])
         #expect([("r/a"), ("w/a"), ("b/a"), ("c/a")].map { self.subscribes(rules, $0) } == [true, false, true, true])
@@ -177,7 +177,7 @@ struct ACLFileTests {
     }
 
     @Test("a filter named like a permission is accepted after an explicit permission")
-    func rightAsFilter() throws {
+    func permissionAsFilter() throws {
         let rules = try self.rules("topic write read\n")
         #expect(self.publishes(rules, "read"))
         #expect(!self.subscribes(rules, "read"))

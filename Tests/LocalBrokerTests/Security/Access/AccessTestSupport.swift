@@ -79,10 +79,10 @@ extension TestBroker {
         _ name: String,
         id: String? = nil,
         _ version: ProtocolVersion = .v5,
-        keeps: Bool = false,
+        isPersistent: Bool = false,
         will: Will? = nil
     ) async throws -> TestClient {
-        var connect = Connect.test(id ?? name, version, keeps: keeps, will: will)
+        var connect = Connect.test(id ?? name, version, isPersistent: isPersistent, will: will)
         connect.userName = name
         connect.password = Array("\(name)pw".utf8)
         return try await self.connected(connect).0

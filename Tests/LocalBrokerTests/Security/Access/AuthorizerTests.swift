@@ -108,7 +108,9 @@ struct AuthorizerTests {
             let first = try #require(authorizer.requests.first)
             #expect(first.action == .subscribe && first.topic == "ok/#" && first.clientID == "c1")
             #expect(
-                authorizer.requests.contains { $0.action == .publish(qos: .exactlyOnce, retain: false) && $0.topic == "ok/2" }
+                authorizer.requests.contains {
+                    $0.action == .publish(qos: .exactlyOnce, retain: false) && $0.topic == "ok/2"
+                }
             )
         }
     }
@@ -158,7 +160,7 @@ struct AuthorizerTests {
     }
 
     @Test("an unresponsive authorizer causes a denial after the timeout and does not block other clients")
-    func silent() async throws {
+    func unresponsive() async throws {
         let clock = DecisionClock()
         try await self.run(\.access.decisionTimer, clock.timer) { broker, _ in
             let slow = try await broker.connect("slow")
@@ -197,7 +199,7 @@ struct AuthorizerTests {
         try await self.run(\.access.decisionTimer, clock.timer) { broker, authorizer in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("ok/#", .atMostOnce)
-            let client = try await broker.connect("p", .v311, keeps: true)
+            let client = try await broker.connect("p", .v311, isPersistent: true)
             authorizer.block("ok/1")
             let before = clock.count
             try await client.send(.message("ok/1", "x", qos, id: 1), .message("ok/2", "later", qos, id: 2))
@@ -256,7 +258,7 @@ struct AuthorizerTests {
     func notChecked(version: ProtocolVersion) async throws {
         let clock = DecisionClock()
         try await self.run(\.access.decisionTimer, clock.timer) { broker, authorizer in
-            let client = try await broker.connect("c1", version, keeps: true)
+            let client = try await broker.connect("c1", version, isPersistent: true)
             try await client.subscribe("ok/1")
             try await client.subscribe("ok/2")
             try await client.disconnect()
@@ -265,7 +267,7 @@ struct AuthorizerTests {
             authorizer.block("ok/2")
             let busy: ReasonCode = version == .v5 ? .serverBusy : .serverUnavailable
             let before = clock.count
-            async let refused: Void = broker.expectRefused(.test("c1", version, keeps: true), busy)
+            async let refused: Void = broker.expectRefused(.test("c1", version, isPersistent: true), busy)
             #expect(try await eventually { clock.count > before })
             _ = clock.end()
             try await refused
@@ -286,13 +288,13 @@ struct AuthorizerTests {
             try await self.run(\.access.aclFile, path) { broker, authorizer in
                 let watcher = try await broker.connect("w")
                 try await watcher.subscribe("ok/will")
-                let client = try await broker.connect("c1", keeps: true)
+                let client = try await broker.connect("c1", isPersistent: true)
                 try await client.subscribe("ok/1")
                 try await client.disconnect()
                 authorizer.block("ok/1")
                 let back = try await broker.client()
                 let will = Will(topic: "ok/will", payload: [])
-                try await back.send(.connect(.test("c1", keeps: true, will: will)))
+                try await back.send(.connect(.test("c1", isPersistent: true, will: will)))
                 #expect(try await eventually { authorizer.requests.count { $0.topic == "ok/1" } == 2 })
                 try files.write("rules", "topic read ok/#\n")
                 await broker.broker.reload()
@@ -310,7 +312,7 @@ struct AuthorizerTests {
     @Test("a session's subscriptions are authorized again when its client reconnects")
     func comesBack() async throws {
         try await self.run { broker, authorizer in
-            let client = try await broker.connect("c1", keeps: true)
+            let client = try await broker.connect("c1", isPersistent: true)
             try await client.subscribe("ok/1")
             try await client.subscribe("ok/2")
             try await client.disconnect()

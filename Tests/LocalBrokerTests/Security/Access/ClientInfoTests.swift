@@ -93,7 +93,7 @@ struct ClientInfoTests {
             #expect(try await eventually { try await self.take(connect, broker) })
             try await client.expectAccepted()
             connect.password = nil
-            #expect(try await broker.connection(of: "c") { $0.clientAccess?.proof.info?.connect } == connect)
+            #expect(try await broker.connection(of: "c") { $0.clientAccess?.identity.info?.connect } == connect)
             #expect(authenticator.requests.withLock { $0.map(\.connect) } == (usesAuthenticator ? [connect] : []))
         }
     }
@@ -134,7 +134,7 @@ struct ClientInfoTests {
     }
 
     @Test("re-authentication creates a new ClientInfo, which keeps the attachment unless it is replaced")
-    func again() async throws {
+    func reauthentication() async throws {
         try await TestBroker.run(.test { $0.access.enhancedAuthenticators = [Labels()] }) { broker in
             let connect = Connect.test("c") {
                 $0.authenticationMethod = "LABEL"

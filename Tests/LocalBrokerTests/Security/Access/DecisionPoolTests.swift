@@ -103,7 +103,7 @@ struct DecisionPoolTests {
 }
 
 @Suite("Fair scheduling of expensive work")
-struct FairTurnsTests {
+struct FairSchedulerTests {
     /// Blocks work until the test opens it.
     private final class Gate: Sendable {
         private let waiter = Mutex<CheckedContinuation<Void, Never>?>(nil)
@@ -118,21 +118,21 @@ struct FairTurnsTests {
         }
     }
 
-    private let turns = FairTurns(count: 1)
+    private let scheduler = FairScheduler(count: 1)
     private let events = Events()
     private let gate = Gate()
 
     /// Submits work and waits until it is queued or running.
     private func submit(_ name: String, _ origin: AddressOrigin) async throws -> Task<Void, Never> {
-        let count = self.turns.waitingCount + self.events.all.count
+        let count = self.scheduler.waitingCount + self.events.all.count
         let task = Task {
-            let done: Void? = await self.turns.run(for: origin) {
+            let done: Void? = await self.scheduler.run(for: origin) {
                 self.events.add(name)
                 await self.gate.wait()
             }
             if done == nil { self.events.add("\(name) gone") }
         }
-        #expect(try await eventually { self.turns.waitingCount + self.events.all.count == count + 1 })
+        #expect(try await eventually { self.scheduler.waitingCount + self.events.all.count == count + 1 })
         return task
     }
 

@@ -213,9 +213,9 @@ struct DirectoryAccessTests {
         try await self.run { broker in
             let bob = try await broker.user("bob")
             try await bob.subscribe("home/will")
-            try await broker.user("alice", id: "offline", keeps: true).disconnect()
+            try await broker.user("alice", id: "offline", isPersistent: true).disconnect()
             try await broker.waitUntilOffline("offline")
-            let alice = try await broker.user("alice", keeps: true, will: Will(topic: "home/will", payload: []))
+            let alice = try await broker.user("alice", isPersistent: true, will: Will(topic: "home/will", payload: []))
             try await broker.change(.deleteUser(name: "alice"), .user(isAddedAgain ? "alice" : "carol"))
             try await alice.expectRevoked()
             #expect(try await eventually { broker.sessionCount == 1 })
@@ -231,7 +231,7 @@ struct DirectoryAccessTests {
     func claimAfterDeletion(difference: Int64) async throws {
         try await self.run { test in
             try await test.change(.deleteUser(name: "alice"), .user("alice"), at: 1000)
-            try await test.user("alice", id: "c", keeps: true).disconnect()
+            try await test.user("alice", id: "c", isPersistent: true).disconnect()
             try await test.waitUntilOffline("c")
             let broker = test.broker
             let outcome = broker.linkLoop.makePromise(of: String.self)
@@ -257,7 +257,7 @@ struct DirectoryAccessTests {
     @Test("a disabled user's session keeps queueing what its roles allow")
     func disabledSession() async throws {
         try await self.run { broker in
-            let alice = try await broker.user("alice", keeps: true)
+            let alice = try await broker.user("alice", isPersistent: true)
             try await alice.subscribe("#")
             try await broker.change(.setDisabled(name: "alice", isDisabled: true))
             let bob = try await broker.user("bob")
@@ -265,7 +265,7 @@ struct DirectoryAccessTests {
             try await bob.publish("home/lamp", "on")
             try await broker.settle()
             try await broker.change(.setDisabled(name: "alice", isDisabled: false))
-            try await broker.user("alice", keeps: true).expectMessage("home/lamp", "on")
+            try await broker.user("alice", isPersistent: true).expectMessage("home/lamp", "on")
         }
     }
 
@@ -333,7 +333,7 @@ struct DirectoryAccessTests {
     @Test("a user must retry while one of its roles is missing, and loses no messages")
     func missingRole() async throws {
         try await self.run { broker in
-            let alice = try await broker.user("alice", keeps: true)
+            let alice = try await broker.user("alice", isPersistent: true)
             try await alice.subscribe("home/lamp")
             var peer = broker.broker.directory.read { $0 }
             var generator = SystemRandomNumberGenerator()
@@ -352,7 +352,7 @@ struct DirectoryAccessTests {
             try await broker.user("bob").publish("home/lamp", "on")
             try await broker.settle()
             await broker.broker.directoryDidChange(broker.broker.directory.update { $0.merge([role]) })
-            try await broker.user("alice", keeps: true).expectMessage("home/lamp", "on")
+            try await broker.user("alice", isPersistent: true).expectMessage("home/lamp", "on")
         }
     }
 

@@ -203,7 +203,7 @@ struct EnhancedAuthenticationTests {
     // MARK: Re-authentication
 
     @Test("a client can keep publishing while it re-authenticates")
-    func again() async throws {
+    func reauthentication() async throws {
         try await self.run { broker, _ in
             let client = try await self.connected(broker, self.alice)
             for _ in 0..<2 {
@@ -218,7 +218,7 @@ struct EnhancedAuthenticationTests {
     }
 
     @Test("a client that fails to re-authenticate, or does so as another user, is disconnected with 0x87")
-    func againWrong() async throws {
+    func failedReauthentication() async throws {
         try await self.run { broker, _ in
             for scram in [
                 SCRAMClient(user: "alice", password: "x"), SCRAMClient(user: "bob", password: "bobpw"),
@@ -233,7 +233,7 @@ struct EnhancedAuthenticationTests {
     }
 
     @Test("AUTH at the wrong time, or of another method, is a protocol error")
-    func againOrder() async throws {
+    func reauthenticationOrder() async throws {
         try await self.run { broker, _ in
             for packet in [
                 Self.auth(.continueAuthentication, []), Self.auth(.reAuthenticate, self.alice.first, method: "other"),

@@ -233,7 +233,7 @@ struct LoginTests {
     }
 
     @Test("an unresponsive authenticator times out and does not block other clients")
-    func silentAuthenticator() async throws {
+    func unresponsiveAuthenticator() async throws {
         let authenticator = TestAuthenticator { request in
             guard request.userName == "slow" else { return .accept(AcceptedClient(userName: nil)) }
             await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }
@@ -297,7 +297,9 @@ struct LoginTests {
                 for shard in broker.broker.shards {
                     try await shard.eventLoop.submit {
                         for connection in shard.value.connections.values {
-                            connection.login?.onLoginResult(.accepted(AcceptedClient(userName: "alice"), .password([old])))
+                            connection.login?.onLoginResult(
+                                .accepted(AcceptedClient(userName: "alice"), .password([old]))
+                            )
                         }
                     }.get()
                 }

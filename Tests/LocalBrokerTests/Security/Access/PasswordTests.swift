@@ -148,8 +148,8 @@ struct PasswordTests {
     func lockedOutVerifier() throws {
         let users = "alice:\(self.alice)\nbob:\(self.bob)\n"
         let (with, without) = (try PasswordFile("old:x\n" + users), try PasswordFile(users))
-        let verifier = PasswordBook(with).scramVerifier(for: "old")
-        #expect(verifier == PasswordBook(without).scramVerifier(for: "old"))
+        let verifier = PasswordTable(with).scramVerifier(for: "old")
+        #expect(verifier == PasswordTable(without).scramVerifier(for: "old"))
         #expect(verifier.storedKey == [UInt8](repeating: 0, count: 32))
     }
 
@@ -174,13 +174,13 @@ struct PasswordTests {
     // MARK: Unknown users
 
     /// Creates the users "u0", "u1" and so on, with these iteration counts.
-    private func book(_ iterations: Int...) throws -> PasswordBook {
+    private func book(_ iterations: Int...) throws -> PasswordTable {
         var file = PasswordFile()
         for (index, rounds) in iterations.enumerated() {
             let hash = PasswordHash.make(password: [7], salt: [UInt8(index)], iterations: rounds)
             file = try file.setting(user: "u\(index)", hash: hash)
         }
-        return PasswordBook(file)
+        return PasswordTable(file)
     }
 
     @Test("each unknown user gets its own stable salt")
@@ -219,7 +219,7 @@ struct PasswordTests {
     func effort() throws {
         let key = Base64.encode([UInt8](repeating: 0, count: 64))
         let text = "a:\(self.alice)\nb:\(PasswordHash.make(password: "b", iterations: 5000))\nc:$7$101$AAAA$\(key)\n"
-        let book = PasswordBook(try PasswordFile(text))
+        let book = PasswordTable(try PasswordFile(text))
         #expect(book.effort == PasswordEffort(sha256Rounds: 5000, sha512Rounds: 101))
         func sum(_ user: String) -> PasswordEffort {
             let own = book.hashes[UserName(user)]?.effort

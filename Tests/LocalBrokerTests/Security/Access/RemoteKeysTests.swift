@@ -58,7 +58,9 @@ private struct JWKSSigner {
     func isAccepted(by remote: RemoteKeys) async -> Bool { await remote.keys?.verify(self.token) != nil }
 
     func refusal(by verifier: TokenVerifier) async -> ReasonCode? {
-        guard case .refused(let code, _) = await verifier.loginResult(self.token, userName: nil, now: 0) else { return nil }
+        guard case .refused(let code, _) = await verifier.loginResult(self.token, userName: nil, now: 0) else {
+            return nil
+        }
         return code
     }
 }

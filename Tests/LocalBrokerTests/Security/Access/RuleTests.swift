@@ -173,7 +173,7 @@ struct RuleTests {
     )
     func otherUser(version: ProtocolVersion) async throws {
         try await self.run { broker, _ in
-            let alice = try await broker.user("alice", id: "c", keeps: true)
+            let alice = try await broker.user("alice", id: "c", isPersistent: true)
             try await alice.subscribe("home/lamp")
             // There are more attempts than shards.
             for _ in 0..<4 {
@@ -186,7 +186,7 @@ struct RuleTests {
                 try await broker.expectRefused(.credentials("bob", "bobpw", id: "c", version), .notAuthorized)
             }
             try await broker.user("alice").publish("home/lamp", "x")
-            let back = try await broker.user("alice", id: "c", keeps: true)
+            let back = try await broker.user("alice", id: "c", isPersistent: true)
             try await back.expectMessage("home/lamp", "x")
             try await back.disconnect(expiry: 0)
             #expect(
@@ -200,7 +200,7 @@ struct RuleTests {
     @Test("a user replaces an anonymous client's session with a new one")
     func anonymousGivesWay() async throws {
         try await self.run("topic read open/#\nuser alice\ntopic readwrite open/#\n") { broker, _ in
-            let anonymous = try await broker.connect("c", keeps: true)
+            let anonymous = try await broker.connect("c", isPersistent: true)
             try await anonymous.subscribe("open/a")
             var connect = Connect.credentials("alice", "alicepw", id: "c")
             connect.cleanStart = false
@@ -233,13 +233,13 @@ struct RuleTests {
     @Test("a session's subscriptions are authorized again when its client reconnects")
     func comesBack() async throws {
         try await self.run { broker, files in
-            let bob = try await broker.user("bob", keeps: true)
+            let bob = try await broker.user("bob", isPersistent: true)
             try await bob.subscribe("home/lamp")
             try await bob.subscribe("home/door")
             try await bob.disconnect()
             try files.write("rules", Self.rules.replacing("topic read home/#", with: "topic read home/door"))
             await broker.broker.reload()
-            let back = try await broker.user("bob", keeps: true)
+            let back = try await broker.user("bob", isPersistent: true)
             let alice = try await broker.user("alice")
             try await alice.publish("home/lamp", "x")
             try await alice.publish("home/door", "x")

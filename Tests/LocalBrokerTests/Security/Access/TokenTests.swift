@@ -88,12 +88,12 @@ struct TokenTests {
     @Test("audience and issuer are checked only if they are configured")
     func audience() {
         let user: [String: JWTClaimValue] = ["sub": .string("a")]
-        for (claim, isRight) in [
+        for (claim, isValid) in [
             (JWTClaimValue.string("me"), true), (.array([.string("x"), .string("me")]), true), (.string("x"), false),
             (.array([]), false), (.number(1), false),
         ] {
             let client = self.validate(user.merging(["aud": claim]) { $1 }) { $0.audience = "me" }
-            #expect((client != nil) == isRight)
+            #expect((client != nil) == isValid)
         }
         #expect(self.validate(user) { $0.audience = "me" } == nil)
         #expect(self.validate(user) { $0.issuer = "them" } == nil)
@@ -355,12 +355,12 @@ struct TokenTests {
                 let stays = try await broker.connected(
                     .credentials(nil, Self.token(claims) { await $0.add(ecdsa: first) }, id: "one")
                 ).0
-                let goes = try await broker.connected(
+                let expiring = try await broker.connected(
                     .credentials(nil, Self.token(claims) { await $0.add(ecdsa: second) }, id: "two")
                 ).0
                 try files.write("two", ES256PrivateKey().publicKey.pemRepresentation)
                 await broker.broker.reload()
-                try await goes.expectClosed(.notAuthorized)
+                try await expiring.expectClosed(.notAuthorized)
                 try await stays.expectNothing()
             }
         }

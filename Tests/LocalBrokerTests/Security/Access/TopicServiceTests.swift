@@ -40,7 +40,7 @@ struct TopicServiceTests {
     }
 
     private func login(_ id: String, _ version: ProtocolVersion = .v5, will: Will? = nil) -> Connect {
-        var connect = Connect.test(id, version, keeps: true, will: will)
+        var connect = Connect.test(id, version, isPersistent: true, will: will)
         connect.userName = id
         return connect
     }

@@ -56,8 +56,8 @@ struct CoreReplica {
 
     func readable(by name: String, _ topics: [String]) -> [String] {
         guard let account = self.directory.account(named: name) else { return [] }
-        let rights = self.directory.rights(of: account, clientID: Array("c".utf8))
-        return topics.filter { Self.matches(rights.read, $0) && !Self.matches(rights.deny, $0) }
+        let permissions = self.directory.permissions(of: account, clientID: Array("c".utf8))
+        return topics.filter { Self.matches(permissions.read, $0) && !Self.matches(permissions.deny, $0) }
     }
 
     func isBanned(client: String? = nil, user: String? = nil, address: [UInt8]? = nil) -> Bool {

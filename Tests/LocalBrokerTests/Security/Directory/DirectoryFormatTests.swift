@@ -36,17 +36,17 @@ import Testing
         #expect(directory.digest == 0x4287_ed7b_05c4_9c0a)
     }
 
-    @Test func aDamagedRecordIsRejectedOrCanonical() throws {
+    @Test func aCorruptRecordIsRejectedOrCanonical() throws {
         for bytes in Self.golden {
             #expect(throws: DirectoryFormatError.self) { try DirectoryRecord(bytes: bytes + [0]) }
             var directory = Directory()
             for index in bytes.indices {
                 #expect(throws: DirectoryFormatError.self) { try DirectoryRecord(bytes: Array(bytes[..<index])) }
                 for patch in Self.patches {
-                    var damaged = bytes
-                    damaged.replaceSubrange(index...index, with: patch)
-                    guard let record = try? DirectoryRecord(bytes: damaged) else { continue }
-                    #expect(DirectoryRecord(key: record.key, versions: record.versions).bytes == damaged)
+                    var corrupt = bytes
+                    corrupt.replaceSubrange(index...index, with: patch)
+                    guard let record = try? DirectoryRecord(bytes: corrupt) else { continue }
+                    #expect(DirectoryRecord(key: record.key, versions: record.versions).bytes == corrupt)
                     directory.merge([record])
                     #expect(directory.includes(record))
                 }
@@ -58,7 +58,7 @@ import Testing
         [], [0], [1], [3], [0x80, 0], [255, 255, 255, 255, 255, 255, 255, 255, 127],
     ]
 
-    @Test func aDamagedPageYieldsAnErrorOrRecords() throws {
+    @Test func aCorruptPageYieldsAnErrorOrRecords() throws {
         var directory = Directory()
         directory.merge(try Self.golden.map { try DirectoryRecord(bytes: $0) })
         #expect(throws: DirectoryFormatError.self) { try directory.page(buckets: [0], after: "?") }
@@ -66,10 +66,10 @@ import Testing
         let bytes = try #require(Base64.decode(page.data))
         for index in bytes.indices {
             for patch in Self.patches {
-                var damaged = bytes
-                damaged.replaceSubrange(index...index, with: patch)
+                var corrupt = bytes
+                corrupt.replaceSubrange(index...index, with: patch)
                 var reader = DirectoryPageReader()
-                guard let records = try? reader.read(DirectoryPage(data: Base64.encode(damaged))) else { continue }
+                guard let records = try? reader.read(DirectoryPage(data: Base64.encode(corrupt))) else { continue }
                 #expect(records.count <= 3)
             }
         }

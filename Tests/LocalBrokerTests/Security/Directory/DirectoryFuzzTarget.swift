@@ -44,7 +44,7 @@ struct DirectoryFuzzTarget: FuzzTarget {
     /// Does what a login and the admin commands would, none of which may crash.
     private static func use(_ directory: Directory, name: String) {
         for case let account? in [directory.account(named: name), directory.account(named: "u")] {
-            _ = directory.rights(of: account, clientID: [0x63])
+            _ = directory.permissions(of: account, clientID: [0x63])
         }
         _ = directory.isBanned(clientID: name, userName: name, address: [127, 0, 0, 1], now: 1)
         _ = (directory.users(limit: 10), directory.roles(limit: 10), directory.bans(limit: 10, now: 1))

@@ -53,7 +53,7 @@ struct DeliveryTests {
         try await TestBroker.run { broker in
             let subscriber = try await broker.connect("s")
             try await subscriber.subscribe("t", .exactlyOnce)
-            var publisher = try await broker.connect("p", keeps: true)
+            var publisher = try await broker.connect("p", isPersistent: true)
             try await publisher.send(.message("t", "1", .exactlyOnce, id: 5))
             try await publisher.expect(.ack(Ack(.pubRec, packetID: 5)))
             try await publisher.abort()

@@ -144,7 +144,7 @@ struct FanOutTests {
         "messages are batched only if none must be stored, since each is stored once for all receivers",
         arguments: [false, true]
     )
-    func stored(keeps: Bool) async throws {
+    func stored(isPersistent: Bool) async throws {
         let configuration = BrokerConfiguration.test {
             $0.shards = 1
             $0.storage = .custom(MemoryStorage())
@@ -152,7 +152,7 @@ struct FanOutTests {
         try await TestBroker.run(configuration) { broker in
             var clients: [TestClient] = []
             for index in 0...Delivery.receiversAtOnceMin {
-                let client = try await broker.connect("s\(index)", keeps: keeps && index == 100)
+                let client = try await broker.connect("s\(index)", isPersistent: isPersistent && index == 100)
                 try await client.subscribe("many")
                 clients.append(client)
             }
@@ -161,7 +161,7 @@ struct FanOutTests {
                 for size in 1...3 { Self.publish(publisher.shard, "many", publisher, size: size) }
                 return publisher.delivery.fanOuts.map(\.count)
             }
-            #expect(counts == (keeps ? [1, 1, 1] : [3]))
+            #expect(counts == (isPersistent ? [1, 1, 1] : [3]))
             for client in clients {
                 for payload in ["x", "xx", "xxx"] { try await client.expectMessage("many", payload) }
             }

@@ -14,7 +14,11 @@ struct MessageOriginTests {
     }
 
     /// The origin of the same message when the client resends it to node 8.
-    private func again(after batch: UInt64 = 0, isReplicated: Bool = false, packetID: UInt16 = 5) -> MessageOrigin {
+    private func retransmitted(
+        after batch: UInt64 = 0,
+        isReplicated: Bool = false,
+        packetID: UInt16 = 5
+    ) -> MessageOrigin {
         MessageOrigin(
             node: 8,
             publisher: 99,
@@ -30,7 +34,7 @@ struct MessageOriginTests {
     func record() throws {
         var records = ByteBuffer()
         var plain = ByteBuffer()
-        let origins = [nil, self.first(), self.again(after: 3, isReplicated: true), nil]
+        let origins = [nil, self.first(), self.retransmitted(after: 3, isReplicated: true), nil]
         for (index, origin) in origins.enumerated() {
             var bytes = ByteBuffer()
             origin?.write(to: &bytes)
@@ -52,7 +56,7 @@ struct MessageOriginTests {
             MessageRecord.forEach(in: bytes) {
                 read.append(MessageOrigin($0.origin))
                 payloads += $0.payloadText
-                #expect($0.isSentAgain == (payloads == "012"))
+                #expect($0.isRetransmitted == (payloads == "012"))
             }
         }
         #expect(read == origins)
@@ -97,18 +101,18 @@ struct MessageOriginTests {
         var first = failedPrimary.failedPrimary(of: 1, replicated: [6, 9])
         // The client resends identifiers whose receipts are in the replica (6, 9), were deleted (5), or never existed
         // (10).
-        #expect(first.messageSentAgain(6) == .init(node: 77, batch: 7, isReplicated: true))
-        #expect(first.messageSentAgain(9) == .init(node: 77, batch: 4, isReplicated: true))
-        #expect(first.messageSentAgain(5) == .init(node: 77, batch: 6, isReplicated: false))
-        #expect(first.messageSentAgain(10) == .init(node: 77, batch: 4, isReplicated: false))
+        #expect(first.retransmittedMessage(6) == .init(node: 77, batch: 7, isReplicated: true))
+        #expect(first.retransmittedMessage(9) == .init(node: 77, batch: 4, isReplicated: true))
+        #expect(first.retransmittedMessage(5) == .init(node: 77, batch: 6, isReplicated: false))
+        #expect(first.retransmittedMessage(10) == .init(node: 77, batch: 4, isReplicated: false))
         // A second use of an identifier is a new message.
-        for packetID in [5, 6, 9, 10] as [UInt16] { #expect(first.messageSentAgain(packetID) == nil) }
+        for packetID in [5, 6, 9, 10] as [UInt16] { #expect(first.retransmittedMessage(packetID) == nil) }
         first.endRepetition()
-        #expect(first.messageSentAgain(11) == nil)
+        #expect(first.retransmittedMessage(11) == nil)
         #expect(first.node == 77)
         var other = failedPrimary.failedPrimary(of: 2, replicated: [])
-        #expect(other.messageSentAgain(6) == .init(node: 77, batch: 8, isReplicated: false))
-        #expect(other.messageSentAgain(7) == .init(node: 77, batch: 3, isReplicated: false))
+        #expect(other.retransmittedMessage(6) == .init(node: 77, batch: 8, isReplicated: false))
+        #expect(other.retransmittedMessage(7) == .init(node: 77, batch: 3, isReplicated: false))
     }
 
     @Test("a session keeps only the latest freed identifiers, and assumes nothing from before the replica began")
@@ -119,11 +123,11 @@ struct MessageOriginTests {
         }
         var failedPrimary = freed.failedPrimaries(7).failedPrimary(of: 1, replicated: [])
         #expect(failedPrimary.messages.count == 1_000)
-        #expect(failedPrimary.messageSentAgain(2_500)?.batch == 2_500)
-        #expect(failedPrimary.messageSentAgain(1)?.batch == 2_000)
+        #expect(failedPrimary.retransmittedMessage(2_500)?.batch == 2_500)
+        #expect(failedPrimary.retransmittedMessage(1)?.batch == 2_000)
         var unknown = FreedIdentifiers(after: .max).failedPrimaries(7).failedPrimary(of: 1, replicated: [3])
-        #expect(unknown.messageSentAgain(3)?.isReplicated == true)
-        #expect(unknown.messageSentAgain(4) == nil)
+        #expect(unknown.retransmittedMessage(3)?.isReplicated == true)
+        #expect(unknown.retransmittedMessage(4) == nil)
     }
 
     @Test("ended sessions do not evict the freed identifiers of other sessions", arguments: [false, true])
@@ -135,8 +139,8 @@ struct MessageOriginTests {
             freed.note(removesAllRows ? .deleteSession(number) : .delete(.session(number)), in: number)
         }
         var failedPrimary = freed.failedPrimaries(7).failedPrimary(of: 1, replicated: [])
-        #expect(failedPrimary.messageSentAgain(5)?.batch == 2)
-        #expect(failedPrimary.messageSentAgain(6)?.batch == 0)
+        #expect(failedPrimary.retransmittedMessage(5)?.batch == 2)
+        #expect(failedPrimary.retransmittedMessage(6)?.batch == 0)
     }
 
     // MARK: With a broker
@@ -153,10 +157,10 @@ struct MessageOriginTests {
                 clients.append(client)
             }
             try await dead.publish("t", "1", qos: .exactlyOnce, origin: self.first())
-            try await other.publish("t", "1", qos: .exactlyOnce, origin: self.again())
+            try await other.publish("t", "1", qos: .exactlyOnce, origin: self.retransmitted())
             // Message 2 never came from the failed node. Message 3 is a new one that reuses the first identifier.
-            try await other.publish("t", "2", qos: .exactlyOnce, origin: self.again(packetID: 6))
-            try await other.publish("t", "3", qos: .exactlyOnce, origin: self.again(after: 11))
+            try await other.publish("t", "2", qos: .exactlyOnce, origin: self.retransmitted(packetID: 6))
+            try await other.publish("t", "3", qos: .exactlyOnce, origin: self.retransmitted(after: 11))
             for client in clients {
                 for payload in ["1", "2", "3"] {
                     #expect(try await String(buffer: client.nextMessage().payload) == payload)
@@ -189,8 +193,8 @@ struct MessageOriginTests {
             try await dead.publish("t", "1", qos: .exactlyOnce, origin: self.first())
             #expect(try await String(buffer: client.nextMessage().payload) == "1")
             try await client.subscribe(filter, .exactlyOnce)
-            try await other.publish("t", "1", qos: .exactlyOnce, origin: self.again())
-            try await other.publish("t", "2", qos: .exactlyOnce, origin: self.again(packetID: 6))
+            try await other.publish("t", "1", qos: .exactlyOnce, origin: self.retransmitted())
+            try await other.publish("t", "2", qos: .exactlyOnce, origin: self.retransmitted(packetID: 6))
             #expect(try await String(buffer: client.nextMessage().payload) == "2")
         }
     }
@@ -208,8 +212,8 @@ struct MessageOriginTests {
             try await dead.publish("t", "1", qos: .exactlyOnce, origin: self.first())
             let messages = isApplication ? try await broker.broker.messages(matching: "t") : nil
             if !isApplication { try await client.subscribe("t", .exactlyOnce) }
-            try await other.publish("t", "1", qos: .exactlyOnce, origin: self.again())
-            try await other.publish("t", "2", qos: .exactlyOnce, origin: self.again(packetID: 6))
+            try await other.publish("t", "1", qos: .exactlyOnce, origin: self.retransmitted())
+            try await other.publish("t", "2", qos: .exactlyOnce, origin: self.retransmitted(packetID: 6))
             guard let messages else {
                 for payload in ["1", "2"] {
                     #expect(try await String(buffer: client.nextMessage().payload) == payload)

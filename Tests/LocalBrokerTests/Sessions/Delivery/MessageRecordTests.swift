@@ -103,7 +103,7 @@ struct MessageRecordTests {
     }
 
     @Test("a truncated record or one with unknown flags is rejected without reading past its end")
-    func damage() {
+    func corruption() {
         var buffer = ByteBuffer()
         withMessage(topic: "topic", payload: "", properties: [1, 1], expiry: 1, stamp: 1) {
             MessageRecord.append($0, qos: .exactlyOnce, to: &buffer)
@@ -113,8 +113,8 @@ struct MessageRecordTests {
             #expect(whole[..<count].withUnsafeBytes { MessageRecord.read($0) } == nil, "\(count) bytes")
         }
         for flags in [0x03, 0x40, 0x80] as [UInt8] {
-            let damaged = [flags] + whole[1...]
-            #expect(damaged.withUnsafeBytes { MessageRecord.read($0) } == nil)
+            let corrupt = [flags] + whole[1...]
+            #expect(corrupt.withUnsafeBytes { MessageRecord.read($0) } == nil)
         }
     }
 
@@ -130,15 +130,15 @@ struct MessageRecordTests {
 }
 
 @Suite("The buffer of messages for another shard")
-struct OutboxTests {
+struct CrossShardBufferTests {
     @Test("the buffer passes each message to the other shard with its receivers")
     func walk() {
-        var outbox = Outbox()
+        var buffer = CrossShardBuffer()
         for index in 0..<3 {
-            outbox.begin(publisher: UInt64(index))
+            buffer.begin(publisher: UInt64(index))
             for slot in 0...index {
-                outbox.add(
-                    Outbox.Receiver(
+                buffer.add(
+                    CrossShardBuffer.Receiver(
                         slot: UInt32(slot),
                         kind: .session,
                         qos: .atLeastOnce,
@@ -147,18 +147,20 @@ struct OutboxTests {
                     )
                 )
             }
-            withMessage(payload: "\(index)") { outbox.finish($0) }
+            withMessage(payload: "\(index)") { buffer.finish($0) }
         }
         var seen: [(String, [UInt32])] = []
-        Outbox.forEach(in: outbox.take()) { message, receivers, publisher in
+        CrossShardBuffer.forEach(in: buffer.take()) { message, receivers, publisher in
             #expect(message.payloadText == "\(publisher)")
-            let all = (0..<(receivers.count / Outbox.receiverSize)).map { Outbox.receiver($0, in: receivers) }
+            let all = (0..<(receivers.count / CrossShardBuffer.receiverSize)).map {
+                CrossShardBuffer.receiver($0, in: receivers)
+            }
             #expect(all.allSatisfy { $0.kind == .session && $0.qos == .atLeastOnce && $0.subscriptionIdentifier == 7 })
             #expect(all.map(\.retainAsPublished) == all.map { $0.slot == 1 })
             seen.append((message.payloadText, all.map(\.slot)))
         }
         #expect(seen.map(\.0) == ["0", "1", "2"])
         #expect(seen.map(\.1) == [[0], [0, 1], [0, 1, 2]])
-        #expect(outbox.isEmpty)
+        #expect(buffer.isEmpty)
     }
 }

@@ -81,7 +81,7 @@ struct RetainedDeliveryTests {
                 )
             )
             for index in 1...count { try await publisher.expect(.ack(Ack(.pubAck, packetID: UInt16(index)))) }
-            var client = try await broker.connect("a", keeps: true) { $0.receiveMaximum = 2 }
+            var client = try await broker.connect("a", isPersistent: true) { $0.receiveMaximum = 2 }
             try await client.subscribe("t/#")
             var seen: [String: Int] = [:]
             for index in 0..<count {

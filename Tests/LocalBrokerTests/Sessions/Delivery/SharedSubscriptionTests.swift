@@ -86,14 +86,14 @@ struct SharedSubscriptionTests {
     }
 
     @Test("an offline member is skipped while another is online, and queues messages otherwise")
-    func away() async throws {
+    func offline() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
-            let kept = try await broker.connect("kept", keeps: true)
-            try await kept.subscribe(self.filter)
+            let persistent = try await broker.connect("kept", isPersistent: true)
+            try await persistent.subscribe(self.filter)
             let other = try await broker.connect("other")
             try await other.subscribe(self.filter)
-            try await kept.disconnect()
+            try await persistent.disconnect()
             // The group is updated asynchronously. The SUBACK of a later change shows that the update is applied.
             try await other.subscribe("x")
             for index in 0..<10 { try await publisher.publish("t/1", "\(index)") }
@@ -164,7 +164,7 @@ struct SharedSubscriptionTests {
     @Test("an unsubscribed member gets no new messages, but still receives those in its queue")
     func unsubscribed() async throws {
         try await TestBroker.run { broker in
-            let client = try await broker.connect("a", keeps: true) { $0.receiveMaximum = 1 }
+            let client = try await broker.connect("a", isPersistent: true) { $0.receiveMaximum = 1 }
             try await client.subscribe(self.filter)
             let publisher = try await broker.connect("p")
             for text in ["1", "2"] { try await publisher.publish("t/1", text) }

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Jobs and identifier ranges in a queue")
 struct JobQueueTests {
-    private func append(_ payload: Int, qos: QoS = .atLeastOnce, to log: inout OutboundLog) {
+    private func append(_ payload: Int, qos: QoS = .atLeastOnce, to log: inout SessionQueue) {
         let number = log.lastMessage + 1
         Array("t\(payload)".utf8).withUnsafeBytes { bytes in
             let empty = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -19,7 +19,7 @@ struct JobQueueTests {
 
     @Test("removing entries anywhere keeps the others in order", arguments: 0..<20 as Range<UInt64>)
     func removal(seed: UInt64) {
-        var log = OutboundLog()
+        var log = SessionQueue()
         var expected = Array(1...300)
         for number in expected { self.append(number, to: &log) }
         for _ in 0..<(seed % 4 * 5) { log.sendNext { _, _ in true } }
@@ -39,7 +39,7 @@ struct JobQueueTests {
 
     @Test("identifiers wrap within their range, and none is in flight twice")
     func wrapping() {
-        var log = OutboundLog()
+        var log = SessionQueue()
         log.staysInRange = true
         log.lastPacketID = 12_000
         for number in 1...9_000 { self.append(number, qos: .exactlyOnce, to: &log) }
@@ -56,7 +56,7 @@ struct JobQueueTests {
 
     @Test("a message waits while an earlier one has its identifier")
     func gap() {
-        var log = OutboundLog()
+        var log = SessionQueue()
         self.append(1, to: &log)
         log.lastPacketID = 0
         self.append(2, to: &log)

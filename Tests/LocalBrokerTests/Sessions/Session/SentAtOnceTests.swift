@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Messages that are sent without queueing")
 struct SentAtOnceTests {
-    private static func send(_ payload: String, _ log: inout OutboundLog, keepsRecord: Bool) -> UInt16 {
+    private static func send(_ payload: String, _ log: inout SessionQueue, keepsRecord: Bool) -> UInt16 {
         withMessage(payload: payload) {
             log.appendSent(
                 $0,
@@ -19,13 +19,13 @@ struct SentAtOnceTests {
         }
     }
 
-    private static func queue(_ payload: String, _ log: inout OutboundLog) {
+    private static func queue(_ payload: String, _ log: inout SessionQueue) {
         withMessage(payload: payload) { log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0) }
     }
 
     @Test("a message is sent at once only within the window, and with nothing queued or awaiting retransmission")
     func waits() {
-        var log = OutboundLog()
+        var log = SessionQueue()
         #expect(log.canSendAtOnce(window: 1) == true)
         _ = Self.send("1", &log, keepsRecord: true)
         #expect(log.canSendAtOnce(window: 1) == false)
@@ -43,7 +43,7 @@ struct SentAtOnceTests {
     )
     func mixed(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
-        var log = OutboundLog()
+        var log = SessionQueue()
         var waiting: [String] = []
         var unfinished: [(id: UInt16, payload: String?)] = []
         for step in 0..<2000 {
@@ -82,14 +82,14 @@ struct SentAtOnceTests {
         "a message in flight is kept in memory only if it may be resent, but always counts against limits",
         arguments: [(false, "t", false), (true, "t", true), (false, "$share/g/t", true)]
     )
-    func memory(keeps: Bool, filter: String, isHeld: Bool) async throws {
+    func memory(isPersistent: Bool, filter: String, isHeld: Bool) async throws {
         try await TestBroker.run { broker in
-            let client = try await broker.connect("c", keeps: keeps)
+            let client = try await broker.connect("c", isPersistent: isPersistent)
             try await client.subscribe(filter)
             let payload = String(repeating: "x", count: 10_000)
             try await broker.connect("p").publish("t", payload)
             try await client.expectMessage("t", payload, acknowledges: false)
-            let found = try await broker.connection(of: "c") { $0.session?.state.log }
+            let found = try await broker.connection(of: "c") { $0.session?.state.queue }
             let log = try #require(found ?? nil)
             #expect(log.unfinishedCount == 1 && log.byteCount > 10_000)
             #expect((log.reservedBytes > 10_000) == isHeld)

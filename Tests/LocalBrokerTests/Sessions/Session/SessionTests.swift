@@ -14,7 +14,7 @@ struct SessionTests {
     func redelivery(version: ProtocolVersion) async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p", version)
-            var client = try await broker.connect("a", version, keeps: true)
+            var client = try await broker.connect("a", version, isPersistent: true)
             let before = try await broker.shard(of: "a")
             try await client.subscribe("t", .exactlyOnce)
             try await publisher.publish("t", "1")
@@ -52,7 +52,7 @@ struct SessionTests {
     func smallerWindow() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
-            var client = try await broker.connect("a", keeps: true)
+            var client = try await broker.connect("a", isPersistent: true)
             try await client.subscribe("t")
             for index in 1...4 {
                 try await publisher.publish("t", "\(index)")
@@ -75,7 +75,7 @@ struct SessionTests {
     func smallerPacketSize() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
-            var client = try await broker.connect("a", keeps: true)
+            var client = try await broker.connect("a", isPersistent: true)
             try await client.subscribe("t")
             try await publisher.publish("t", String(repeating: "x", count: 200))
             _ = try await client.nextMessage()
@@ -93,7 +93,7 @@ struct SessionTests {
     func cleanStart() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
-            var client = try await broker.connect("a", keeps: true)
+            var client = try await broker.connect("a", isPersistent: true)
             try await client.subscribe("t")
             try await client.disconnect()
             try await publisher.publish("t", "1")
@@ -103,7 +103,7 @@ struct SessionTests {
             try await fresh.expectNothing()
             try await fresh.disconnect()
             #expect(try await eventually { broker.sessionCount == 1 })
-            let (last, second) = try await broker.connected(.test("a", keeps: true))
+            let (last, second) = try await broker.connected(.test("a", isPersistent: true))
             client = last
             #expect(!second.sessionPresent)
             try await client.expectNothing()
@@ -111,11 +111,11 @@ struct SessionTests {
     }
 
     @Test("a non-persistent session ends when it is taken over")
-    func notKept() async throws {
+    func notPersistent() async throws {
         try await TestBroker.run { broker in
             let first = try await broker.connect("a")
             try await first.subscribe("t")
-            let (second, response) = try await broker.connected(.test("a", keeps: true))
+            let (second, response) = try await broker.connected(.test("a", isPersistent: true))
             #expect(!response.sessionPresent)
             try await first.expectClosed(.sessionTakenOver)
             try await broker.connect("p").publish("t", "x")
@@ -126,7 +126,7 @@ struct SessionTests {
     @Test("a takeover disconnects the old connection with 0x8E, and the session continues on the new one")
     func takeover() async throws {
         try await TestBroker.run { broker in
-            let first = try await broker.connect("a", keeps: true)
+            let first = try await broker.connect("a", isPersistent: true)
             try await first.subscribe("t")
             let second = try await broker.reconnect("a")
             try await first.expectClosed(.sessionTakenOver)
@@ -139,13 +139,13 @@ struct SessionTests {
     }
 
     @Test("of many concurrent connections with one client ID, exactly one remains", arguments: [false, true])
-    func manyAtOnce(keeps: Bool) async throws {
+    func manyAtOnce(isPersistent: Bool) async throws {
         try await TestBroker.run { broker in
             let clients = try await withThrowingTaskGroup(of: TestClient.self) { group in
                 for _ in 0..<60 {
                     group.addTask {
                         let client = try await broker.client()
-                        try await client.send(.connect(.test("a", keeps: keeps)))
+                        try await client.send(.connect(.test("a", isPersistent: isPersistent)))
                         return client
                     }
                 }
@@ -177,7 +177,7 @@ struct SessionTests {
     @Test("messages are not lost, duplicated or reordered while a session changes shards")
     func moving() async throws {
         try await TestBroker.run { broker in
-            var client = try await broker.connect("a", .v311, keeps: true)
+            var client = try await broker.connect("a", .v311, isPersistent: true)
             try await client.subscribe("t/#")
             try await client.subscribe("t/+")
             let count = TestEnvironment.scaled(600, full: 3000)
@@ -229,8 +229,8 @@ struct SessionTests {
     @Test("DISCONNECT can change the session expiry, but cannot raise it from 0")
     func expiryAtDisconnect() async throws {
         try await TestBroker.run { broker in
-            let kept = try await broker.connect("a", keeps: true)
-            try await kept.disconnect(expiry: 0)
+            let persistent = try await broker.connect("a", isPersistent: true)
+            try await persistent.disconnect(expiry: 0)
             #expect(try await eventually { broker.sessionCount == 0 })
             let unkept = try await broker.connect("b")
             var disconnect = Disconnect()
@@ -245,7 +245,7 @@ struct SessionTests {
     func queueLimit() async throws {
         try await TestBroker.run(.test { $0.maximumQueuedMessages = 3 }) { broker in
             let publisher = try await broker.connect("p")
-            var client = try await broker.connect("a", keeps: true)
+            var client = try await broker.connect("a", isPersistent: true)
             try await client.subscribe("t")
             try await client.abort()
             #expect(try await eventually { try await broker.shard(of: "a") == nil })
@@ -261,7 +261,7 @@ struct SessionTests {
     func messageExpiry() async throws {
         try await TestBroker.run { broker in
             let publisher = try await broker.connect("p")
-            var client = try await broker.connect("a", keeps: true)
+            var client = try await broker.connect("a", isPersistent: true)
             try await client.subscribe("t")
             try await client.abort()
             try await broker.waitUntilOffline("a")

@@ -114,19 +114,19 @@ struct SessionTimeTests {
             shard.beginTick()
             let session = shard.makeSession(client, location: location, phase: .present)
             session.state.expirySeconds = 10
-            session.state.absence = Absence(
+            session.state.offlineDeadlines = OfflineDeadlines(
                 endsAt: shard.nowMilliseconds + 2_300,
                 will: try StoredWill(self.makeWill(delay: 9)),
                 willDueAt: shard.nowMilliseconds + 1_300
             )
-            shard.migration.keepAway(session)
+            shard.migration.keepOffline(session)
             broker.pass(.milliseconds(500))
             shard.beginTick()
             // These are the deadlines that a further migration would transfer.
-            let absence = shard.migration.absence(of: session)
-            let endsAt = try #require(absence.endsAt)
+            let deadlines = shard.migration.offlineDeadlines(of: session)
+            let endsAt = try #require(deadlines.endsAt)
             #expect((1_800...1_801).contains(endsAt - shard.nowMilliseconds))
-            #expect((800...801).contains(absence.willDueAt - shard.nowMilliseconds))
+            #expect((800...801).contains(deadlines.willDueAt - shard.nowMilliseconds))
             self.expect(broker, after: .milliseconds(800), "came at \(offset) ms") { Self.hasMessage(watcher) }
             self.expect(broker, after: .milliseconds(750), "came at \(offset) ms") {
                 broker.shared.directory.count == 1
@@ -197,7 +197,9 @@ struct SessionTimeTests {
             let expiresAt = broker.wallMilliseconds / 1000 + 3
             let left = TimeAmount.milliseconds(Int64(expiresAt * 1000 - broker.wallMilliseconds))
             broker.shards[0].beginTick()
-            client.connection.login?.onLoginResult(.accepted(AcceptedClient(userName: "a", expiresAt: expiresAt), .none))
+            client.connection.login?.onLoginResult(
+                .accepted(AcceptedClient(userName: "a", expiresAt: expiresAt), .none)
+            )
             broker.setWallClock(ahead: .hours(24))
             self.expect(broker, after: left, "came at \(offset) ms") { !client.isOpen }
             client.receive()

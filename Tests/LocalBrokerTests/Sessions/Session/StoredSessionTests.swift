@@ -24,7 +24,7 @@ struct StoredSessionTests {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test { $0.storage = .directory(directory) }
             try await TestBroker.run(configuration) { broker async throws in
-                let client = try await broker.connect("c", version, keeps: true)
+                let client = try await broker.connect("c", version, isPersistent: true)
                 try await client.subscribe("a/#", .exactlyOnce)
                 try await client.subscribe("b")
                 try await client.send(.unsubscribe(Unsubscribe(packetID: 99, filters: ["b"])))
@@ -49,7 +49,7 @@ struct StoredSessionTests {
     func options() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             var subscribe = Subscribe(
                 packetID: 9,
                 subscriptions: [
@@ -81,8 +81,8 @@ struct StoredSessionTests {
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            try await broker.connect("a", keeps: true).subscribe("$share/g/t")
-            try await broker.connect("b", keeps: true).subscribe("$share/g/t")
+            try await broker.connect("a", isPersistent: true).subscribe("$share/g/t")
+            try await broker.connect("b", isPersistent: true).subscribe("$share/g/t")
         }
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             // The connected member gets all messages.
@@ -104,7 +104,7 @@ struct StoredSessionTests {
     func ended(end: End) async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("c", keeps: end != .noExpiry) { properties in
+            let client = try await broker.connect("c", isPersistent: end != .noExpiry) { properties in
                 if end == .expired { properties.sessionExpiryInterval = 1 }
             }
             try await client.subscribe("t")
@@ -128,7 +128,7 @@ struct StoredSessionTests {
         }
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(broker.sessionCount == 0)
-            let (_, response) = try await broker.connected(.test("c", keeps: true))
+            let (_, response) = try await broker.connected(.test("c", isPersistent: true))
             #expect(!response.sessionPresent)
         }
         #expect(try await storage.all(.subscriptions).isEmpty)
@@ -177,7 +177,7 @@ struct StoredSessionTests {
         let storage = MemoryStorage()
         for id in ["a", "b"] {
             try await TestBroker.run(self.configuration(storage)) { broker async throws in
-                try await broker.connect(id, keeps: true).subscribe("t")
+                try await broker.connect(id, isPersistent: true).subscribe("t")
             }
         }
         let numbers = try await storage.all(.sessions).compactMap(\.key.session)
@@ -186,7 +186,7 @@ struct StoredSessionTests {
     }
 
     @Test("duplicate sessions and invalid or orphaned subscriptions are removed at startup")
-    func damaged() async throws {
+    func corrupt() async throws {
         let storage = MemoryStorage()
         let sessions = [1, 2].map {
             Stored.Session(
@@ -218,7 +218,7 @@ struct StoredSessionTests {
     func acknowledgements() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             #expect(try await eventually { try await storage.inner.all(.sessions).count == 1 })
             storage.hold()
             try await client.send(
@@ -226,7 +226,7 @@ struct StoredSessionTests {
             )
             #expect(try await eventually { storage.heldCount == 1 })
             try await client.expectNothing()
-            storage.letGo()
+            storage.release()
             try await client.expect(.subAck(SubAck(packetID: 1, reasons: [.grantedQoS1])))
             #expect(try await storage.inner.all(.subscriptions).count == 1)
             storage.hold()
@@ -235,7 +235,7 @@ struct StoredSessionTests {
             // The subscription is already gone, but its removal is not stored yet, so this UNSUBACK must wait too.
             try await client.send(.unsubscribe(Unsubscribe(packetID: 3, filters: ["t"])))
             try await client.expectNothing()
-            storage.letGo()
+            storage.release()
             try await client.expect(.unsubAck(UnsubAck(packetID: 2, reasons: [.success])))
             try await client.expect(.unsubAck(UnsubAck(packetID: 3, reasons: [.noSubscriptionExisted])))
             #expect(try await storage.inner.all(.subscriptions).isEmpty)
@@ -246,7 +246,7 @@ struct StoredSessionTests {
     func storageBack() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             storage.error = .full(reason: "test")
             try await client.send(
                 .subscribe(Subscribe(packetID: 1, subscriptions: [Subscription(filter: "t", maximumQoS: .atLeastOnce)]))
@@ -267,7 +267,7 @@ struct StoredSessionTests {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let other = try await broker.connect("other")
-            let client = try await broker.connect("c", keeps: true)
+            let client = try await broker.connect("c", isPersistent: true)
             try await client.subscribe("t")
             storage.hold()
             if end == .expiryZero { try await client.disconnect(expiry: 0) }
@@ -276,7 +276,7 @@ struct StoredSessionTests {
             #expect(try await eventually { storage.heldCount == 1 })
             for _ in 0..<20 { try await other.publish("else", "x") }
             #expect(!again.hasPacket)
-            storage.letGo()
+            storage.release()
             guard case .connAck? = try await again.next() else { throw TestClient.Failure.closed }
             #expect(try await storage.inner.all(.sessions).isEmpty)
             #expect(try await storage.inner.all(.subscriptions).isEmpty)
@@ -287,7 +287,7 @@ struct StoredSessionTests {
     func fullDisk() async throws {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            try await broker.connect("c", keeps: true).subscribe("t")
+            try await broker.connect("c", isPersistent: true).subscribe("t")
             storage.error = .full(reason: "test")
             try await broker.connect("c").publish("t", "x")
             #expect(try await storage.inner.all(.sessions).count == 1)

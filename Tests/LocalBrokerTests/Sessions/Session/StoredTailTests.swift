@@ -31,7 +31,7 @@ struct StoredTailTests {
         filter: String = "t",
         qos: QoS = .exactlyOnce
     ) async throws {
-        let client = try await broker.connect("c", keeps: true)
+        let client = try await broker.connect("c", isPersistent: true)
         try await client.subscribe(filter, qos)
         try await client.disconnect()
         try await self.publish(broker, numbers)
@@ -78,7 +78,7 @@ struct StoredTailTests {
                 $0.storage = .directory(directory)
                 $0.queueMemoryBytes = Self.memory
             }
-            var log = OutboundLog()
+            var log = SessionQueue()
             try await TestBroker.run(configuration) { broker async throws in
                 try await self.fill(broker, 0..<200)
                 log = try await broker.log(of: "c")
@@ -105,9 +105,9 @@ struct StoredTailTests {
                 $0.queueMemoryBytes = 64 * Self.memory
             }
             let count = BrokerStorage.loadedCountMax + 2_000
-            var logs: [String: OutboundLog] = [:]
+            var logs: [String: SessionQueue] = [:]
             try await TestBroker.run(configuration) { broker async throws in
-                let other = try await broker.connect("d", keeps: true)
+                let other = try await broker.connect("d", isPersistent: true)
                 try await other.subscribe("t", .atLeastOnce)
                 try await other.disconnect()
                 try await self.fill(broker, 0..<0, qos: .atLeastOnce)
@@ -187,7 +187,7 @@ struct StoredTailTests {
             #expect(try await eventually { try await broker.log(of: "c").inFlight == 12 })
             #expect(try await broker.log(of: "c").entries.count == log.entries.count)
             try await self.shrinkQueue(broker)
-            storage.letGo()
+            storage.release()
             #expect(try await client.take(200) == self.texts(0..<200))
         }
     }
@@ -196,7 +196,7 @@ struct StoredTailTests {
     private func shrinkQueue(_ broker: TestBroker) async throws {
         for shard in broker.broker.shards {
             try await shard.eventLoop.submit {
-                shard.value.sessions[ClientID(text: "c")]?.state.log.moveToTail(memory: 0)
+                shard.value.sessions[ClientID(text: "c")]?.state.queue.moveToTail(memory: 0)
             }.get()
         }
     }
@@ -209,7 +209,7 @@ struct StoredTailTests {
             storage.hold()
             var clients: [TestClient] = []
             for _ in 0..<4 { clients.append(try await broker.reconnect("c") { $0.receiveMaximum = 5 }) }
-            storage.letGo()
+            storage.release()
             let client = try #require(clients.last)
             #expect(try await client.take(200) == self.texts(0..<200))
             try await client.expectNothing()
@@ -267,7 +267,7 @@ struct StoredTailTests {
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.fill(broker, 0..<200)
             // Messages that are also queued for another session must stay.
-            let other = try await broker.connect("d", keeps: true)
+            let other = try await broker.connect("d", isPersistent: true)
             try await other.subscribe("t")
             try await other.disconnect()
             try await self.publish(broker, 200..<210)
@@ -438,9 +438,9 @@ struct StoredTailTests {
 
 extension TestBroker {
     /// The outbound queue of a client's session.
-    fileprivate func log(of id: String) async throws -> OutboundLog {
+    fileprivate func log(of id: String) async throws -> SessionQueue {
         for shard in self.broker.shards {
-            let log = try await shard.eventLoop.submit { shard.value.sessions[ClientID(text: id)]?.state.log }.get()
+            let log = try await shard.eventLoop.submit { shard.value.sessions[ClientID(text: id)]?.state.queue }.get()
             if let log { return log }
         }
         throw TestClient.Failure.closed

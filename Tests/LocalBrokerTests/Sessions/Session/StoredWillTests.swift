@@ -31,14 +31,14 @@ struct StoredWillTests {
     }
 
     /// The storage after a crash of a broker that had a client with a will, and an offline subscriber to that will.
-    private func killed(keeps: Bool, delay: UInt32 = 0) async throws -> MemoryStorage {
+    private func killed(isPersistent: Bool, delay: UInt32 = 0) async throws -> MemoryStorage {
         let storage = MemoryStorage()
         var left = storage
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            let subscriber = try await broker.connect("s", keeps: true)
+            let subscriber = try await broker.connect("s", isPersistent: true)
             try await subscriber.subscribe("w")
             try await subscriber.disconnect()
-            let client = try await broker.connect("c", keeps: keeps, will: self.will(delay: delay))
+            let client = try await broker.connect("c", isPersistent: isPersistent, will: self.will(delay: delay))
             try await client.expectNothing()
             #expect(try await eventually { try await storage.all(.wills).count == 1 })
             left = try await self.copy(storage)
@@ -48,8 +48,8 @@ struct StoredWillTests {
     }
 
     @Test("a stored will is published once after a crash", arguments: [false, true])
-    func publishedOnce(keeps: Bool) async throws {
-        let storage = try await self.killed(keeps: keeps)
+    func publishedOnce(isPersistent: Bool) async throws {
+        let storage = try await self.killed(isPersistent: isPersistent)
         for start in 0..<2 {
             try await TestBroker.run(self.configuration(storage)) { broker async throws in
                 let subscriber = try await broker.reconnect("s")
@@ -66,7 +66,7 @@ struct StoredWillTests {
         var left = storage
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             if !isConnectedFirst { broker.broker.setStorageReplication(TestReplication(), epoch: 1) }
-            let subscriber = try await broker.connect("s", keeps: true)
+            let subscriber = try await broker.connect("s", isPersistent: true)
             try await subscriber.subscribe("w")
             try await subscriber.disconnect()
             let client = try await broker.connect("c", will: self.will())
@@ -95,7 +95,7 @@ struct StoredWillTests {
 
     @Test("a will's delay continues across restarts, and the will is published when it ends")
     func delay() async throws {
-        let storage = try await self.killed(keeps: true, delay: 1000)
+        let storage = try await self.killed(isPersistent: true, delay: 1000)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             #expect(try await storage.all(.wills).count == 1)
             let subscriber = try await broker.reconnect("s")
@@ -115,7 +115,7 @@ struct StoredWillTests {
 
     @Test("a stored will is discarded if its client reconnects within the delay")
     func clientBack() async throws {
-        let storage = try await self.killed(keeps: true, delay: 1000)
+        let storage = try await self.killed(isPersistent: true, delay: 1000)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let client = try await broker.reconnect("c")
             try await client.disconnect()
@@ -126,7 +126,7 @@ struct StoredWillTests {
     }
 
     @Test("DISCONNECT deletes the stored will")
-    func goodbye() async throws {
+    func gracefulDisconnect() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let client = try await broker.connect("c", will: self.will())

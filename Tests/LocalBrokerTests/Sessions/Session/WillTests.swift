@@ -73,8 +73,8 @@ struct WillTests {
     func delay() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
-            try await broker.connect("a", keeps: true, will: self.will(delay: 1)).abort()
-            try await broker.connect("b", keeps: true, will: self.will(delay: 1000)).abort()
+            try await broker.connect("a", isPersistent: true, will: self.will(delay: 1)).abort()
+            try await broker.connect("b", isPersistent: true, will: self.will(delay: 1000)).abort()
             #expect(try await eventually { try await broker.shard(of: "b") == nil })
             let back = try await broker.reconnect("b")
             try await watcher.expectMessage("will", "gone")
@@ -94,7 +94,7 @@ struct WillTests {
             try await watcher.expectMessage("will", "gone")
             try await broker.connect("b", will: self.will(delay: 1000)).abort()
             try await watcher.expectMessage("will", "gone")
-            try await broker.connect("c", keeps: true, will: self.will(delay: 1000)).abort()
+            try await broker.connect("c", isPersistent: true, will: self.will(delay: 1000)).abort()
             #expect(try await eventually { try await broker.shard(of: "c") == nil })
             _ = try await broker.connect("c")
             try await watcher.expectMessage("will", "gone")
@@ -106,17 +106,17 @@ struct WillTests {
     func takeover() async throws {
         try await TestBroker.run { broker in
             let watcher = try await self.watcher(broker)
-            _ = try await broker.connect("a", keeps: true, will: self.will())
+            _ = try await broker.connect("a", isPersistent: true, will: self.will())
             _ = try await broker.reconnect("a")
             try await watcher.expectMessage("will", "gone")
-            _ = try await broker.connect("b", keeps: true, will: self.will(delay: 1000))
+            _ = try await broker.connect("b", isPersistent: true, will: self.will(delay: 1000))
             _ = try await broker.reconnect("b")
             try await watcher.expectNothing()
-            _ = try await broker.connect("c", keeps: true, will: self.will(delay: 1000))
+            _ = try await broker.connect("c", isPersistent: true, will: self.will(delay: 1000))
             _ = try await broker.connect("c")
             try await watcher.expectMessage("will", "gone")
             _ = try await broker.connect("d", will: self.will(delay: 1000))
-            _ = try await broker.connected(.test("d", keeps: true))
+            _ = try await broker.connected(.test("d", isPersistent: true))
             try await watcher.expectMessage("will", "gone")
             try await watcher.expectNothing()
         }

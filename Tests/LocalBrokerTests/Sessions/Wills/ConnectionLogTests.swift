@@ -107,12 +107,12 @@ struct ConnectionLogTests {
         will.id = MessageID(willOf: self.connection(.max, 7))
         will.stampFloor = 8
         var state = SessionState()
-        state.absence = Absence(endsAt: nil, will: will, willDueAt: 0)
+        state.offlineDeadlines = OfflineDeadlines(endsAt: nil, will: will, willDueAt: 0)
         state.mergeEpoch = 9
         let image = SessionImage.encode(state, nowMilliseconds: 0)
         let current = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 0)
-        #expect(current?.absence?.will?.id == will.id)
-        #expect(current?.absence?.will?.stampFloor == 8)
+        #expect(current?.offlineDeadlines?.will?.id == will.id)
+        #expect(current?.offlineDeadlines?.will?.stampFloor == 8)
         #expect(current?.mergeEpoch == 9)
     }
 
@@ -123,7 +123,7 @@ struct ConnectionLogTests {
         ids[0].markPresumed()
         var keys: [MessageID] = []
         withMessage(topic: "w", payload: "gone") { (message: MessageView) -> Void in
-            var log = OutboundLog()
+            var log = SessionQueue()
             log.append(message, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
             var will = message
             for id in ids {

@@ -54,7 +54,7 @@ struct WillOrderingTests {
                 arriving.value.onMarker(from: nil)
                 peer.broker.noteConnections([Self.connection(4)])
                 guard arriving.value.add(image), arriving.value.complete() else { return 0 }
-                return arriving.value.session.state.log.waitingCount
+                return arriving.value.session.state.queue.waitingCount
             }.get()
             let expected = isSupersededEarly ? 1 : 2
             #expect(count == expected)

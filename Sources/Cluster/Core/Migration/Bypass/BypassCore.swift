@@ -96,19 +96,19 @@ package struct BypassCore: Sendable {
 
     /// A claim's age is no evidence: under load all answers are late, and some peer is always the last.
     ///
-    /// - Parameter silent: the peers whose response is the only one that some claim lacks.
-    mutating func onCheck(silent: Set<String>) -> [MigrationCore.Action] {
+    /// - Parameter unresponsive: the peers whose response is the only one that some claim lacks.
+    mutating func onCheck(unresponsive: Set<String>) -> [MigrationCore.Action] {
         let previous: [String: Int] = exchange(&self.failedChecks, with: [:])
         var actions: [MigrationCore.Action] = []
-        for peer in silent.sorted() {
+        for peer in unresponsive.sorted() {
             let count: Int = previous[peer, default: 0] + 1
             self.failedChecks[peer] = count
-            if count >= Self.failedChecksMax { actions += self.onSilence(of: peer) }
+            if count >= Self.failedChecksMax { actions += self.onUnresponsive(of: peer) }
         }
         return actions
     }
 
-    private mutating func onSilence(of peer: String) -> [MigrationCore.Action] {
+    private mutating func onUnresponsive(of peer: String) -> [MigrationCore.Action] {
         guard self.bypasses[peer] == nil, self.peers[peer]?.sentQuery != nil else { return [] }
         let candidates: [String: Peer] = self.peers.filter {
             $0.key != peer && $0.value.isLinked && self.bypasses[$0.key] == nil

@@ -8,18 +8,18 @@ extension MigrationCore {
         self.claims[number]?.requiresAllResponses = true
     }
 
-    /// Whether to schedule a call of `onSilenceCheck`.
-    package var needsSilenceCheck: Bool {
+    /// Whether to schedule a call of `onResponseCheck`.
+    package var needsResponseCheck: Bool {
         self.bypass.hasSuspects || self.claims.values.contains { $0.mayRequestBypass }
     }
 
     /// Announces a bypass even for claims that cannot use it, because those stop waiting after `responseTimeout`.
-    package mutating func onSilenceCheck() -> [Action] {
-        var silent: Set<String> = []
+    package mutating func onResponseCheck() -> [Action] {
+        var unresponsive: Set<String> = []
         for claim in self.claims.values where claim.awaited.count == 1 && claim.mayRequestBypass {
-            silent.formUnion(claim.awaited)
+            unresponsive.formUnion(claim.awaited)
         }
-        return self.bypass.onCheck(silent: silent)
+        return self.bypass.onCheck(unresponsive: unresponsive)
     }
 
     mutating func onBypassMessage(_ message: BypassMessage, from peer: String, now: NIODeadline) -> [Action] {

@@ -163,10 +163,11 @@ extension MigrationCore {
     }
 
     /// The peer's disk and replica still have the whole queue, so the claim continues with the promoted replica.
-    mutating func onPageSourceAbsent(_ number: UInt64, _ peer: String, hasReplicas: Bool, now: NIODeadline) -> [Action] {
+    mutating func onPageSourceAbsent(_ number: UInt64, _ peer: String, hasReplicas: Bool, now: NIODeadline) -> [Action]
+    {
         let hasBegun: Bool = self.claims[number]?.paging.partialHeads.removeValue(forKey: peer) != nil
         guard hasBegun || self.awaitsPagedSession(number, from: peer) else { return [] }
-        self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
+        self.outcomes.note(.cancelled(claim: number), to: peer, until: now + self.settings.sourceTimeout, now: now)
         if hasReplicas { self.awaitPromotedReplica(of: peer, for: number, now: now) }
         return self.exclude(number, peer, .sourceUnavailable)
     }

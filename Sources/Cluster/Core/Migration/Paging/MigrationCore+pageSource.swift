@@ -31,7 +31,7 @@ extension MigrationCore {
         self.outgoing[key]?.beginPaging(epoch: epoch)
         guard !outgoing.isCancelled else { return self.cancel(key, now: now) }
         guard !outgoing.holdsCleanStart else { return self.preempt(key, now: now) }
-        self.outgoing[key]?.deadline = now + self.settings.giveTimeout
+        self.outgoing[key]?.deadline = now + self.settings.sourceTimeout
         self.startPagingTimer(now: now)
         // The empty first part makes the destination wait while the head is read from storage.
         let first: MigrationMessage = .paging(claim: key.number, .head(epoch: epoch, isLast: false, ByteBuffer()))
@@ -53,7 +53,7 @@ extension MigrationCore {
 
     /// The client has connected here. It is served at once, since a client that tries each node in turn would otherwise
     /// never catch up with its queue. A merge continues, because it would only start again in the other direction.
-    package mutating func onWantedHere(_ key: ClaimKey, now: NIODeadline) -> [Action] {
+    package mutating func onLocalClaim(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         self.outgoing[key]?.claim.isMerge == false ? self.preempt(key, now: now) : []
     }
 
@@ -69,7 +69,7 @@ extension MigrationCore {
         // The session state omits every page that was read, so none may be pending at the end.
         let pendingMax: Int = bytes == 0 ? 0 : PagePuller.pullsPerSourceMax - 1
         guard paging.pendingReads <= pendingMax else { return [Self.takenBack(key)] + self.cancel(key, now: now) }
-        self.outgoing[key]?.deadline = now + self.settings.giveTimeout
+        self.outgoing[key]?.deadline = now + self.settings.sourceTimeout
         guard bytes > 0 else { return [.paging(.resume(key))] }
         self.outgoing[key]?.addPendingReads(1)
         return [.paging(.readPage(key, bytes: bytes, safeThrough: safeThrough))]
@@ -77,7 +77,7 @@ extension MigrationCore {
 
     mutating func onKeepAlive(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let outgoing = self.outgoing[key] else { return [Self.takenBack(key)] }
-        if outgoing.paging != nil { self.outgoing[key]?.deadline = now + self.settings.giveTimeout }
+        if outgoing.paging != nil { self.outgoing[key]?.deadline = now + self.settings.sourceTimeout }
         return []
     }
 

@@ -51,7 +51,8 @@ extension MigrationCore {
     /// node may not know that the session is here, and would stop waiting too early.
     mutating func reportProgressIfDelayed(_ clientID: String, now: NIODeadline) -> [Action] {
         let own: PagedClaim? = self.ownClaim(of: clientID)?.paging
-        let isLeaving = self.outgoing.migration(of: clientID).map { $0.paging != nil || $0.awaitsPromotedReplica } ?? false
+        let isLeaving =
+            self.outgoing.migration(of: clientID).map { $0.paging != nil || $0.awaitsPromotedReplica } ?? false
         guard isLeaving || own?.isActive == true || own?.wasHeld == true else { return [] }
         return self.reportProgress(of: clientID, now: now)
     }
@@ -64,7 +65,7 @@ extension MigrationCore {
         if let outgoing = self.outgoing.migration(of: clientID) {
             held += outgoing.held
             if outgoing.isFencing, !outgoing.isCancelled {
-                self.outgoing[outgoing.key]?.deadline = now + self.settings.giveTimeout
+                self.outgoing[outgoing.key]?.deadline = now + self.settings.sourceTimeout
                 held.append((from: outgoing.key.destination, claim: outgoing.claim))
             }
         }

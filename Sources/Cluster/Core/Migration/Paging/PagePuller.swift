@@ -32,7 +32,7 @@ import NIOCore
 /// - Several nodes have a session. The claim pages only from the newest. The others are cancelled and merged
 ///   afterwards. At equal epochs, a node's session is newer than that of its own promoted replica.
 /// - The source sends no data for `partTimeout`, no page is stored for `storageTimeout`, or the source hears nothing
-///   for `giveTimeout`. The transfer is cancelled, and the session stays at the source. The same happens if the
+///   for `sourceTimeout`. The transfer is cancelled, and the session stays at the source. The same happens if the
 ///   transfer exceeds both twice the initial queue and 2 × `--max-queued-bytes` + 64 MiB.
 /// - The source dies. The pages are dropped, and the claim continues with its promoted replica. Once a node's pages
 ///   have been dropped, the claim accepts nothing more from it, because its state would omit their messages.

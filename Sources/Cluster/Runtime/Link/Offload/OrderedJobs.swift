@@ -89,7 +89,7 @@ final class OrderedJobs<Output: Sendable> {
     private func armTimer() {
         guard !exchange(&self.isTimerArmed, with: true) else { return }
         let number: UInt64 = self.nextNumber
-        self.workers.loop.assumeIsolated().scheduleTask(in: self.workers.limits.patience) { [weak self] in
+        self.workers.loop.assumeIsolated().scheduleTask(in: self.workers.limits.timeout) { [weak self] in
             guard let self else { return }
             self.isTimerArmed = false
             if self.nextNumber > number { self.armTimer() }

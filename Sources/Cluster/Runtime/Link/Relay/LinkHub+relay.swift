@@ -17,13 +17,13 @@ extension LinkHub {
     /// A member is gone. Ends the links that it relays, and those that this node relays from or to it.
     func endRelaying(with name: String) {
         for peer in self.peers.values where peer.outgoing.via == name {
-            peer.outgoing.fail(LinkError(.silence, "relay node \(name) is unavailable"))
+            peer.outgoing.fail(LinkError(.unresponsive, "relay node \(name) is unavailable"))
         }
         self.closeTunnels { $0.call.origin == name || $0.call.target == name }
     }
 
     /// A member asks this node to relay its link to another. The connection becomes a tunnel.
-    func relay(_ call: RelayCall, from channel: any Channel) {
+    func relay(_ call: RelayRequest, from channel: any Channel) {
         let decision = self.evaluate(call)
         guard decision == .accepted, let target = self.peers[call.target] else {
             channel.send(.relayResponse(decision))
@@ -41,7 +41,7 @@ extension LinkHub {
         }
     }
 
-    private func evaluate(_ call: RelayCall) -> RelayResponse {
+    private func evaluate(_ call: RelayRequest) -> RelayResponse {
         if self.isStopping { return .stopping }
         guard let origin = self.peers[call.origin], origin.epoch == call.originEpoch else { return .unknownMember }
         guard let target = self.peers[call.target], target.epoch == call.targetEpoch, target.outgoing.phase == .up,

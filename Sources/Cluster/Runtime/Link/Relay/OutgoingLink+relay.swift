@@ -15,13 +15,13 @@ import Support
 /// Direct attempts continue meanwhile, every 250 to 500 ms.
 ///
 /// Relays also help to detect failures. If a peer's link closes and its port refuses connections, either the peer is
-/// dead or a firewall is rejecting them. The peer is proven dead only if no relay reaches it within `doubtMax`.
+/// dead or a firewall is rejecting them. The peer is proven dead only if no relay reaches it within `deathCheckMax`.
 extension OutgoingLink {
     /// A direct connection to the peer has failed.
-    func onUnreached(_ ending: LinkConnector.Ending, _ reason: String) {
+    func onDirectFailure(_ ending: LinkConnector.Ending, _ reason: String) {
         self.dialing = nil
         self.directFailure = reason
-        self.relayChoice.onUnreached()
+        self.relayChoice.onDirectFailure()
         switch self.phase {
         case .stopped:
             break
@@ -41,7 +41,7 @@ extension OutgoingLink {
         self.hub.loop.assumeIsolated().scheduleTask(in: delay) { [weak self, weak handler] in
             guard let self, let handler, self.dialing === handler else { return }
             self.directFailure = "connection timed out"
-            self.relayChoice.onUnreached()
+            self.relayChoice.onDirectFailure()
             self.callRelay()
         }
     }
@@ -50,13 +50,14 @@ extension OutgoingLink {
     /// connections, a firewall may be the cause, so relays are asked, and the peer is dead if none reaches it either.
     func onProofOfDeath(isCertain: Bool) {
         guard !isCertain else { return self.hub.confirmDead(name: self.name, epoch: self.epoch) }
-        let deadline = self.hub.loop.assumeIsolated().scheduleTask(in: self.hub.configuration.doubtMax) { [weak self] in
+        let deadline = self.hub.loop.assumeIsolated().scheduleTask(in: self.hub.configuration.deathCheckMax) {
+            [weak self] in
             guard let self else { return }
             self.confirmDeath()
         }
-        self.endDoubt()
-        self.doubt = deadline
-        self.relayChoice.onUnreached()
+        self.endDeathCheck()
+        self.deathCheck = deadline
+        self.relayChoice.onDirectFailure()
         self.callRelay()
         self.confirmDeathUnlessProbing()
     }
@@ -66,14 +67,14 @@ extension OutgoingLink {
     }
 
     private func confirmDeath() {
-        guard self.doubt != nil else { return }
-        self.endDoubt()
+        guard self.deathCheck != nil else { return }
+        self.endDeathCheck()
         self.hub.confirmDead(name: self.name, epoch: self.epoch)
     }
 
     /// Ends the wait for relays, because the peer is alive or has been declared dead.
-    func endDoubt() {
-        self.doubt.take()?.cancel()
+    func endDeathCheck() {
+        self.deathCheck.take()?.cancel()
     }
 
     /// Asks the next member to relay the link, if there is one.
@@ -84,7 +85,7 @@ extension OutgoingLink {
             let relay = relays.first(where: { $0.name == name })
         else { return }
         let configuration = self.hub.configuration
-        let call = RelayCall(
+        let call = RelayRequest(
             origin: configuration.name,
             originEpoch: configuration.epoch,
             target: self.name,
@@ -92,31 +93,31 @@ extension OutgoingLink {
         )
         // Twice the time of a connection, as the relay has to reach the peer before it answers.
         let timeout = configuration.connectTimeout + configuration.connectTimeout
-        let opener = RelayOpener(relay: name, call: call, timeout: timeout, link: self)
-        self.relayCall = opener
+        let initiator = RelayInitiator(relay: name, call: call, timeout: timeout, link: self)
+        self.relayCall = initiator
         self.credentials = self.hub.credentials
         // Two layers of TLS: the outer one authenticates this node to the relay, and the inner one is end to end.
         let outer = self.credentials.openings.first { $0.name == relay.provenOpening } ?? self.opening
         let inner = self.opening
         let handler = OutgoingLinkHandler(link: self, via: name)
         self.hub.open(to: relay.address) {
-            try LinkCredentials.protection(outer) + [opener] + LinkCredentials.protection(inner) + [handler]
-        }.whenFailure { [weak self] error in self?.onRelayFailed(opener, Self.reason(error)) }
+            try LinkCredentials.protection(outer) + [initiator] + LinkCredentials.protection(inner) + [handler]
+        }.whenFailure { [weak self] error in self?.onRelayFailed(initiator, Self.reason(error)) }
     }
 
     /// The relay has reached the peer, and the link begins.
-    func onRelayReady(_ opener: RelayOpener) {
-        guard self.relayCall === opener else { return }
+    func onRelayReady(_ initiator: RelayInitiator) {
+        guard self.relayCall === initiator else { return }
         self.relayCall = nil
-        self.endDoubt()
+        self.endDeathCheck()
     }
 
-    func onRelayFailed(_ opener: RelayOpener, _ reason: String) {
-        guard self.relayCall === opener else { return }
+    func onRelayFailed(_ initiator: RelayInitiator, _ reason: String) {
+        guard self.relayCall === initiator else { return }
         self.relayCall = nil
         self.hub.logger.debug(
             "relay node cannot relay the link",
-            metadata: ["peer": "\(self.name.nodeDisplayName)", "relay": "\(opener.relay)", "reason": "\(reason)"]
+            metadata: ["peer": "\(self.name.nodeDisplayName)", "relay": "\(initiator.relay)", "reason": "\(reason)"]
         )
         self.callRelay()
         self.confirmDeathUnlessProbing()
@@ -128,10 +129,10 @@ extension OutgoingLink {
     /// A connection is open. A direct one replaces a relayed one, and never the other way round.
     ///
     /// - Returns: whether the link begins on it at once.
-    func makeWay(for handler: OutgoingLinkHandler, _ channel: any Channel) -> Bool {
+    func switchToDirect(for handler: OutgoingLinkHandler, _ channel: any Channel) -> Bool {
         if handler.via == nil {
             self.dialing = nil
-            self.endDoubt()
+            self.endDeathCheck()
         }
         switch self.phase {
         case .waiting, .connecting:
@@ -155,7 +156,7 @@ extension OutgoingLink {
         guard self.phase == .up else { return channel.close(promise: nil) }
         self.replacement = (handler, channel)
         // If this cannot be sent, the relayed connection has ended already.
-        try? self.feed?.send(.goodbye(.superseded))
+        try? self.feed?.send(.close(.superseded))
         self.hub.loop.assumeIsolated().scheduleTask(in: self.hub.configuration.changeOverMax) { [weak self] in
             guard let self, self.replacement?.handler === handler else { return }
             self.changeOver()

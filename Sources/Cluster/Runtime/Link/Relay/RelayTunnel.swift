@@ -14,14 +14,14 @@ final class RelayTunnel {
     private static let waterMarks = ChannelOptions.Types.WriteBufferWaterMark(low: 64 << 10, high: 256 << 10)
     private static let readAllocator = FixedSizeRecvByteBufferAllocator(capacity: 64 << 10)
 
-    let call: RelayCall
+    let call: RelayRequest
     private unowned let hub: LinkHub
     private let near: any Channel
     private var far: (any Channel)?
     private var isClosed = false
     private var bytes: UInt64 = 0
 
-    init(call: RelayCall, from near: any Channel, hub: LinkHub) {
+    init(call: RelayRequest, from near: any Channel, hub: LinkHub) {
         self.call = call
         self.near = near
         self.hub = hub
@@ -55,8 +55,8 @@ final class RelayTunnel {
             }
     }
 
-    private func makeEnd() -> CoupledEnd {
-        CoupledEnd(onRead: { [weak self] in self?.bytes += UInt64($0) }, onClosed: { [weak self] in self?.close() })
+    private func makeEnd() -> GlueHandler {
+        GlueHandler(onRead: { [weak self] in self?.bytes += UInt64($0) }, onClosed: { [weak self] in self?.close() })
     }
 
     func close() {

@@ -7,7 +7,7 @@ struct FailureLog: Sendable {
     /// How many addresses are remembered. All others share one line a minute.
     static let addressesMax = 256
 
-    private var lines: [String: Allowance] = [:]
+    private var lines: [String: WindowedRateLimit] = [:]
     private(set) var count: UInt64 = 0
 
     /// - Returns: how many failures to log in one line, with those since the last line; nil for no line.
@@ -15,9 +15,9 @@ struct FailureLog: Sendable {
         self.count += 1
         var address = address
         if self.lines[address] == nil, self.lines.count >= Self.addressesMax {
-            self.lines = self.lines.filter { $0.value.isSpent(now) }
+            self.lines = self.lines.filter { $0.value.isExhausted(now) }
             if self.lines.count >= Self.addressesMax { address = "" }
         }
-        return self.lines[address, default: Allowance(in: Self.distance)].takeLine(now).map { $0 + 1 }
+        return self.lines[address, default: WindowedRateLimit(in: Self.distance)].takeLine(now).map { $0 + 1 }
     }
 }

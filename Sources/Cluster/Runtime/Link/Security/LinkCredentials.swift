@@ -28,20 +28,20 @@ package struct LinkCredentials: Sendable {
 
     package let kind: Kind
     /// For links that are accepted; nil without protection.
-    let called: NIOSSLContext?
+    let acceptorContext: NIOSSLContext?
     /// For links that this node opens, in the order in which they are tried; empty without protection.
     let openings: [Opening]
     /// When this node's certificate expires, in seconds since the Unix epoch; nil without one.
     package let expirySeconds: Int?
 
     /// No protection.
-    package static let none = LinkCredentials(kind: .none, called: nil, openings: [])
+    package static let none = LinkCredentials(kind: .none, acceptorContext: nil, openings: [])
 
     var isProtected: Bool { self.kind != .none }
 
-    private init(kind: Kind, called: NIOSSLContext?, openings: [Opening], expirySeconds: Int? = nil) {
+    private init(kind: Kind, acceptorContext: NIOSSLContext?, openings: [Opening], expirySeconds: Int? = nil) {
         self.kind = kind
-        self.called = called
+        self.acceptorContext = acceptorContext
         self.openings = openings
         self.expirySeconds = expirySeconds
     }
@@ -59,8 +59,8 @@ package struct LinkCredentials: Sendable {
     package init(keys ring: KeyRing) throws {
         let secrets = ring.keys.map { (identity: Self.identity(of: $0), secret: Self.secret(of: $0)) }
         let known = Dictionary(secrets) { first, _ in first }
-        var called = Self.keyConfiguration
-        called.pskServerProvider = { context in
+        var acceptorContext = Self.keyConfiguration
+        acceptorContext.pskServerProvider = { context in
             guard let secret = known[context.clientIdentity] else { throw LinkError(.refused, "unknown cluster key") }
             return PSKServerIdentityResponse(key: secret)
         }
@@ -71,7 +71,7 @@ package struct LinkCredentials: Sendable {
             }
             return Opening(context: try NIOSSLContext(configuration: configuration), name: "key \(key.fingerprint)")
         }
-        self.init(kind: .keys, called: try NIOSSLContext(configuration: called), openings: openings)
+        self.init(kind: .keys, acceptorContext: try NIOSSLContext(configuration: acceptorContext), openings: openings)
     }
 
     /// The PSK identity with which the initiator names its key.
@@ -100,15 +100,15 @@ package struct LinkCredentials: Sendable {
         package var certificate: String
         package var privateKey: String
         /// The certificate authorities, which must sign certificates only for this cluster's nodes.
-        package var authority: String
+        package var ca: String
 
-        package init(certificate: String, privateKey: String, authority: String) {
+        package init(certificate: String, privateKey: String, ca: String) {
             self.certificate = certificate
             self.privateKey = privateKey
-            self.authority = authority
+            self.ca = ca
         }
 
-        package var all: [String] { [self.certificate, self.privateKey, self.authority] }
+        package var all: [String] { [self.certificate, self.privateKey, self.ca] }
     }
 
     /// Credentials from certificates. Each end presents one that the certificate authority has signed.
@@ -122,22 +122,22 @@ package struct LinkCredentials: Sendable {
         )
         let chain = identity.chain.map(NIOSSLCertificateSource.certificate)
         let key = NIOSSLPrivateKeySource.privateKey(identity.key)
-        let authorities = try TLSFiles.certificates(files.authority, what: "link CA file")
+        let caCertificates = try TLSFiles.certificates(files.ca, what: "link CA file")
         func makeContext(_ basis: TLSConfiguration) throws(TLSFileError) -> NIOSSLContext {
             var configuration = basis
             configuration.certificateChain = chain
             configuration.privateKey = key
             configuration.minimumTLSVersion = .tlsv13
-            configuration.trustRoots = .certificates(authorities)
+            configuration.trustRoots = .certificates(caCertificates)
             // Members and addresses change, so host names are not checked. The signature of the cluster's own
             // certificate authority is enough.
             configuration.certificateVerification = .noHostnameVerification
             configuration.shutdownTimeout = Self.shutdownTimeout
             return try TLSFiles.makeContext(configuration, certificateFile: files.certificate)
         }
-        let called = try makeContext(.makeServerConfiguration(certificateChain: chain, privateKey: key))
+        let acceptorContext = try makeContext(.makeServerConfiguration(certificateChain: chain, privateKey: key))
         let opening = Opening(context: try makeContext(.makeClientConfiguration()), name: "certificate")
         let expiry = identity.chain.first.map { Int($0.notValidAfter) }
-        self.init(kind: .certificates, called: called, openings: [opening], expirySeconds: expiry)
+        self.init(kind: .certificates, acceptorContext: acceptorContext, openings: [opening], expirySeconds: expiry)
     }
 }

@@ -19,7 +19,7 @@ enum LinkHandshakeFailure {
     /// Describes what is wrong with an initiator's first bytes.
     ///
     /// - Parameter kind: the credentials of this node.
-    static func words(of opening: LinkOpening, _ kind: LinkCredentials.Kind) -> String {
+    static func describe(of opening: LinkPreamble, _ kind: LinkCredentials.Kind) -> String {
         switch (opening, kind) {
         case (.handshake, _):
             """
@@ -39,7 +39,7 @@ enum LinkHandshakeFailure {
     }
 
     /// - Returns: nil if the error is not about the handshake.
-    static func words(ofCalled error: any Error, _ kind: LinkCredentials.Kind) -> String? {
+    static func describe(ofAcceptor error: any Error, _ kind: LinkCredentials.Kind) -> String? {
         guard kind != .none else { return nil }
         if Self.isEnd(error) { return Self.abandoned }
         guard let reason = Self.reason(error) else { return nil }
@@ -50,14 +50,14 @@ enum LinkHandshakeFailure {
                 \(Self.sameKey)
                 """
         }
-        return Self.words(reason, kind, other: "initiator")
+        return Self.describe(reason, kind, other: "initiator")
     }
 
     // MARK: The initiator
 
     /// - Parameter tried: the names of the tried keys, for the log.
     /// - Returns: nil if the error is not about the handshake.
-    static func words(ofOpener error: any Error, _ kind: LinkCredentials.Kind, tried: [String]) -> String? {
+    static func describe(ofInitiator error: any Error, _ kind: LinkCredentials.Kind, tried: [String]) -> String? {
         guard kind != .none else { return nil }
         if Self.isEnd(error) {
             return """
@@ -69,7 +69,7 @@ enum LinkHandshakeFailure {
         if Self.isUnknownKey(error) {
             return "the peer does not have \(tried.joined(separator: ", ")); \(Self.sameKey)"
         }
-        return Self.words(reason, kind, other: "peer")
+        return Self.describe(reason, kind, other: "peer")
     }
 
     /// The acceptor closed the connection after an unprotected hello.
@@ -81,7 +81,7 @@ enum LinkHandshakeFailure {
 
     // MARK: Both
 
-    private static func words(_ reason: String, _ kind: LinkCredentials.Kind, other: String) -> String {
+    private static func describe(_ reason: String, _ kind: LinkCredentials.Kind, other: String) -> String {
         let differs = [
             "protocol version", "unsupported protocol", "no shared cipher", "alert handshake failure",
             "wrong version number",

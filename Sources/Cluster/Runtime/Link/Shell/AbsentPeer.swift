@@ -27,7 +27,7 @@ struct AbsentPeer {
     var until: NIODeadline
 
     /// Whether it is merely unreachable, and may be alive behind a network partition.
-    var isSilent: Bool {
+    var isUnresponsive: Bool {
         self.primary == nil && !self.state.isDead && self.sender != nil && self.until < .distantFuture
     }
 }

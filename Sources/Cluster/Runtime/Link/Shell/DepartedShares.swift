@@ -51,7 +51,7 @@ struct DepartedShares {
 
     private mutating func note(_ entry: TableChange) {
         self.departed[entry.filter] = nil
-        if let interest = entry.interest, interest & TableChange.keptBit != 0 {
+        if let interest = entry.interest, interest & TableChange.persistentBit != 0 {
             self.persistent[entry.filter] = interest
         }
     }

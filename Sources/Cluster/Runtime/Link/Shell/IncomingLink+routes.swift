@@ -46,7 +46,7 @@ extension IncomingLink {
     func keepsDepartedShares(of peer: LinkPeer) -> Bool {
         // The routes of a promoted replica can pass to its primary, and nothing would release them there.
         guard peer.outgoing.primary == nil, self.hub.admission?.isMember(peer.name) != false else { return false }
-        if self.hub.absentPeers.values.contains(where: \.isSilent) { return true }
+        if self.hub.absentPeers.values.contains(where: \.isUnresponsive) { return true }
         return self.hub.peers.values.contains { $0 !== peer && $0.incoming?.isTableCurrent != true }
     }
 }

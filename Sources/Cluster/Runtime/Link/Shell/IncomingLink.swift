@@ -15,7 +15,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     unowned let hub: LinkHub
     let number: UInt64
-    private let source: StrangerLimit.Source
+    private let source: HandshakeLimit.Source
     private var peer: LinkPeer?
     /// The primary, if this is a replication connection.
     private var primary: String?
@@ -26,7 +26,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private(set) var input: LinkInput = LinkInput()
     private var writeReporter: WriteReporter?
     private var hasPendingInput = false
-    private var isTakingIn: Bool = false
+    private var isProcessingInput: Bool = false
     private var isReadHeld = false
     private var acknowledging = FlushPolicy(messages: 256, delay: .milliseconds(2))
     private var unacknowledged = 0
@@ -39,7 +39,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private var lastResponded: NIODeadline
     private var context: ChannelHandlerContext?
 
-    init(hub: LinkHub, number: UInt64, source: StrangerLimit.Source) {
+    init(hub: LinkHub, number: UInt64, source: HandshakeLimit.Source) {
         self.hub = hub
         self.number = number
         self.source = source
@@ -53,7 +53,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.context = context
         context.eventLoop.assumeIsolated().scheduleTask(in: self.hub.configuration.helloTimeout) { [weak self] in
             guard let self, !self.isIdentified else { return }
-            self.fail(LinkError(.silence, "no hello frame received"))
+            self.fail(LinkError(.unresponsive, "no hello frame received"))
         }
     }
 
@@ -66,23 +66,25 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         // Process all received frames, because a peer that stops does not retransmit its last messages.
         self.input.stopOffloading()
         // A failed write closes the channel synchronously, possibly while a frame is being handled.
-        if self.input.hasJobs, !self.isTakingIn { self.work() }
+        if self.input.hasJobs, !self.isProcessingInput { self.work() }
         while self.hasPendingInput { self.processPendingInput() }
         self.onClosed()
         context.fireChannelInactive()
     }
 
     package func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if !self.isIdentified, let words = LinkHandshakeFailure.words(ofCalled: error, self.hub.credentials.kind) {
-            return self.fail(LinkError(.handshake, words))
+        if !self.isIdentified,
+            let explanation = LinkHandshakeFailure.describe(ofAcceptor: error, self.hub.credentials.kind)
+        {
+            return self.fail(LinkError(.handshake, explanation))
         }
         self.hub.logger.debug("incoming link failed", metadata: ["error": "\(plainDescription(of: error))"])
         context.close(promise: nil)
     }
 
     /// The initiator began without the TLS handshake that this node requires. The connection is already closed.
-    func onUnprotected(_ opening: LinkOpening) {
-        self.fail(LinkError(.handshake, LinkHandshakeFailure.words(of: opening, self.hub.credentials.kind)))
+    func onUnprotected(_ opening: LinkPreamble) {
+        self.fail(LinkError(.handshake, LinkHandshakeFailure.describe(of: opening, self.hub.credentials.kind)))
     }
 
     package func read(context: ChannelHandlerContext) {
@@ -118,7 +120,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     /// Processes the frames that have been waiting.
-    func goOn() {
+    func resume() {
         self.work()
         if !self.hasPendingInput { self.acknowledgeIfDue() }
     }
@@ -126,14 +128,14 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private func work() {
         guard !self.isClosed, !self.hasPendingInput, !self.isHeld else { return }
         do throws(LinkError) {
-            self.hasPendingInput = try self.takeIn()
+            self.hasPendingInput = try self.processInput()
         } catch {
             return self.fail(error)
         }
         self.hub.onProgress()
         if self.hasPendingInput {
             let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-            self.hub.turns.schedule(for: self) { bound.value.processPendingInput() }
+            self.hub.scheduler.schedule(for: self) { bound.value.processPendingInput() }
         } else if self.isReadHeld, !self.isHeld, !self.input.isFull {
             self.isReadHeld = false
             self.context?.read()
@@ -147,9 +149,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     /// - Returns: whether some input is left for the next turn.
-    private func takeIn() throws(LinkError) -> Bool {
-        self.isTakingIn = true
-        defer { self.isTakingIn = false }
+    private func processInput() throws(LinkError) -> Bool {
+        self.isProcessingInput = true
+        defer { self.isProcessingInput = false }
         var budget = IntakeBudget()
         // Process the frames left over from the last turn first, so that they do not accumulate.
         if self.isIdentified, try !self.takeFrames(&budget) { return !self.isClosed && !self.isHeld }
@@ -159,10 +161,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             let made = self.input.decoder.buffer.readableBytes - before
             self.peer?.statistics.bytesReceivedRaw += UInt64(made)
             if !self.isIdentified, try !self.input.decoder.canBeHello() {
-                guard LinkOpening.classify(self.input.decoder.buffer) == .handshake else {
+                guard LinkPreamble.classify(self.input.decoder.buffer) == .handshake else {
                     throw LinkError(.notALink, "the connection did not start with a hello frame")
                 }
-                throw LinkError(.handshake, LinkHandshakeFailure.words(of: .handshake, .none))
+                throw LinkError(.handshake, LinkHandshakeFailure.describe(of: .handshake, .none))
             }
             guard try self.takeFrames(&budget) else { return !self.isClosed && !self.isHeld }
             guard hasMore else { return false }
@@ -251,11 +253,12 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
         case .request(let number, let request):
             self.hub.requestHandler?.onRequest(request, number, on: self)
-        case .goodbye(let reason):
-            throw LinkError(.goodbye, reason.explanation)
+        case .close(let reason):
+            throw LinkError(.closedByPeer, reason.explanation)
         case .skipped:
             break
-        case .hello, .helloResponse, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .response, .relay,
+        case .hello, .helloResponse, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .response,
+            .relay,
             .relayResponse, .replication, .replicated, .held, .written:
             throw LinkError(.unexpectedFrame, "frame type \(frame.type) from the initiator")
         }
@@ -286,10 +289,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
         if !areStored {
             peer.receiver.onStoring(first: first)
-            if !self.hub.tellsHeld { self.writeReporter?.onStoring(batch) }
+            if !self.hub.reportsHeld { self.writeReporter?.onStoring(batch) }
         }
         // An acknowledgement that says nothing new would only put off the next one.
-        if areStored || self.hub.tellsHeld { self.unacknowledged += batch.sequenced }
+        if areStored || self.hub.reportsHeld { self.unacknowledged += batch.sequenced }
     }
 
     @discardableResult
@@ -333,7 +336,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         let (response, peer) = self.hub.admit(hello, link: self)
         self.send(.helloResponse(response))
         guard let peer else {
-            throw LinkError(response.decision.failure, "\(hello.origin.nodeDisplayName): \(response.decision.explanation)")
+            throw LinkError(
+                response.decision.failure,
+                "\(hello.origin.nodeDisplayName): \(response.decision.explanation)"
+            )
         }
         if hello.lane == LinkProtocol.messageLane { self.peer = peer } else { self.primary = peer.name }
         self.via = hello.via
@@ -348,7 +354,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func setUpInput(isCompressed: Bool) throws(LinkError) {
-        let onReady: () -> Void = { [weak self] in self?.goOn() }
+        let onReady: () -> Void = { [weak self] in self?.resume() }
         if isCompressed {
             try self.input.startDecompressing(workers: self.hub.workers, onReady: onReady)
         }
@@ -360,16 +366,17 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// Replication frames have no sequence numbers. The `ReplicationLaneReceiver` confirms them.
     private func onReplicationFrame(_ frame: LinkFrame, from primary: String) throws(LinkError) {
         switch frame {
-        case .replication(let replication): try self.hub.replicationReceiver?.onReplication(replication, from: primary, by: self)
+        case .replication(let replication):
+            try self.hub.replicationReceiver?.onReplication(replication, from: primary, by: self)
         case .clocks(let clocks): self.hub.replicationReceiver?.onClocks(clocks, own: self.hub.host.clocks, of: primary)
-        case .goodbye(let reason): throw LinkError(.goodbye, reason.explanation)
+        case .close(let reason): throw LinkError(.closedByPeer, reason.explanation)
         case .skipped: break
         default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) on a replication connection")
         }
     }
 
     /// The initiator wants this node to relay its link to another member. The connection becomes a tunnel.
-    private func onRelayCall(_ call: RelayCall) throws(LinkError) {
+    private func onRelayCall(_ call: RelayRequest) throws(LinkError) {
         guard !self.input.hasUnreadBytes, let context = self.context else {
             throw LinkError(.unexpectedFrame, "the initiator sent data before the handshake completed")
         }
@@ -426,7 +433,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         let now = self.hub.loop.now
         self.acknowledging.onFlushed(at: now)
         self.lastResponded = now
-        if self.hub.tellsHeld, peer.receiver.held > peer.receiver.acknowledgeable {
+        if self.hub.reportsHeld, peer.receiver.held > peer.receiver.acknowledgeable {
             self.send(.held(sequence: peer.receiver.held), flushes: false)
         }
         self.send(.acknowledgement(sequence: peer.receiver.acknowledgeable, tableSequence: peer.storedTableSequence))
@@ -451,16 +458,16 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         // While the socket is not read, a lack of input means nothing. One read of compressed input can take many
         // turns.
         if self.isHeld || self.hasPendingInput { self.lastHeard = now }
-        guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
-            return self.fail(LinkError(.silence, "no data received from the peer"))
+        guard now - self.lastHeard <= self.hub.configuration.idleMax else {
+            return self.fail(LinkError(.unresponsive, "no data received from the peer"))
         }
         if self.lastHeard > self.lastResponded { self.acknowledge() }
     }
 
-    func close(_ reason: LinkGoodbye) {
+    func close(_ reason: LinkCloseReason) {
         guard !self.isClosed else { return }
         self.acknowledge()
-        self.send(.goodbye(reason))
+        self.send(.close(reason))
         self.onClosed()
         self.context?.close(promise: nil)
     }
@@ -469,7 +476,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         guard !self.isClosed else { return }
         self.peer?.receiver.onFailure(error)
         self.hub.onFailure(error, peer: self.peer?.name ?? self.primary, address: self.context?.remoteAddress)
-        if self.isIdentified, error.code != .goodbye, error.code != .silence { self.send(.goodbye(.protocolError)) }
+        if self.isIdentified, error.code != .closedByPeer, error.code != .unresponsive {
+            self.send(.close(.protocolError))
+        }
         self.onClosed()
         self.context?.close(promise: nil)
     }

@@ -149,7 +149,7 @@ final class LinkFeed {
 
     private func sendChanges(of table: OwnTable) throws(LinkError) {
         guard self.snapshot == nil else { return }
-        switch table.catching(after: self.tableCursor, bytesMax: Self.frameBytes) {
+        switch table.catchUp(after: self.tableCursor, bytesMax: Self.frameBytes) {
         case .upToDate:
             break
         case .changes(let first, let changes):

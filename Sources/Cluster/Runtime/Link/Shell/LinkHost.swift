@@ -17,7 +17,7 @@ package protocol LinkHost: AnyObject {
 
     /// The member has become absent, or has returned. While it is absent, QoS 1 and 2 messages are collected for its
     /// persistent sessions, and publishers do not wait for it to acknowledge them.
-    func setAway(_ peer: PeerOutlet, _ isAway: Bool)
+    func setAbsent(_ peer: PeerOutlet, _ isAbsent: Bool)
 
     /// Sets whether there is a link to the peer. Before the first call it counts as linked.
     func setLinked(_ peer: PeerOutlet, _ isLinked: Bool)

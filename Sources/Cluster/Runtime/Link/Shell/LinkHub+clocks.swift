@@ -7,13 +7,13 @@ import Support
 extension LinkHub {
     /// A peer has sent its clocks.
     func onClocks(_ clocks: LinkClocks, of peer: LinkPeer) {
-        peer.clock.onTold(clocks, own: self.host.clocks)
+        peer.clock.onReported(clocks, own: self.host.clocks)
         guard peer.clock.isFarOff != peer.isClockReported, let lead = peer.clock.wallLead else { return }
         peer.isClockReported = peer.clock.isFarOff
         if peer.isClockReported {
             self.logger.warning(
                 "clock skew between nodes; older retained messages may overwrite newer ones; synchronize the clocks",
-                metadata: ["peer": "\(peer.name.nodeDisplayName)", "clock": "\(PeerClock.words(lead: lead))"]
+                metadata: ["peer": "\(peer.name.nodeDisplayName)", "clock": "\(PeerClock.describe(lead: lead))"]
             )
         } else {
             self.logger.notice("clock skew between nodes resolved", metadata: ["peer": "\(peer.name.nodeDisplayName)"])
@@ -28,7 +28,7 @@ extension LinkHub {
 
 extension PeerClock {
     /// The difference in words: "2 d ahead", "90 s behind".
-    package static func words(lead: Int64) -> String {
+    package static func describe(lead: Int64) -> String {
         let seconds = lead.magnitude / 1_000
         let amount =
             switch seconds {

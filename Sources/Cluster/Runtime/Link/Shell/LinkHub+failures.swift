@@ -26,7 +26,7 @@ extension LinkHub {
             guard let failures = self.failures.onFailure(of: caller, now: self.loop.now) else { return }
             metadata["failures"] = "\(failures)"
         }
-        let isExpected = error.code == .goodbye || (error.code == .refused && peer != nil)
+        let isExpected = error.code == .closedByPeer || (error.code == .refused && peer != nil)
         self.logger.log(level: isExpected ? .debug : .warning, "link refused or closed", metadata: metadata)
     }
 }

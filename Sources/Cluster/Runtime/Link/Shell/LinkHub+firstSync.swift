@@ -6,16 +6,18 @@ extension LinkHub {
     /// Waits until there are peers and this node has the subscriptions and retained messages of all of them. Call it
     /// once, at the start.
     ///
-    /// - Parameter patience: how long to wait for a first peer; nil for `timeout`.
+    /// - Parameter gracePeriod: how long to wait for a first peer; nil for `timeout`.
     /// - Returns: false after a timeout, or if the wait was cancelled.
-    package func whenInSync(within timeout: TimeAmount, orAloneFor patience: TimeAmount? = nil) -> EventLoopFuture<Bool>
-    {
+    package func whenInSync(
+        within timeout: TimeAmount,
+        orAloneFor gracePeriod: TimeAmount? = nil
+    ) -> EventLoopFuture<Bool> {
         guard !self.isFirstSyncOver else { return self.loop.makeSucceededFuture(false) }
         let promise = self.loop.makePromise(of: Bool.self)
         self.firstSync = promise
         self.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finishFirstSync(false) }
-        if let patience {
-            self.loop.assumeIsolated().scheduleTask(in: patience) { [weak self] in
+        if let gracePeriod {
+            self.loop.assumeIsolated().scheduleTask(in: gracePeriod) { [weak self] in
                 if let self, self.peers.isEmpty { self.finishFirstSync(false) }
             }
         }

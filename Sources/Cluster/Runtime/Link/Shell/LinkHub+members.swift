@@ -10,7 +10,7 @@ extension LinkHub {
     /// A member with a link port is alive. This node maintains a link to it from now on.
     package func memberAlive(name: String, epoch: UInt64, address: SocketAddress) {
         guard !self.isStopping, name != self.configuration.name else { return }
-        let wasUnreachable: Bool = self.absentPeers[name]?.isSilent == true
+        let wasUnreachable: Bool = self.absentPeers[name]?.isUnresponsive == true
         if let known = self.peers[name] {
             if known.epoch > epoch { return }
             known.deferredDeath.take()?.cancel()
@@ -23,7 +23,7 @@ extension LinkHub {
         var absent = self.absentPeers.removeValue(forKey: name)
         if self.lifecycle?.shouldResume(node, from: absent, wasUnreachable: wasUnreachable) == false { absent = nil }
         // A restarted peer starts a new stream to this node. The stream to it resumes where its hello answer says.
-        let kept = absent.flatMap { $0.epoch == epoch ? $0 : nil }
+        let previous = absent.flatMap { $0.epoch == epoch ? $0 : nil }
         let sender = absent?.sender ?? LinkSender(stream: self.nextStream(), limits: self.configuration.sender)
         let outlet = absent?.outlet ?? self.host.attach(peer: name)
         let outgoing = OutgoingLink(
@@ -36,7 +36,7 @@ extension LinkHub {
             hub: self
         )
         outgoing.primary = absent?.primary
-        self.host.setAway(outlet, false)
+        self.host.setAbsent(outlet, false)
         self.observer?.attached(peer: name, slot: outlet.slot)
         self.observer?.memberKnown(name, epoch: epoch)
         self.host.setLinked(outlet, false)
@@ -44,17 +44,17 @@ extension LinkHub {
             name: name,
             epoch: epoch,
             outgoing: outgoing,
-            receiver: kept?.receiver ?? LinkReceiver(),
-            table: kept?.table ?? PeerTable()
+            receiver: previous?.receiver ?? LinkReceiver(),
+            table: previous?.table ?? PeerTable()
         )
         self.peers[name] = peer
-        if let kept, kept.table.count > 0, !kept.hasOldRoutes {
-            self.host.replaceRoutes(kept.table.all, of: outlet)
+        if let previous, previous.table.count > 0, !previous.hasOldRoutes {
+            self.host.replaceRoutes(previous.table.all, of: outlet)
         } else {
             peer.oldRoutes = absent?.routes ?? []
         }
         // Report an empty table too, because its sequence number matters.
-        if let kept { self.observer?.tableAdvanced(peer: name, to: kept.table.sequence) }
+        if let previous { self.observer?.tableAdvanced(peer: name, to: previous.table.sequence) }
         self.lifecycle?.didAddPeer(node)
         if self.admission?.defersLinks != true { outgoing.connect() }
     }
@@ -65,7 +65,7 @@ extension LinkHub {
     /// nodes that were in contact all along. They are refuted within milliseconds. Acting on them would needlessly end
     /// links, replication and migrations, so a responsive member gets a moment to refute them.
     package func memberFailed(name: String, epoch: UInt64) {
-        guard let peer = self.peers[name], peer.epoch == epoch, !peer.isDead, peer.outgoing.isLively else {
+        guard let peer = self.peers[name], peer.epoch == epoch, !peer.isDead, peer.outgoing.isResponsive else {
             return self.memberDeparted(name: name, epoch: epoch)
         }
         guard peer.deferredDeath == nil else { return }
@@ -105,7 +105,7 @@ extension LinkHub {
     func forget(_ peer: LinkPeer) {
         var sender = self.end(peer)
         let awaitedUntil: NIODeadline? = self.lifecycle?.onUnlinked(peer)
-        var routes = peer.keptRoutes
+        var routes = peer.persistentRoutes
         routes += self.routePolicy?.additionalRoutes(of: peer, besides: routes) ?? []
         let shares = self.takeShares(of: &sender, all: false)
         peer.outlet.backing?.exclude(shares: shares)
@@ -113,7 +113,7 @@ extension LinkHub {
             self.detach(peer.outlet)
         } else {
             peer.outlet.awaitedUntil = awaitedUntil
-            self.host.setAway(peer.outlet, true)
+            self.host.setAbsent(peer.outlet, true)
             self.observer?.detached(peer: peer.name)
             self.host.replaceRoutes(routes, of: peer.outlet)
             peer.outlet.onPending = { [weak self] in self?.collect(forAbsent: peer.name) }
@@ -195,7 +195,9 @@ extension LinkHub {
         do throws(LinkError) {
             let (records, count) = outlet.take()
             // The adopted sessions have these messages, so they are not lost.
-            if outlet.isRedundant, self.absentPeers[name]?.sender?.hasRoom(for: count, bytes: records.readableBytes) == false {
+            if outlet.isRedundant,
+                self.absentPeers[name]?.sender?.hasRoom(for: count, bytes: records.readableBytes) == false
+            {
                 self.absentPeers[name]?.outlet = nil
                 return self.detach(outlet)
             }
@@ -213,7 +215,9 @@ extension LinkHub {
     func keep(_ records: ByteBuffer, for primary: NodeID) {
         guard self.absentPeers[primary.name]?.epoch == primary.epoch else { return }
         // The replacement has these messages, so a full backlog must not count them as lost.
-        guard self.absentPeers[primary.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else { return }
+        guard self.absentPeers[primary.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else {
+            return
+        }
         do throws(LinkError) {
             try self.absentPeers[primary.name]?.sender?.enqueue(records)
         } catch {
@@ -247,11 +251,12 @@ extension LinkHub {
             table: PeerTable(),
             sender: nil,
             // Each failover has a name of its own, so those positions would accumulate.
-            until: position.name.isPromotedReplicaName ? self.loop.now + self.configuration.absenceGrace : .distantFuture
+            until: position.name.isPromotedReplicaName
+                ? self.loop.now + self.configuration.absenceGrace : .distantFuture
         )
     }
 
-    func forgetForGood(_ name: String, _ peer: AbsentPeer) {
+    func forgetPermanently(_ name: String, _ peer: AbsentPeer) {
         self.absentPeers[name] = nil
         self.lifecycle?.peerExpired(name, peer)
         if !self.isStopping { self.observer?.memberLost(name) }

@@ -21,7 +21,7 @@ extension LinkHub {
             $0.outgoing.phase != .up || $0.incoming?.isTableCurrent != true
         }
         // An entry with epoch 0 only holds control messages for a node that has never been a peer.
-        return linking.map(\.name) + self.absentPeers.filter { $0.value.isSilent && $0.value.epoch != 0 }.keys
+        return linking.map(\.name) + self.absentPeers.filter { $0.value.isUnresponsive && $0.value.epoch != 0 }.keys
     }
 
     /// The complete status, including the round-trip times, which are read from the kernel.

@@ -28,7 +28,7 @@ package final class LinkHub {
     /// This node's own table of subscriptions. Each link reads from it what its peer lacks.
     package private(set) var ownTable = OwnTable()
     let transport: any LinkTransport
-    let turns: LoopTurns
+    let scheduler: LoopJobScheduler
     /// Nil if the node has one shard. Set before the hub listens.
     var workers: LinkWorkers?
     var generator: any RandomNumberGenerator
@@ -41,7 +41,7 @@ package final class LinkHub {
     /// Called when a link to a member is up, or a member has opened a replication connection.
     var onConnected: () -> Void = {}
     /// Whether peers are sent *held* for messages that are here and not yet replicated.
-    var tellsHeld = false
+    var reportsHeld = false
     /// The peer that has links to the most other members, according to its latest hello. It matters only at startup.
     var mostLinked = (peer: "", count: 0)
     /// Members whose messages are paused until `release`.
@@ -55,7 +55,7 @@ package final class LinkHub {
     private var lastIncoming: UInt64 = 0
     /// The credentials for new connections.
     var credentials: LinkCredentials
-    private var strangers: StrangerLimit
+    private var handshakes: HandshakeLimit
     var failures = FailureLog()
     var refusals: RefusalHistory = RefusalHistory()
     var rejection: LinkRejection = LinkRejection()
@@ -82,20 +82,20 @@ package final class LinkHub {
         configuration: LinkConfiguration,
         host: any LinkHost,
         logger: Logger,
-        turns: LoopTurns? = nil,
+        scheduler: LoopJobScheduler? = nil,
         transport: (any LinkTransport)? = nil,
         generator: any RandomNumberGenerator = SystemRandomNumberGenerator()
     ) {
         self.loop = loop
         self.timerOrigin = .uptimeNanoseconds(loop.now.uptimeNanoseconds / 200_000_000 * 200_000_000)
-        self.turns = turns ?? LoopTurns(loop: loop)
+        self.scheduler = scheduler ?? LoopJobScheduler(loop: loop)
         self.transport = transport ?? SocketTransport(loop: loop, logger: logger)
         self.generator = generator
         self.configuration = configuration
         self.credentials = configuration.credentials
-        self.strangers = StrangerLimit(
-            most: configuration.strangersMax,
-            mostOfSource: configuration.strangersOfAddressMax
+        self.handshakes = HandshakeLimit(
+            most: configuration.handshakesMax,
+            mostOfSource: configuration.handshakesPerAddressMax
         )
         self.host = host
         self.logger = logger
@@ -129,7 +129,7 @@ package final class LinkHub {
         }
         guard isLocal || self.credentials.isProtected || AddressRule.isPrivate(address) else {
             let error = LinkError(
-                .strangerAddress,
+                .publicAddress,
                 """
                 links from public addresses require a cluster key or certificates; set the same --cluster-key-file \
                 or --cluster-secret on all nodes
@@ -138,11 +138,11 @@ package final class LinkHub {
             self.onFailure(error, peer: nil, address: address)
             throw error
         }
-        let source = StrangerLimit.Source(address)
-        let isOfMember = self.peers.values.contains { StrangerLimit.Source($0.outgoing.address) == source }
-        guard self.strangers.onOpened(source, isOfMember: isOfMember) else {
+        let source = HandshakeLimit.Source(address)
+        let isOfMember = self.peers.values.contains { HandshakeLimit.Source($0.outgoing.address) == source }
+        guard self.handshakes.onOpened(source, isOfMember: isOfMember) else {
             let error = LinkError(
-                .tooManyStrangers,
+                .tooManyHandshakes,
                 "too many unauthenticated connections are open"
             )
             self.onFailure(error, peer: nil, address: address)
@@ -151,7 +151,7 @@ package final class LinkHub {
         self.lastIncoming += 1
         let link = IncomingLink(hub: self, number: self.lastIncoming, source: source)
         self.incoming[link.number] = link
-        if !isLocal, let context = self.credentials.called {
+        if !isLocal, let context = self.credentials.acceptorContext {
             try channel.pipeline.syncOperations.addHandler(LinkOpeningHandler(link: link))
             try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: context))
         }
@@ -193,7 +193,7 @@ package final class LinkHub {
         for link in self.incoming.values { link.close(.stopping) }
         self.closeTunnels { _ in true }
         for peer in self.peers.values { self.detach(peer.outlet) }
-        for (name, peer) in self.absentPeers { self.forgetForGood(name, peer) }
+        for (name, peer) in self.absentPeers { self.forgetPermanently(name, peer) }
         self.peers = [:]
         stopped.succeed()
     }
@@ -250,7 +250,7 @@ package final class LinkHub {
 
     package func release(_ name: String) {
         guard self.held.remove(name) != nil else { return }
-        self.peers[name]?.incoming?.goOn()
+        self.peers[name]?.incoming?.resume()
     }
 
     /// Whether there are peers, and this node and all of them have caught up with each other.
@@ -277,7 +277,9 @@ package final class LinkHub {
         }
         let peer = self.peers[hello.origin]
         response.decision = self.decision(hello, peer)
-        if response.decision == .accepted, self.admission?.mustWait(hello) == true { response.decision = .unknownMember }
+        if response.decision == .accepted, self.admission?.mustWait(hello) == true {
+            response.decision = .unknownMember
+        }
         guard response.decision == .accepted, let peer, let version = hello.commonVersion() else {
             return (response, nil)
         }
@@ -327,12 +329,12 @@ package final class LinkHub {
 
     /// A connection's initiator has been identified as a member, or the connection is closed. It no longer counts as
     /// unauthenticated.
-    func onIdentified(_ source: StrangerLimit.Source) {
-        self.strangers.onClosed(source)
+    func onIdentified(_ source: HandshakeLimit.Source) {
+        self.handshakes.onClosed(source)
     }
 
     /// The number of unauthenticated connections.
-    var strangerCount: Int { self.strangers.open }
+    var handshakeCount: Int { self.handshakes.open }
 
     func onIncomingClosed(_ link: IncomingLink) {
         self.incoming[link.number] = nil
@@ -345,7 +347,7 @@ package final class LinkHub {
         let now = self.loop.now
         for peer in self.peers.values { peer.outgoing.onHeartbeat(now: now) }
         for link in self.incoming.values { link.onTick(now: now) }
-        for (name, peer) in self.absentPeers where peer.until <= now { self.forgetForGood(name, peer) }
+        for (name, peer) in self.absentPeers where peer.until <= now { self.forgetPermanently(name, peer) }
         self.lifecycle?.onHeartbeat(now: now)
     }
 

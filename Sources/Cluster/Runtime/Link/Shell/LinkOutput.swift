@@ -27,7 +27,7 @@ final class LinkOutput {
     }
 
     /// Lets other loops compress.
-    func offload(to workers: LinkWorkers?, for link: any LinkOpener) {
+    func offload(to workers: LinkWorkers?, for link: any LinkInitiator) {
         guard let workers, let compressor = self.compressor else { return }
         self.parallel = ParallelCompressor(stream: compressor, workers: workers) { [weak self, weak link] in
             guard let self, let link else { return }
@@ -35,7 +35,7 @@ final class LinkOutput {
         }
     }
 
-    private func onCompressed(_ link: any LinkOpener) {
+    private func onCompressed(_ link: any LinkInitiator) {
         let wasFull: Bool = self.parallel?.isFull == true
         do throws(LinkError) {
             try self.parallel?.collect(into: &self.gathered)
@@ -50,7 +50,7 @@ final class LinkOutput {
 
     func send(_ frame: LinkFrame) throws(LinkError) {
         // The connection may be closed right after the next flush.
-        if case .goodbye = frame { self.parallel?.stopOffloading() }
+        if case .close = frame { self.parallel?.stopOffloading() }
         self.scratch.clear()
         frame.encode(into: &self.scratch)
         try self.append(self.scratch)

@@ -65,8 +65,8 @@ package final class LinkPeer {
     }
 
     /// The routes of persistent sessions. Messages are collected for these while the member is absent.
-    var keptRoutes: [TableChange] {
-        let known = self.table.all.filter { ($0.interest ?? 0) & TableChange.keptBit != 0 }
+    var persistentRoutes: [TableChange] {
+        let known = self.table.all.filter { ($0.interest ?? 0) & TableChange.persistentBit != 0 }
         return known + self.oldRoutes(besides: known)
     }
 

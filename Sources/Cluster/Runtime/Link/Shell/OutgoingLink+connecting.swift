@@ -46,7 +46,7 @@ extension OutgoingLink {
             guard let self, self.dialing === handler else { return }
             self.hub.failureCounts.count(.unreachable)
             let ending: LinkConnector.Ending = Self.isRefusal(error) ? .connectionRefused : .other
-            self.onUnreached(ending, Self.reason(error))
+            self.onDirectFailure(ending, Self.reason(error))
         }
         self.callRelay(ifStill: handler)
     }
@@ -77,11 +77,12 @@ extension OutgoingLink {
         }
         self.keyChoice.reset()
         let tried = openings.map(\.name)
-        guard let words = LinkHandshakeFailure.words(ofOpener: error, self.credentials.kind, tried: tried) else {
+        guard let explanation = LinkHandshakeFailure.describe(ofInitiator: error, self.credentials.kind, tried: tried)
+        else {
             return
         }
-        self.onHandshakeFailed(words)
-        self.onDown(.other, words, wasConnected: false)
+        self.onHandshakeFailed(explanation)
+        self.onDown(.other, explanation, wasConnected: false)
     }
 
     /// The acceptor closed the connection instead of responding.

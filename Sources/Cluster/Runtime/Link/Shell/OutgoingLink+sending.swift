@@ -138,7 +138,7 @@ extension OutgoingLink {
             self?.drain()
         }
         let bound = NIOLoopBound(step, eventLoop: self.hub.loop)
-        self.hub.turns.schedule(for: self) { bound.value() }
+        self.hub.scheduler.schedule(for: self) { bound.value() }
     }
 
     /// Called once every heartbeat interval, and at the start of a connection.
@@ -146,8 +146,8 @@ extension OutgoingLink {
         self.relieveIfUnreachable(now: now)
         if self.wasCongested, self.outlet.isBypassed { self.reportProgress() }
         guard self.isSending, let feed = self.feed else { return }
-        guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
-            return self.fail(LinkError(.silence, "no data received from the peer"))
+        guard now - self.lastHeard <= self.hub.configuration.idleMax else {
+            return self.fail(LinkError(.unresponsive, "no data received from the peer"))
         }
         do throws(LinkError) {
             try feed.sendHeartbeat(sequence: self.sender.lastSentSequence, table: self.hub.ownTable)

@@ -8,7 +8,7 @@ import Support
 /// this node has for it.
 ///
 /// Owned by the link loop. It carries out the decisions of `LinkConnector`, `LinkSender`, `FlushPolicy` and `OwnTable`.
-package final class OutgoingLink: LinkOpener {
+package final class OutgoingLink: LinkInitiator {
     enum Phase {
         case waiting
         case connecting
@@ -42,10 +42,10 @@ package final class OutgoingLink: LinkOpener {
     /// The direct connection that takes over as soon as the relayed one has closed gracefully.
     var replacement: (handler: OutgoingLinkHandler, channel: any Channel)?
     /// The pending request to a member to relay the link.
-    var relayCall: RelayOpener?
+    var relayCall: RelayInitiator?
     var relayChoice = RelayChoice()
     /// Set while the peer appears to be dead and a relay is trying to reach it. The task ends that wait.
-    var doubt: Scheduled<Void>?
+    var deathCheck: Scheduled<Void>?
     /// Why the last direct attempt failed.
     var directFailure: String?
     /// The name of the credentials with which the last direct link was accepted.
@@ -108,7 +108,7 @@ package final class OutgoingLink: LinkOpener {
     // MARK: Connecting
 
     func onConnected(_ handler: OutgoingLinkHandler, channel: any Channel) {
-        guard self.makeWay(for: handler, channel) else { return }
+        guard self.switchToDirect(for: handler, channel) else { return }
         self.phase = .awaitingResponse
         self.handler = handler
         self.via = handler.via
@@ -119,7 +119,7 @@ package final class OutgoingLink: LinkOpener {
         let timeout = self.hub.configuration.helloTimeout
         channel.eventLoop.assumeIsolated().scheduleTask(in: timeout) { [weak self, weak handler] in
             guard let self, let handler, self.handler === handler, self.phase == .awaitingResponse else { return }
-            self.fail(LinkError(.silence, "no response to the hello frame"))
+            self.fail(LinkError(.unresponsive, "no response to the hello frame"))
         }
     }
 
@@ -144,7 +144,7 @@ package final class OutgoingLink: LinkOpener {
             now: self.hub.loop.now,
             using: &self.hub.generator
         )
-        if instruction.isProofOfDeath { self.onProofOfDeath(isCertain: ending == .reborn) }
+        if instruction.isProofOfDeath { self.onProofOfDeath(isCertain: ending == .restarted) }
         if self.isStopping { return self.stopNow() }
         self.hub.enforceDeath(on: self.name)
         // The member may just have been declared dead.
@@ -189,7 +189,7 @@ package final class OutgoingLink: LinkOpener {
     func fail(_ error: LinkError) {
         guard self.channel != nil else { return }
         self.hub.failureCounts.count(error.code)
-        let level: Logger.Level = [.goodbye, .refused, .version].contains(error.code) ? .info : .warning
+        let level: Logger.Level = [.closedByPeer, .refused, .version].contains(error.code) ? .info : .warning
         self.hub.logger.log(
             level: level,
             "closing link",
@@ -197,8 +197,9 @@ package final class OutgoingLink: LinkOpener {
         )
         let wasUp = self.phase == .up
         if error.code == .sequence { self.sender.restart(stream: self.hub.nextStream()) }
-        let isRebirth = self.lastRefusal == .wrongTarget && error.code == .refused
-        let ending: LinkConnector.Ending = isRebirth ? .reborn : error.code == .goodbye ? .goodbye : .other
+        let hasRestarted = self.lastRefusal == .wrongTarget && error.code == .refused
+        let ending: LinkConnector.Ending =
+            hasRestarted ? .restarted : error.code == .closedByPeer ? .peerStopping : .other
         self.onDown(ending, "\(error)", wasConnected: wasUp)
     }
 
@@ -209,13 +210,13 @@ package final class OutgoingLink: LinkOpener {
     }
 
     /// Whether the link is open and the peer has answered the last heartbeat, or is about to.
-    var isLively: Bool { self.phase == .up && !self.hasMissedHeartbeat }
+    var isResponsive: Bool { self.phase == .up && !self.hasMissedHeartbeat }
 
     /// Whether the link has been up, and has since been unresponsive or down for longer than a heartbeat interval.
     var hasMissedHeartbeat: Bool {
         let interval: TimeAmount = self.hub.configuration.heartbeatInterval
-        let silence: TimeAmount = self.hub.loop.now - (self.phase == .up ? self.lastHeard : self.changedAt)
-        return self.connects > 0 && silence > interval + .nanoseconds(interval.nanoseconds / 4)
+        let idle: TimeAmount = self.hub.loop.now - (self.phase == .up ? self.lastHeard : self.changedAt)
+        return self.connects > 0 && idle > interval + .nanoseconds(interval.nanoseconds / 4)
     }
 
     func onFrame(_ frame: LinkFrame) throws(LinkError) {
@@ -244,8 +245,8 @@ package final class OutgoingLink: LinkOpener {
             try self.hub.requestHandler?.onReport(part, from: self)
         case (.up, .response(let number, let isLast, let part)):
             try self.hub.requestHandler?.onResponse(part, isLast: isLast, to: number, from: self.name)
-        case (_, .goodbye(let reason)):
-            throw LinkError(.goodbye, reason.explanation)
+        case (_, .close(let reason)):
+            throw LinkError(.closedByPeer, reason.explanation)
         case (_, .skipped):
             break
         default:
@@ -349,7 +350,7 @@ package final class OutgoingLink: LinkOpener {
         self.gatherDeferred()
         self.collect()
         self.end()
-        self.sender.onPeerAway()
+        self.sender.onPeerAbsent()
         return self.sender
     }
 
@@ -364,10 +365,10 @@ package final class OutgoingLink: LinkOpener {
         guard self.phase != .stopped else { return }
         let channel = self.channel
         self.replacement.take()?.channel.close(promise: nil)
-        self.endDoubt()
+        self.endDeathCheck()
         if self.phase == .up {
             // If this cannot be sent any more, the peer misses only the reason.
-            try? self.feed?.send(.goodbye(.stopping))
+            try? self.feed?.send(.close(.stopping))
         }
         self.forgetConnection()
         self.log("link closed")

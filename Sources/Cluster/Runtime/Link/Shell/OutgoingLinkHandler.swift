@@ -2,7 +2,7 @@ import DunlinClusterCore
 import NIOCore
 
 /// The initiator's end of a link, as seen by the handler of its connection.
-protocol LinkOpener: AnyObject {
+protocol LinkInitiator: AnyObject {
     func onConnected(_ handler: OutgoingLinkHandler, channel: any Channel)
     func onClosed(_ handler: OutgoingLinkHandler)
     /// TLS or the socket has failed.
@@ -28,12 +28,12 @@ final class OutgoingLinkHandler: ChannelInboundHandler {
     /// Acceptors send short frames. The longest is a part of a check report.
     private static let frameBytesMax = 64 << 10
 
-    private weak let link: (any LinkOpener)?
+    private weak let link: (any LinkInitiator)?
     /// The member that relays the connection; nil for a direct one.
     let via: String?
     private var decoder = LinkFrameDecoder(frameBytesMax: OutgoingLinkHandler.frameBytesMax)
 
-    init(link: any LinkOpener, via: String?) {
+    init(link: any LinkInitiator, via: String?) {
         self.link = link
         self.via = via
     }

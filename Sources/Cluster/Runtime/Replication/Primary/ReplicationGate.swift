@@ -14,9 +14,9 @@ final class ReplicationGate: Sendable {
         var released: UInt64?
         var reads: [(read: StorageRead, generation: UInt64)] = []
 
-        var isShut: Bool { self.isFull || self.untaken >= ReplicationGate.untakenMax }
+        var isClosed: Bool { self.isFull || self.untaken >= ReplicationGate.untakenMax }
 
-        mutating func open() -> CheckedContinuation<Void, Never>? { self.isShut ? nil : self.waiting.take() }
+        mutating func open() -> CheckedContinuation<Void, Never>? { self.isClosed ? nil : self.waiting.take() }
     }
 
     private static let untakenMax = 8 << 20
@@ -32,11 +32,11 @@ final class ReplicationGate: Sendable {
     /// Waits while the replicas are too far behind.
     func pass() async {
         await withCheckedContinuation { continuation in
-            let isShut = self.state.withLock { state in
-                if state.isShut { state.waiting = continuation }
-                return state.isShut
+            let isClosed = self.state.withLock { state in
+                if state.isClosed { state.waiting = continuation }
+                return state.isClosed
             }
-            if !isShut { continuation.resume() }
+            if !isClosed { continuation.resume() }
         }
     }
 

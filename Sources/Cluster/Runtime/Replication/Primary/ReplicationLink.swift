@@ -9,7 +9,7 @@ import NIOCore
 /// It is separate from the link for messages, so that neither can block the other, and is never relayed.
 ///
 /// Owned by the link loop.
-final class ReplicationLink: LinkOpener {
+final class ReplicationLink: LinkInitiator {
     private enum Phase {
         case waiting
         case connecting
@@ -21,9 +21,9 @@ final class ReplicationLink: LinkOpener {
     /// How much is sent in one turn of the event loop, and the pause between two turns. The loop polls its sockets only
     /// when no task is ready.
     private static let turnBytes = 1 << 20
-    private static let turnDistance = TimeAmount.microseconds(50)
+    private static let turnInterval = TimeAmount.microseconds(50)
     /// How often this node's clocks are sent again, because clocks drift.
-    private static let clocksDistance = TimeAmount.minutes(1)
+    private static let clocksInterval = TimeAmount.minutes(1)
 
     let name: String
     private unowned let hub: LinkHub
@@ -77,7 +77,7 @@ final class ReplicationLink: LinkOpener {
         let timeout = self.hub.configuration.helloTimeout
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self, weak handler] in
             guard let self, let handler, self.isPresent(handler), self.phase == .awaitingResponse else { return }
-            self.fail(LinkError(.silence, "no response to the hello frame"))
+            self.fail(LinkError(.unresponsive, "no response to the hello frame"))
         }
     }
 
@@ -101,7 +101,7 @@ final class ReplicationLink: LinkOpener {
     func fail(_ error: LinkError) {
         guard self.phase != .stopped else { return }
         self.hub.failureCounts.count(error.code)
-        let isExpected = [.goodbye, .refused, .silence].contains(error.code)
+        let isExpected = [.closedByPeer, .refused, .unresponsive].contains(error.code)
         self.hub.logger.log(
             level: isExpected ? .debug : .warning,
             "closing replication connection",
@@ -140,7 +140,7 @@ final class ReplicationLink: LinkOpener {
     func stop() {
         guard self.phase != .stopped else { return }
         // If this cannot be sent, the replica node only misses the reason.
-        try? self.output?.send(.goodbye(.stopping))
+        try? self.output?.send(.close(.stopping))
         try? self.output?.flush()
         self.leaveConnection()
         self.phase = .stopped
@@ -155,14 +155,16 @@ final class ReplicationLink: LinkOpener {
         switch (self.phase, frame) {
         case (.awaitingResponse, .helloResponse(let response)): try self.onResponse(response)
         case (.up, .replicated(let response)): try self.shell?.onResponse(response, from: self)
-        case (_, .goodbye(let reason)): throw LinkError(.goodbye, reason.explanation)
+        case (_, .close(let reason)): throw LinkError(.closedByPeer, reason.explanation)
         case (_, .skipped): break
         default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) from a replica node")
         }
     }
 
     private func onResponse(_ response: LinkHelloResponse) throws(LinkError) {
-        guard response.decision == .accepted else { throw LinkError(response.decision.failure, response.decision.explanation) }
+        guard response.decision == .accepted else {
+            throw LinkError(response.decision.failure, response.decision.explanation)
+        }
         guard let channel = self.channel else { return }
         let compressor = try self.hub.accept(response, of: self.name, epoch: self.epoch)
         self.output = LinkOutput(channel: channel, compressor: compressor)
@@ -188,7 +190,7 @@ final class ReplicationLink: LinkOpener {
         var remaining = Self.turnBytes
         do throws(LinkError) {
             if self.clocksDue <= self.hub.loop.now {
-                self.clocksDue = self.hub.loop.now + Self.clocksDistance
+                self.clocksDue = self.hub.loop.now + Self.clocksInterval
                 try output.send(.clocks(self.hub.host.clocks))
             }
             while remaining > 0, output.isWritable, let message = self.queue.popFirst() {
@@ -201,7 +203,7 @@ final class ReplicationLink: LinkOpener {
         }
         guard remaining <= 0, !self.queue.isEmpty else { return }
         self.isTurnScheduled = true
-        self.hub.loop.assumeIsolated().scheduleTask(in: Self.turnDistance) { [weak self] in
+        self.hub.loop.assumeIsolated().scheduleTask(in: Self.turnInterval) { [weak self] in
             guard let self else { return }
             self.isTurnScheduled = false
             self.drain()

@@ -19,7 +19,7 @@ final class ReplicationShell {
         var completion: @Sendable (_ isReplicated: Bool) -> Void
     }
 
-    private static let timerDistance = TimeAmount.milliseconds(200)
+    private static let timerInterval = TimeAmount.milliseconds(200)
     /// With `reject`, how long clients wait for a replica. Another node may be about to replace a lost replica node.
     private static let rejectTime = TimeAmount.seconds(1)
     /// How long replacing a replica node that stops gracefully may take without causing a warning.
@@ -51,8 +51,8 @@ final class ReplicationShell {
     private var warningDue: NIODeadline?
 
     /// Since when no replica has been in sync; nil if one is.
-    private var aloneSince: NIODeadline?
-    private var aloneBefore = TimeAmount.zero
+    private var unreplicatedSince: NIODeadline?
+    private var unreplicatedBefore = TimeAmount.zero
     private var unsafeMessages: UInt64 = 0
     private var underReplicatedMessages: UInt64 = 0
 
@@ -82,7 +82,7 @@ final class ReplicationShell {
         )
         self.replicaSet = ReplicaSet(primary: self.primary, count: configuration.count, stored: 0)
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
-        self.timer = hub.timer(every: Self.timerDistance) { bound.value.onTime() }
+        self.timer = hub.timer(every: Self.timerInterval) { bound.value.onTime() }
     }
 
     var violatedInvariant: String? { self.replicaSet.violatedInvariant }
@@ -90,12 +90,12 @@ final class ReplicationShell {
     /// Starts to look for replica nodes.
     func begin() {
         guard let stored = self.beginReplication.take()?() else { return }
-        self.aloneSince = self.hub.loop.now
+        self.unreplicatedSince = self.hub.loop.now
         self.lastBatch = stored
         self.replicaSet = ReplicaSet(
             primary: self.primary,
             count: self.wanted,
-            mayBeAlone: self.withoutReplica == .degrade,
+            allowsNoReplica: self.withoutReplica == .degrade,
             stored: stored
         )
     }
@@ -109,7 +109,7 @@ final class ReplicationShell {
     func stop() {
         self.keepMembers()
         self.timer.take()?.cancel()
-        self.carryOut(self.replicaSet.onMembers([], now: self.hub.loop.now))
+        self.execute(self.replicaSet.onMembers([], now: self.hub.loop.now))
         for link in self.links.values { link.stop() }
         self.links = [:]
         self.isOver = true
@@ -131,11 +131,11 @@ final class ReplicationShell {
     }
 
     /// Whether a member has started with the sessions of its previous process.
-    func goesOn(_ name: String) -> Bool { self.tags[name]?[ReplicaConfiguration.lastBootEpochTag] != nil }
+    func resumesSessions(_ name: String) -> Bool { self.tags[name]?[ReplicaConfiguration.lastBootEpochTag] != nil }
 
     /// Whether a member has started with less data than a replica of its earlier process contains.
     func lacks(batch: UInt64, of process: NodeID) -> Bool {
-        guard !self.beginsAnew(process.name) else { return true }
+        guard !self.startedEmpty(process.name) else { return true }
         let tags: [String: String] = self.tags[process.name] ?? [:]
         let epoch: UInt64? = tags[ReplicaConfiguration.lastBootEpochTag].flatMap { UInt64($0) }
         let stored: UInt64? = tags[ReplicaConfiguration.lastBatchTag].flatMap { UInt64($0) }
@@ -145,7 +145,7 @@ final class ReplicationShell {
     }
 
     /// Whether a replicating member has started without stored sessions.
-    func beginsAnew(_ name: String) -> Bool { self.hasReplicas(name) && !self.goesOn(name) }
+    func startedEmpty(_ name: String) -> Bool { self.hasReplicas(name) && !self.resumesSessions(name) }
 
     func hasReplicas(_ name: String) -> Bool { self.replicaCount(of: name) > 0 }
 
@@ -162,14 +162,16 @@ final class ReplicationShell {
         let members = self.presentMembers
         guard self.hasBegun, members != self.members else { return }
         self.members = members
-        self.carryOut(self.replicaSet.onMembers(members, now: self.hub.loop.now))
+        self.execute(self.replicaSet.onMembers(members, now: self.hub.loop.now))
     }
 
     /// Begins automatic replication if it is possible or another node has begun. This must not wait for the timer,
     /// because until then this node would not make clients wait for the sessions of a member that dies.
     func beginIfDue() {
         guard !self.hasBegun, !self.isStopping else { return }
-        if ReplicaPlacement.allowsReplication(self.presentMembers) || self.failover.hostedReplicas?.stores.isEmpty == false {
+        if ReplicaPlacement.allowsReplication(self.presentMembers)
+            || self.failover.hostedReplicas?.stores.isEmpty == false
+        {
             self.begin()
         }
     }
@@ -182,12 +184,12 @@ final class ReplicationShell {
     private func onTime() {
         self.updateMembers()
         guard self.hasBegun else { return }
-        self.carryOut(self.replicaSet.onTime(self.hub.loop.now))
+        self.execute(self.replicaSet.onTime(self.hub.loop.now))
         if let due: NIODeadline = self.warningDue, self.hub.loop.now >= due, !self.isStopping {
             self.warningDue = nil
             self.logMissingReplica(level: .warning)
         }
-        if self.withoutReplica == .reject, self.replicaSet.isAlone {
+        if self.withoutReplica == .reject, self.replicaSet.lacksInSyncReplica {
             self.refuse(since: self.hub.loop.now - Self.rejectTime)
         }
     }
@@ -201,20 +203,20 @@ final class ReplicationShell {
     func onStored(batch: UInt64, changes: ByteBuffer, messages: Int, _ completion: @escaping @Sendable (Bool) -> Void) {
         self.waiting.append(Waiting(batch: batch, messages: messages, since: self.hub.loop.now, completion: completion))
         self.lastBatch = batch
-        self.carryOut(self.replicaSet.onStored(batch: batch, changes: changes, now: self.hub.loop.now))
+        self.execute(self.replicaSet.onStored(batch: batch, changes: changes, now: self.hub.loop.now))
         self.gate.onTaken(changes.readableBytes)
         if self.isOver { self.refuse(since: .distantFuture) }
     }
 
     func onRead(_ page: ReplicaPage, generation: UInt64) {
-        self.carryOut(self.replicaSet.onRead(page, generation: generation, now: self.hub.loop.now))
+        self.execute(self.replicaSet.onRead(page, generation: generation, now: self.hub.loop.now))
     }
 
     // MARK: The replica nodes
 
     func onResponse(_ response: ReplicationResponse, from link: ReplicationLink) throws(LinkError) {
         guard self.links[link.name] === link else { return }
-        self.carryOut(try self.replicaSet.onResponse(response, from: link.name, now: self.hub.loop.now))
+        self.execute(try self.replicaSet.onResponse(response, from: link.name, now: self.hub.loop.now))
     }
 
     func onDisconnected(_ link: ReplicationLink) {
@@ -222,7 +224,7 @@ final class ReplicationShell {
         self.replicaSet.onDisconnected(link.name, now: self.hub.loop.now)
     }
 
-    private func carryOut(_ instructions: [ReplicaSet.Instruction]) {
+    private func execute(_ instructions: [ReplicaSet.Instruction]) {
         for instruction in instructions {
             switch instruction {
             case .connect(let name):
@@ -246,7 +248,7 @@ final class ReplicationShell {
                 self.failover.promotions?.announceReplicaNodes()
                 self.failover.broker?.onReplicaInSync()
             case .givenUp(let name, let ending):
-                self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
+                self.lastChange = ["peer": "\(name)", "reason": "\(ending.logText)"]
                 let isDraining: Bool = self.tags[name]?[ClusterService.drainingTag] != nil
                 self.isLossPlanned = isDraining || ending == .refused(.unwilling)
                 // A replica that differs indicates a faulty disk or a bug.
@@ -256,19 +258,22 @@ final class ReplicationShell {
             }
         }
         self.gate.setFull(!self.replicaSet.mayStore)
-        if self.withoutReplica == .reject { self.failover.broker?.setRejectsWithoutReplica(self.replicaSet.isAlone) }
-        let waitsForNone = self.replicaSet.isAlone && self.withoutReplica == .degrade
+        if self.withoutReplica == .reject {
+            self.failover.broker?.setRejectsWithoutReplica(self.replicaSet.lacksInSyncReplica)
+        }
+        let waitsForNone = self.replicaSet.lacksInSyncReplica && self.withoutReplica == .degrade
         self.gate.setReleased(waitsForNone ? nil : self.replicaSet.released)
-        self.noteAlone()
+        self.noteReplicaAvailability()
     }
 
     private func release(_ through: UInt64) {
-        let isAlone = self.replicaSet.isAlone
+        let lacksInSyncReplica = self.replicaSet.lacksInSyncReplica
         let isUnderReplicated: Bool =
-            !isAlone && self.wanted > 1 && self.replicaSet.replicas.count { $0.phase == .inSync } < self.wanted
+            !lacksInSyncReplica && self.wanted > 1
+            && self.replicaSet.replicas.count { $0.phase == .inSync } < self.wanted
         while let first = self.waiting.first, first.batch <= through {
             _ = self.waiting.popFirst()
-            if isAlone { self.unsafeMessages += UInt64(first.messages) }
+            if lacksInSyncReplica { self.unsafeMessages += UInt64(first.messages) }
             if isUnderReplicated { self.underReplicatedMessages += UInt64(first.messages) }
             first.completion(true)
         }
@@ -290,15 +295,15 @@ final class ReplicationShell {
 
     // MARK: Status
 
-    private func noteAlone() {
-        guard self.replicaSet.isAlone != (self.aloneSince != nil), !self.isStopping else { return }
+    private func noteReplicaAvailability() {
+        guard self.replicaSet.lacksInSyncReplica != (self.unreplicatedSince != nil), !self.isStopping else { return }
         let now = self.hub.loop.now
-        if let since = self.aloneSince.take() {
-            self.aloneBefore = self.aloneBefore + (now - since)
+        if let since = self.unreplicatedSince.take() {
+            self.unreplicatedBefore = self.unreplicatedBefore + (now - since)
             self.warningDue = nil
             self.hub.logger.notice("replica is in sync", metadata: self.lastChange)
         } else {
-            self.aloneSince = now
+            self.unreplicatedSince = now
             // Storage must record that the former replica lacks acknowledged batches.
             self.wakeStorage()
             self.warningDue = self.isLossPlanned ? now + Self.replacementGrace : nil
@@ -328,8 +333,8 @@ final class ReplicationShell {
         status.lacksZones = self.replicaSet.lacksZones
         status.underReplicated = self.underReplicatedMessages
         status.unsafeAcknowledgements = self.unsafeMessages
-        let alone = self.aloneBefore + (self.aloneSince.map { self.hub.loop.now - $0 } ?? .zero)
-        status.aloneSeconds = UInt64(alone.nanoseconds / 1_000_000_000)
+        let unreplicated = self.unreplicatedBefore + (self.unreplicatedSince.map { self.hub.loop.now - $0 } ?? .zero)
+        status.unreplicatedSeconds = UInt64(unreplicated.nanoseconds / 1_000_000_000)
         return status
     }
 }
@@ -355,9 +360,9 @@ extension ReplicaPlacement.Member {
 
 extension ReplicaSender.Ending {
     /// For the log.
-    fileprivate var words: String {
+    fileprivate var logText: String {
         switch self {
-        case .silent: "the replica node is unresponsive"
+        case .unresponsive: "the replica node is unresponsive"
         case .dismissed: "the replica node is no longer available"
         case .missingBatch, .refused(.noReplica), .refused(.missingBatch): "the replica is incomplete"
         case .refused(.different): "the replica differs from the primary"

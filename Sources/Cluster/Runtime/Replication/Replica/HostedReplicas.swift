@@ -8,7 +8,7 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class HostedReplicas: ReplicationLaneReceiver {
-    private final class Kept {
+    private final class Entry {
         var receiver: ReplicaReceiver
         let store: ReplicaStore
         /// The primary's current connection, and the boot epoch of the process that opened it.
@@ -32,7 +32,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
         init(_ replicas: ReplicaGenerations, epoch: UInt64, of hostedReplicas: HostedReplicas) {
             var replicas: ReplicaGenerations = replicas
             replicas.factory = hostedReplicas.factory
-            let newest = replicas.newest.flatMap { $0.isDamaged ? nil : $0.head }
+            let newest = replicas.newest.flatMap { $0.wasRepaired ? nil : $0.header }
             self.receiver = ReplicaReceiver(
                 epoch: newest?.epoch ?? epoch,
                 applied: newest?.position,
@@ -62,12 +62,12 @@ final class HostedReplicas: ReplicationLaneReceiver {
     var isRefusing: Bool = false {
         didSet { if self.isRefusing, !oldValue { self.dismissPrimaries(.diskShort) } }
     }
-    private var primaries: [String: Kept] = [:]
+    private var primaries: [String: Entry] = [:]
     /// The directories of promoted replicas, by primary.
-    private var opened: [String: String] = [:]
+    private var promoted: [String: String] = [:]
     /// The primaries whose replicas are being handed out or deleted. A new replica of the same generation would use the
     /// same directory.
-    private var takingOut: Set<String> = []
+    private var detaching: Set<String> = []
     /// The stores that are still writing confirmed batches before their replicas are promoted.
     private var draining: [String: ReplicaStore] = [:]
 
@@ -97,7 +97,7 @@ final class HostedReplicas: ReplicationLaneReceiver {
     /// Takes over replicas of primaries that have none here.
     func add(_ found: [ReplicaGenerations]) {
         for replicas in found {
-            self.primaries[replicas.primary] = Kept(replicas, epoch: 0, of: self)
+            self.primaries[replicas.primary] = Entry(replicas, epoch: 0, of: self)
         }
     }
 
@@ -111,31 +111,32 @@ final class HostedReplicas: ReplicationLaneReceiver {
     /// A primary has opened a connection, and waits for this node to report its position.
     func onConnected(_ link: IncomingLink, from primary: String, epoch: UInt64) {
         // The primary reconnects at once.
-        guard !self.takingOut.contains(primary) else { return link.close(.superseded) }
-        let kept =
+        guard !self.detaching.contains(primary) else { return link.close(.superseded) }
+        let entry =
             self.primaries[primary]
-            ?? Kept(
-                ReplicaGenerations(of: primary, in: self.directory, opened: self.opened[primary]),
+            ?? Entry(
+                ReplicaGenerations(of: primary, in: self.directory, promoted: self.promoted[primary]),
                 epoch: epoch,
                 of: self
             )
-        self.primaries[primary] = kept
-        let earlier = kept.link
-        kept.link = link
-        kept.linkEpoch = epoch
-        kept.clock = PeerClock()
+        self.primaries[primary] = entry
+        let earlier = entry.link
+        entry.link = link
+        entry.linkEpoch = epoch
+        entry.clock = PeerClock()
         earlier?.close(.superseded)
         // A replica that is no longer updated must also give up its space when this node needs it.
-        if self.spaceMonitor.shortage != nil, !kept.receiver.isComplete, kept.store.replicatedPrimary?.epoch == epoch {
-            kept.store.delete {}
+        if self.spaceMonitor.shortage != nil, !entry.receiver.isComplete, entry.store.replicatedPrimary?.epoch == epoch
+        {
+            entry.store.delete {}
         }
         // A new replica would only queue up behind the batches that a stalled disk has not written.
         let isStalled =
             self.directory != nil
-            && self.loop.now - (kept.backlog.since ?? self.loop.now) >= ReplicaSender.Limits().silenceMax
+            && self.loop.now - (entry.backlog.since ?? self.loop.now) >= ReplicaSender.Limits().responseTimeout
         link.send(
             .replicated(
-                kept.receiver.onConnected(
+                entry.receiver.onConnected(
                     epoch: epoch,
                     shortage: isStalled || self.isRefusing ? .diskShort : self.spaceMonitor.shortage
                 )
@@ -144,46 +145,47 @@ final class HostedReplicas: ReplicationLaneReceiver {
     }
 
     func onClosed(_ link: IncomingLink, from primary: String) {
-        guard let kept = self.primaries[primary], kept.link === link else { return }
-        kept.link = nil
+        guard let entry = self.primaries[primary], entry.link === link else { return }
+        entry.link = nil
     }
 
     /// A primary has sent its clocks.
     func onClocks(_ clocks: LinkClocks, own: LinkClocks, of primary: String) {
-        self.primaries[primary]?.clock.onTold(clocks, own: own)
+        self.primaries[primary]?.clock.onReported(clocks, own: own)
     }
 
     func onReplication(_ message: ReplicationMessage, from primary: String, by link: IncomingLink) throws(LinkError) {
-        guard let kept = self.primaries[primary], kept.link === link else { return }
-        kept.lastHeard = self.loop.now
-        switch try kept.receiver.onMessage(message, shortage: self.spaceMonitor.shortage) {
+        guard let entry = self.primaries[primary], entry.link === link else { return }
+        entry.lastHeard = self.loop.now
+        switch try entry.receiver.onMessage(message, shortage: self.spaceMonitor.shortage) {
         case .nothing: break
         case .response(let response): link.send(.replicated(response))
         case .apply(let batch):
-            let bound = NIOLoopBound((self, kept), eventLoop: self.loop)
-            let isComplete = kept.receiver.isComplete && kept.receiver.applied?.generation == batch.position.generation
-            let number = kept.backlog.add(batch, isOfCompleteReplica: isComplete, now: self.loop.now)
-            kept.store.apply(batch, epoch: kept.receiver.epoch, shift: kept.clock.shift) { refusal in
+            let bound = NIOLoopBound((self, entry), eventLoop: self.loop)
+            let isComplete =
+                entry.receiver.isComplete && entry.receiver.applied?.generation == batch.position.generation
+            let number = entry.backlog.add(batch, isOfCompleteReplica: isComplete, now: self.loop.now)
+            entry.store.apply(batch, epoch: entry.receiver.epoch, shift: entry.clock.shift) { refusal in
                 bound.eventLoop.execute { bound.value.0.onApplied(batch, number, refusal, of: bound.value.1) }
             }
-            self.confirmLate(kept)
+            self.confirmLate(entry)
         case .compare(let page):
             // Pages arrive at the primary's pace. Those that a slow disk must skip come again in the next pass.
-            guard !kept.isComparing else { break }
-            kept.isComparing = true
-            let bound = NIOLoopBound(kept, eventLoop: self.loop)
-            kept.store.compare(page, epoch: kept.receiver.epoch) { refusal in
+            guard !entry.isComparing else { break }
+            entry.isComparing = true
+            let bound = NIOLoopBound(entry, eventLoop: self.loop)
+            entry.store.compare(page, epoch: entry.receiver.epoch) { refusal in
                 bound.eventLoop.execute {
-                    let kept = bound.value
-                    kept.isComparing = false
-                    if refusal == .diskShort { kept.backlog.onWritten(.max) }
-                    guard let refusal, let response = kept.receiver.onCompared(page, refusal) else { return }
-                    kept.link?.send(.replicated(response))
+                    let entry = bound.value
+                    entry.isComparing = false
+                    if refusal == .diskShort { entry.backlog.onWritten(.max) }
+                    guard let refusal, let response = entry.receiver.onCompared(page, refusal) else { return }
+                    entry.link?.send(.replicated(response))
                 }
             }
         case .delete(let response):
-            let bound = NIOLoopBound(kept, eventLoop: self.loop)
-            kept.store.delete {
+            let bound = NIOLoopBound(entry, eventLoop: self.loop)
+            entry.store.delete {
                 // Respond only now that the space is free again.
                 bound.eventLoop.execute { if let response { bound.value.link?.send(.replicated(response)) } }
             }
@@ -192,9 +194,9 @@ final class HostedReplicas: ReplicationLaneReceiver {
 
     /// Tells the primaries that this node accepts no more batches.
     func dismissPrimaries(_ refusal: ReplicaRefusal = .unwilling) {
-        for kept in self.primaries.values {
-            guard let link = kept.link else { continue }
-            link.send(.replicated(kept.receiver.onFailed(refusal)))
+        for entry in self.primaries.values {
+            guard let link = entry.link else { continue }
+            link.send(.replicated(entry.receiver.onFailed(refusal)))
         }
     }
 
@@ -202,46 +204,49 @@ final class HostedReplicas: ReplicationLaneReceiver {
     /// reconnects.
     func onHeartbeat() {
         guard self.spaceMonitor.shortage == .diskShort else { return }
-        for kept in self.primaries.values where kept.receiver.isComplete {
-            kept.link?.send(.replicated(kept.receiver.onFailed(.diskShort)))
+        for entry in self.primaries.values where entry.receiver.isComplete {
+            entry.link?.send(.replicated(entry.receiver.onFailed(.diskShort)))
         }
     }
 
     // MARK: Promotion
 
     /// The processes of which this node has a complete replica.
-    var replicatedPrimaries: [NodeID] { self.primaries.values.filter { !$0.isOutdated }.compactMap(\.store.replicatedPrimary) }
+    var replicatedPrimaries: [NodeID] {
+        self.primaries.values.filter { !$0.isOutdated }.compactMap(\.store.replicatedPrimary)
+    }
 
     /// Records when the primaries were last alive, which shows whether they have continued without their replicas.
     ///
     /// - Parameter lastHeard: when this process was last heard on the link for messages; nil if that is down.
     func notePrimaries(lastHeard: (NodeID) -> NIODeadline?) {
-        for kept in self.primaries.values {
-            let heard: NIODeadline? = kept.store.replicatedPrimary.flatMap(lastHeard)
-            kept.lastHeardOnLink = heard ?? kept.lastHeardOnLink
+        for entry in self.primaries.values {
+            let heard: NIODeadline? = entry.store.replicatedPrimary.flatMap(lastHeard)
+            entry.lastHeardOnLink = heard ?? entry.lastHeardOnLink
         }
     }
 
-    /// Whether a primary that has just died was replicating to this node until the end. A primary waits `silenceMax`
+    /// Whether a primary that has just died was replicating to this node until the end. A primary waits `responseTimeout`
     /// for an unresponsive replica node before it continues without it.
-    func wasFollowed(_ primary: String) -> Bool {
+    func wasReplicatingRecently(_ primary: String) -> Bool {
         guard let heard = self.primaries[primary]?.lastHeard else { return false }
-        return self.loop.now - heard < ReplicaSender.Limits().silenceMax
+        return self.loop.now - heard < ReplicaSender.Limits().responseTimeout
     }
 
     /// A primary reports that another node has a replica of everything up to this batch.
     ///
-    /// - Parameter goesOn: whether it has the sessions of its previous process, and continues that one's batch numbers.
-    func noteOtherReplicaNode(of primary: NodeID, goesOn: Bool, _ batch: UInt64) {
+    /// - Parameter resumesSessions: whether it has the sessions of its previous process, and continues that one's batch numbers.
+    func noteOtherReplicaNode(of primary: NodeID, resumesSessions: Bool, _ batch: UInt64) {
         // While the primary is connected, the replica here is still being updated. The connection of an earlier process
         // does not count: after a power failure it can appear open for minutes.
-        guard let kept = self.primaries[primary.name], kept.link == nil || kept.linkEpoch < primary.epoch,
-            let process = kept.store.replicatedPrimary, process == primary || goesOn && process.epoch < primary.epoch,
+        guard let entry = self.primaries[primary.name], entry.link == nil || entry.linkEpoch < primary.epoch,
+            let process = entry.store.replicatedPrimary,
+            process == primary || resumesSessions && process.epoch < primary.epoch,
             self.batch(of: primary.name) <= batch
         else { return }
         RecoveryBranch.supersededReplicaDeleted.mark()
         // Kept on disk, it would be promoted after a restart, with sessions and wills that are long obsolete.
-        self.remove(kept, of: primary.name)
+        self.remove(entry, of: primary.name)
     }
 
     /// The last batch in the complete replica of a primary.
@@ -251,13 +256,15 @@ final class HostedReplicas: ReplicationLaneReceiver {
 
     /// Whether the complete replica may lack acknowledged changes: it was found at startup, it was being rebuilt, or
     /// its primary has continued without it.
-    func isOld(_ primary: String) -> Bool {
-        guard let kept: Kept = self.primaries[primary], let head: ReplicaHeader = kept.store.completeHeader else { return false }
-        guard !head.isOld, kept.receiver.isComplete else { return true }
-        guard let replicated: NIODeadline = kept.lastHeard, let alive: NIODeadline = kept.lastHeardOnLink else {
+    func mayBeStale(_ primary: String) -> Bool {
+        guard let entry: Entry = self.primaries[primary], let header: ReplicaHeader = entry.store.completeHeader else {
             return false
         }
-        return alive - replicated > ReplicaSender.Limits().silenceMax
+        guard !header.mayBeStale, entry.receiver.isComplete else { return true }
+        guard let replicated: NIODeadline = entry.lastHeard, let alive: NIODeadline = entry.lastHeardOnLink else {
+            return false
+        }
+        return alive - replicated > ReplicaSender.Limits().responseTimeout
     }
 
     /// The primaries whose complete replicas contain a session for the client.
@@ -277,24 +284,24 @@ final class HostedReplicas: ReplicationLaneReceiver {
     /// primary start a new replica.
     ///
     /// - Parameter done: called on the link loop.
-    func takeOut(_ primary: String, _ done: @escaping (StoredReplica?) -> Void) {
-        let isOld: Bool = self.isOld(primary)
-        guard let kept = self.primaries.removeValue(forKey: primary) else { return done(nil) }
-        kept.link?.close(.superseded)
-        self.takingOut.insert(primary)
-        self.draining[primary] = kept.store
+    func detach(_ primary: String, _ done: @escaping (StoredReplica?) -> Void) {
+        let mayBeStale: Bool = self.mayBeStale(primary)
+        guard let entry = self.primaries.removeValue(forKey: primary) else { return done(nil) }
+        entry.link?.close(.superseded)
+        self.detaching.insert(primary)
+        self.draining[primary] = entry.store
         // These clients will be in the replica once the disk has caught up, so their claims must already wait for it.
-        for client in kept.backlog.clients { kept.store.completeClients?.add(client) }
+        for client in entry.backlog.clients { entry.store.completeClients?.add(client) }
         let bound = NIOLoopBound((self, done), eventLoop: self.loop)
-        kept.store.takeOut { [lastHeard = kept.lastHeard] replica in
+        entry.store.detach { [lastHeard = entry.lastHeard] replica in
             bound.eventLoop.execute {
                 let (hostedReplicas, done) = bound.value
-                hostedReplicas.takingOut.remove(primary)
+                hostedReplicas.detaching.remove(primary)
                 hostedReplicas.draining[primary] = nil
-                hostedReplicas.opened[primary] = replica?.directory
+                hostedReplicas.promoted[primary] = replica?.directory
                 var dated: StoredReplica? = replica
                 dated?.lastContact = lastHeard
-                if isOld { dated?.markOld() }
+                if mayBeStale { dated?.markStale() }
                 done(dated)
             }
         }
@@ -302,14 +309,14 @@ final class HostedReplicas: ReplicationLaneReceiver {
 
     /// Deletes the replica of a primary whose sessions other nodes have adopted.
     func discard(_ primary: String) {
-        guard let kept = self.primaries[primary], kept.link == nil else { return }
-        kept.isOutdated = true
-        kept.store.delete {}
+        guard let entry = self.primaries[primary], entry.link == nil else { return }
+        entry.isOutdated = true
+        entry.store.delete {}
     }
 
     /// A replica that was handed out has been deleted.
     func onDeleted(_ primary: String) {
-        self.opened[primary] = nil
+        self.promoted[primary] = nil
         if self.primaries[primary] == nil { ReplicaGenerations(of: primary, in: self.directory).removeEmptyFolder() }
     }
 
@@ -317,62 +324,67 @@ final class HostedReplicas: ReplicationLaneReceiver {
 
     /// Deletes outdated and incomplete replicas that their primaries will not replace.
     func removeUnusable(where isAbsent: (String) -> Bool) {
-        for (primary, kept) in self.primaries
-        where kept.link == nil && (kept.isOutdated || kept.store.replicatedPrimary == nil) && isAbsent(primary) {
-            self.remove(kept, of: primary)
+        for (primary, entry) in self.primaries
+        where entry.link == nil && (entry.isOutdated || entry.store.replicatedPrimary == nil) && isAbsent(primary) {
+            self.remove(entry, of: primary)
         }
     }
 
-    private func remove(_ kept: Kept, of primary: String) {
-        guard self.takingOut.insert(primary).inserted else { return }
-        kept.isOutdated = true
-        kept.link?.close(.superseded)
+    private func remove(_ entry: Entry, of primary: String) {
+        guard self.detaching.insert(primary).inserted else { return }
+        entry.isOutdated = true
+        entry.link?.close(.superseded)
         let hostedReplicas: NIOLoopBound<HostedReplicas> = NIOLoopBound(self, eventLoop: self.loop)
-        kept.store.delete {
+        entry.store.delete {
             hostedReplicas.eventLoop.execute {
-                hostedReplicas.value.takingOut.remove(primary)
+                hostedReplicas.value.detaching.remove(primary)
                 hostedReplicas.value.primaries.removeValue(forKey: primary)?.store.finish()
             }
         }
     }
 
     /// Confirms the batches that a stalled disk has not written in time.
-    private func confirmLate(_ kept: Kept) {
+    private func confirmLate(_ entry: Entry) {
         guard self.directory != nil else { return }
-        if let batch = kept.backlog.takeLate(now: self.loop.now), let response = kept.receiver.onApplied(batch) {
-            kept.link?.send(.replicated(response))
+        if let batch = entry.backlog.takeLate(now: self.loop.now), let response = entry.receiver.onApplied(batch) {
+            entry.link?.send(.replicated(response))
         }
-        guard !kept.isTimerArmed, let due = kept.backlog.nextDue else { return }
-        kept.isTimerArmed = true
+        guard !entry.isTimerArmed, let due = entry.backlog.nextDue else { return }
+        entry.isTimerArmed = true
         self.loop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in
-            kept.isTimerArmed = false
-            self?.confirmLate(kept)
+            entry.isTimerArmed = false
+            self?.confirmLate(entry)
         }
     }
 
-    private func scheduleSync(of kept: Kept) {
-        guard self.directory != nil || self.factory != nil, !kept.isSyncPending else { return }
-        kept.isSyncPending = true
-        let bound = NIOLoopBound(kept, eventLoop: self.loop)
+    private func scheduleSync(of entry: Entry) {
+        guard self.directory != nil || self.factory != nil, !entry.isSyncPending else { return }
+        entry.isSyncPending = true
+        let bound = NIOLoopBound(entry, eventLoop: self.loop)
         self.loop.scheduleTask(in: Self.syncDelay) {
             bound.value.store.sync { hasSucceeded in
                 bound.eventLoop.execute {
-                    let kept: Kept = bound.value
-                    kept.isSyncPending = false
-                    if !hasSucceeded { kept.link?.send(.replicated(kept.receiver.onFailed(.diskShort))) }
+                    let entry: Entry = bound.value
+                    entry.isSyncPending = false
+                    if !hasSucceeded { entry.link?.send(.replicated(entry.receiver.onFailed(.diskShort))) }
                 }
             }
         }
     }
 
-    private func onApplied(_ batch: ReplicaReceiver.Batch, _ number: UInt64, _ refusal: ReplicaRefusal?, of kept: Kept) {
-        defer { self.confirmLate(kept) }
-        if refusal == nil { self.scheduleSync(of: kept) }
+    private func onApplied(
+        _ batch: ReplicaReceiver.Batch,
+        _ number: UInt64,
+        _ refusal: ReplicaRefusal?,
+        of entry: Entry
+    ) {
+        defer { self.confirmLate(entry) }
+        if refusal == nil { self.scheduleSync(of: entry) }
         // After a failure, the store does not report the following batches.
-        if kept.backlog.onWritten(refusal == nil ? number : .max) { return }
-        let response = refusal.map { kept.receiver.onFailed($0) } ?? kept.receiver.onApplied(batch)
-        if kept.receiver.isComplete { kept.isOutdated = false }
-        if let response { kept.link?.send(.replicated(response)) }
+        if entry.backlog.onWritten(refusal == nil ? number : .max) { return }
+        let response = refusal.map { entry.receiver.onFailed($0) } ?? entry.receiver.onApplied(batch)
+        if entry.receiver.isComplete { entry.isOutdated = false }
+        if let response { entry.link?.send(.replicated(response)) }
     }
 }
 

@@ -19,7 +19,7 @@ struct ReplicaBacklog: Sendable {
     }
 
     /// A disk that takes longer than this has stalled.
-    static let patience = TimeAmount.milliseconds(20)
+    static let stallTimeout = TimeAmount.milliseconds(20)
     /// How much may be confirmed without being written. Beyond that, the primary slows to the disk's pace or gives this
     /// replica up.
     static let bytesMax = 8 << 20
@@ -41,8 +41,10 @@ struct ReplicaBacklog: Sendable {
 
     /// When to call `takeLate`.
     var nextDue: NIODeadline? {
-        guard self.unconfirmed.first?.isOfCompleteReplica == true, self.confirmedBytes < Self.bytesMax else { return nil }
-        return self.since.map { $0 + Self.patience }
+        guard self.unconfirmed.first?.isOfCompleteReplica == true, self.confirmedBytes < Self.bytesMax else {
+            return nil
+        }
+        return self.since.map { $0 + Self.stallTimeout }
     }
 
     /// - Parameter isOfCompleteReplica: the replica is complete. Only then do clients wait for the batch.
@@ -53,7 +55,8 @@ struct ReplicaBacklog: Sendable {
         for change in batch.changes {
             switch change {
             case .put(.message(let message)): bytes += message.record.count
-            case .put(.session(let session)) where isOfCompleteReplica: clients.append(StableHash.hash(session.clientID))
+            case .put(.session(let session)) where isOfCompleteReplica:
+                clients.append(StableHash.hash(session.clientID))
             default: break
             }
         }

@@ -19,27 +19,28 @@ struct ReplicaGenerations: Sendable {
     private(set) var older: StoredReplica?
 
     /// The directory of an earlier replica that is currently promoted.
-    private let opened: String?
+    private let promoted: String?
 
     /// - Parameters:
     ///   - root: the parent of each primary's directory; nil if replicas are in memory.
-    ///   - opened: the directory of a replica that was handed out, if it is still in use.
-    init(of primary: String, in root: String?, opened: String? = nil) {
+    ///   - promoted: the directory of a replica that was handed out, if it is still in use.
+    init(of primary: String, in root: String?, promoted: String? = nil) {
         self.primary = primary
-        self.opened = opened
+        self.promoted = promoted
         self.directory = root.map { "\($0)/\(Self.fileName(of: primary))" }
     }
 
     /// The newest complete replica.
-    var complete: StoredReplica? { self.newest?.head.isComplete == true ? self.newest : self.older }
+    var complete: StoredReplica? { self.newest?.header.isComplete == true ? self.newest : self.older }
 
     /// The newest complete replica, or else the one being filled.
-    var best: StoredReplica? { self.newest?.head.isComplete == true ? self.newest : self.older ?? self.newest }
+    var best: StoredReplica? { self.newest?.header.isComplete == true ? self.newest : self.older ?? self.newest }
 
     /// - Returns: false if the batch belongs to a replica that has been given up.
     mutating func apply(_ batch: ReplicaReceiver.Batch, epoch: UInt64, shift: Int64 = 0) async throws -> Bool {
         if batch.isFirst { try await self.begin(batch.position.generation, epoch: epoch) }
-        guard let head = self.newest?.head, head.epoch == epoch, head.position.generation == batch.position.generation
+        guard let header = self.newest?.header, header.epoch == epoch,
+            header.position.generation == batch.position.generation
         else { return false }
         // Mutate in place, because a second reference would make each batch copy the replica's dictionaries.
         try await self.newest?.apply(batch, shift: shift)
@@ -52,13 +53,15 @@ struct ReplicaGenerations: Sendable {
 
     /// - Returns: the first difference; nil if there is none, or if no replica is at the comparison's position.
     func difference(from page: ReplicaComparison, epoch: UInt64) async throws -> ReplicaComparison.Difference? {
-        guard let replica = self.newest, replica.head.epoch == epoch, replica.head.position == page.position else { return nil }
+        guard let replica = self.newest, replica.header.epoch == epoch, replica.header.position == page.position else {
+            return nil
+        }
         return try await replica.difference(from: page)
     }
 
     private mutating func begin(_ generation: UInt64, epoch: UInt64) async throws {
         if let newest = self.newest.take() {
-            if newest.head.isComplete {
+            if newest.header.isComplete {
                 await self.older?.delete()
                 self.older = newest
             } else {
@@ -66,9 +69,9 @@ struct ReplicaGenerations: Sendable {
             }
         }
         let position = ReplicaPosition(generation: generation, batch: 0, page: 0)
-        let head = ReplicaHeader(primary: self.primary, epoch: epoch, position: position, isComplete: false)
+        let header = ReplicaHeader(primary: self.primary, epoch: epoch, position: position, isComplete: false)
         self.newest = try await StoredReplica(
-            head,
+            header,
             in: self.directory.map { "\($0)/\(epoch)-\(generation)" },
             factory: self.factory
         )
@@ -78,16 +81,16 @@ struct ReplicaGenerations: Sendable {
     private mutating func deleteOlder() async {
         await self.older.take()?.delete()
         guard let directory = self.directory else { return }
-        let kept = [self.newest?.directory, self.opened]
-        for name in Self.names(in: directory) where !kept.contains("\(directory)/\(name)") {
+        let retained = [self.newest?.directory, self.promoted]
+        for name in Self.names(in: directory) where !retained.contains("\(directory)/\(name)") {
             try? FileManager.default.removeItem(atPath: "\(directory)/\(name)")
         }
     }
 
     /// Removes and returns the complete replica, and deletes the other one.
-    mutating func takeOut() async -> StoredReplica? {
+    mutating func detach() async -> StoredReplica? {
         guard let complete = self.complete else { return nil }
-        if self.newest?.directory == complete.directory, self.newest?.head == complete.head {
+        if self.newest?.directory == complete.directory, self.newest?.header == complete.header {
             self.newest = nil
             await self.older.take()?.delete()
         } else {
@@ -101,8 +104,8 @@ struct ReplicaGenerations: Sendable {
     /// replaced.
     mutating func abandonNewest() async {
         guard var replica: StoredReplica = self.newest.take() else { return }
-        guard replica.head.isComplete, self.older == nil else { return await replica.delete() }
-        if replica.needsRepair { replica.markDamaged() } else { replica.markOld() }
+        guard replica.header.isComplete, self.older == nil else { return await replica.delete() }
+        if replica.needsRepair { replica.markRepaired() } else { replica.markStale() }
         self.older = replica
     }
 
@@ -155,12 +158,12 @@ struct ReplicaGenerations: Sendable {
     static func group(_ replicas: [StoredReplica], in root: String?, _ logger: Logger) async -> [ReplicaGenerations] {
         var byPrimary: [String: [StoredReplica]] = [:]
         for replica in replicas {
-            var kept: StoredReplica? = replica
-            if replica.head.wasPromoted, replicas.count(where: { $0.head.primary == replica.head.primary }) > 1 {
+            var retained: StoredReplica? = replica
+            if replica.header.wasPromoted, replicas.count(where: { $0.header.primary == replica.header.primary }) > 1 {
                 await replica.close()
-                kept = await replica.detached(in: root, logger)
+                retained = await replica.detached(in: root, logger)
             }
-            if let kept { byPrimary[kept.head.primary, default: []].append(kept) }
+            if let retained { byPrimary[retained.header.primary, default: []].append(retained) }
         }
         var found: [ReplicaGenerations] = []
         for (primary, replicas) in byPrimary.sorted(by: { $0.key < $1.key }) {
@@ -173,12 +176,12 @@ struct ReplicaGenerations: Sendable {
 
     private mutating func take(_ replicas: [StoredReplica]) async {
         let ordered = replicas.sorted {
-            ($0.head.epoch, $0.head.position.generation) > ($1.head.epoch, $1.head.position.generation)
+            ($0.header.epoch, $0.header.position.generation) > ($1.header.epoch, $1.header.position.generation)
         }
         for replica in ordered {
             if self.newest == nil {
                 self.newest = replica
-            } else if self.newest?.head.isComplete == false, self.older == nil, replica.head.isComplete {
+            } else if self.newest?.header.isComplete == false, self.older == nil, replica.header.isComplete {
                 self.older = replica
             } else {
                 await replica.delete()

@@ -31,9 +31,9 @@ final class ReplicaStore: Sendable {
         case compare(ReplicaComparison, epoch: UInt64, done: @Sendable (ReplicaRefusal?) -> Void)
         case sync(done: @Sendable (_ hasSucceeded: Bool) -> Void)
         case delete(done: @Sendable () -> Void)
-        case takeOut(done: @Sendable (StoredReplica?) -> Void)
+        case detach(done: @Sendable (StoredReplica?) -> Void)
         /// For tests.
-        case look(@Sendable (ReplicaGenerations) async -> Void)
+        case inspect(@Sendable (ReplicaGenerations) async -> Void)
     }
 
     /// How often the size of the replica's files is measured.
@@ -44,7 +44,7 @@ final class ReplicaStore: Sendable {
     private let task = Mutex<Task<Void, Never>?>(nil)
     private let lastStatus: Mutex<ReplicaStatus.HostedReplica?>
     /// The latest complete replica, and the clients that have sessions in it.
-    private let lastComplete: Mutex<(head: ReplicaHeader, clients: ClientIndex, storage: any Storage)?>
+    private let lastComplete: Mutex<(header: ReplicaHeader, clients: ClientIndex, storage: any Storage)?>
     /// A failure has been logged, and no replica has been completed since.
     private let hasReported = Atomic<Bool>(false)
     private let logger: Logger
@@ -61,7 +61,7 @@ final class ReplicaStore: Sendable {
         self.onCorruption = onCorruption
         self.primary = replicas.primary
         self.lastStatus = Mutex(replicas.best?.status())
-        self.lastComplete = Mutex(replicas.complete.map { ($0.head, $0.clients, $0.storage) })
+        self.lastComplete = Mutex(replicas.complete.map { ($0.header, $0.clients, $0.storage) })
         self.logger = logger
         let preferred: (any TaskExecutor)? = executor == nil && replicas.directory != nil ? StorageExecutor() : executor
         self.task.withLock { $0 = Task(executorPreference: preferred) { await self.run(replicas) } }
@@ -74,7 +74,7 @@ final class ReplicaStore: Sendable {
     var replicatedPrimary: NodeID? { self.completeHeader?.process }
 
     /// The metadata of the complete replica.
-    var completeHeader: ReplicaHeader? { self.lastComplete.withLock { $0?.head } }
+    var completeHeader: ReplicaHeader? { self.lastComplete.withLock { $0?.header } }
 
     /// For the simulator, which carries it over to the next process.
     var completeStorage: (any Storage)? { self.lastComplete.withLock { $0?.storage } }
@@ -117,15 +117,15 @@ final class ReplicaStore: Sendable {
     /// Hands out the complete replica for promotion, and deletes any other. The store accepts no further operations.
     ///
     /// - Parameter done: called on any thread.
-    func takeOut(done: @escaping @Sendable (StoredReplica?) -> Void) {
-        self.jobs.continuation.yield(.takeOut(done: done))
+    func detach(done: @escaping @Sendable (StoredReplica?) -> Void) {
+        self.jobs.continuation.yield(.detach(done: done))
         self.jobs.continuation.finish()
     }
 
     /// For tests: calls `body` when all earlier operations have finished.
-    func look<Result: Sendable>(_ body: @escaping @Sendable (ReplicaGenerations) async -> Result) async -> Result {
+    func inspect<Result: Sendable>(_ body: @escaping @Sendable (ReplicaGenerations) async -> Result) async -> Result {
         await withCheckedContinuation { continuation in
-            self.jobs.continuation.yield(.look { continuation.resume(returning: await body($0)) })
+            self.jobs.continuation.yield(.inspect { continuation.resume(returning: await body($0)) })
         }
     }
 
@@ -151,13 +151,13 @@ final class ReplicaStore: Sendable {
             case .delete(let done):
                 await replicas.deleteAll()
                 done()
-            case .takeOut(let done): done(await replicas.takeOut())
-            case .look(let body): await body(replicas)
+            case .detach(let done): done(await replicas.detach())
+            case .inspect(let body): await body(replicas)
             }
-            let isOld = ContinuousClock.now - statusAt >= Self.statusTime
-            if isOld { statusAt = .now }
+            let isStatusDue = ContinuousClock.now - statusAt >= Self.statusTime
+            if isStatusDue { statusAt = .now }
             // Measuring the files is slow, so reuse the last size in between.
-            let bytes = isOld ? nil : self.status?.bytes
+            let bytes = isStatusDue ? nil : self.status?.bytes
             let status = replicas.best.map { $0.status(bytes: $0.directory == nil ? nil : bytes) }
             self.lastStatus.withLock { $0 = status }
             self.noteComplete(of: replicas)
@@ -170,7 +170,9 @@ final class ReplicaStore: Sendable {
         do {
             // A fault of the previous replica must not keep the new one from being built.
             try? await replicas.older?.storage.write([], isDurable: true)
-            if replicas.newest?.head.isComplete == true { try await replicas.newest?.storage.write([], isDurable: true) }
+            if replicas.newest?.header.isComplete == true {
+                try await replicas.newest?.storage.write([], isDurable: true)
+            }
             return true
         } catch {
             self.report(error)
@@ -183,7 +185,7 @@ final class ReplicaStore: Sendable {
     }
 
     private func noteComplete(of replicas: ReplicaGenerations) {
-        self.lastComplete.withLock { $0 = replicas.complete.map { ($0.head, $0.clients, $0.storage) } }
+        self.lastComplete.withLock { $0 = replicas.complete.map { ($0.header, $0.clients, $0.storage) } }
     }
 
     private func apply(
@@ -213,14 +215,14 @@ final class ReplicaStore: Sendable {
         with replicas: inout ReplicaGenerations
     ) async -> ReplicaRefusal? {
         do {
-            if let damage: SQLiteStorage.Damage = replicas.newest?.corruption {
-                throw StorageError.failed(reason: damage.reason)
+            if let corruption: SQLiteStorage.Damage = replicas.newest?.corruption {
+                throw StorageError.failed(reason: corruption.reason)
             }
             guard let difference = try await replicas.difference(from: page, epoch: epoch) else { return nil }
             var metadata: Logger.Metadata = ["owner": "\(self.primary)", "table": "\(page.table)"]
             switch difference {
-            case .missing(let key): metadata["missing"] = "\(key.words)"
-            case .surplus(let key): metadata["surplus"] = "\(key.words)"
+            case .missing(let key): metadata["missing"] = "\(key.logText)"
+            case .surplus(let key): metadata["surplus"] = "\(key.logText)"
             }
             self.logger.warning("replica differs from its primary; it will be rebuilt", metadata: metadata)
             // The replica is kept until the rebuilt one is complete.
@@ -239,8 +241,8 @@ final class ReplicaStore: Sendable {
     }
 
     private func onFailure(_ error: any Error, of replicas: inout ReplicaGenerations) async -> ReplicaRefusal {
-        if let damage: SQLiteStorage.Damage = replicas.newest?.corruption {
-            self.onCorruption(damage)
+        if let corruption: SQLiteStorage.Damage = replicas.newest?.corruption {
+            self.onCorruption(corruption)
             await replicas.abandonNewest()
             // The disk works otherwise, so the primary can rebuild the replica here at once.
             return .different

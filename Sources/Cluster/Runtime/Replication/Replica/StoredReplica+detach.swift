@@ -18,13 +18,16 @@ extension StoredReplica {
     ///   - keepsWills: its primary may have discarded its own, relying on a promotion that did not finish.
     /// - Returns: nil if that fails, which is logged.
     func detached(in root: String?, keepsWills: Bool = false, _ logger: Logger) async -> StoredReplica? {
-        var head: ReplicaHeader = self.head
-        head.primary = PromotedReplica.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
+        var header: ReplicaHeader = self.header
+        header.primary = PromotedReplica.name(
+            of: header.process,
+            at: "\(header.position.generation) \(header.position.batch)"
+        )
         do {
             var storage: any Storage = self.storage
             var directory: String?
-            if let old = self.directory, let folder = ReplicaGenerations(of: head.primary, in: root).directory {
-                let new: String = "\(folder)/\(head.epoch)-\(head.position.generation)"
+            if let old = self.directory, let folder = ReplicaGenerations(of: header.primary, in: root).directory {
+                let new: String = "\(folder)/\(header.epoch)-\(header.position.generation)"
                 try FileManager.default.createDirectory(
                     atPath: folder,
                     withIntermediateDirectories: true,
@@ -40,12 +43,12 @@ extension StoredReplica {
             {
                 try await storage.write(wills.map { .delete($0.key) }, isDurable: false)
             }
-            try await storage.write([.put(.setting(head.setting))], isDurable: true)
+            try await storage.write([.put(.setting(header.setting))], isDurable: true)
             return try await StoredReplica(storage: storage, directory: directory)
         } catch {
             logger.error(
                 "cannot reopen a promoted replica; messages that only it holds are unavailable; check the disk and restart",
-                metadata: ["owner": "\(self.head.primary)", "reason": "\(plainDescription(of: error))"]
+                metadata: ["owner": "\(self.header.primary)", "reason": "\(plainDescription(of: error))"]
             )
             return nil
         }

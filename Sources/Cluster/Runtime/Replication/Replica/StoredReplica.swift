@@ -21,7 +21,7 @@ struct ReplicaHeader: Hashable, Sendable {
     var shift: Int64 = 0
     /// The replica may lack acknowledged batches, because an earlier process has left it and nothing has arrived since,
     /// or because it was out of sync when it was promoted. Not stored.
-    var isOld = false
+    var mayBeStale = false
     /// The replica has been promoted before, so it may have messages that its primary never had. Not stored.
     var wasPromoted: Bool = false
     /// The replica was found at startup, and was too large to be checked for corruption. Not stored.
@@ -68,12 +68,12 @@ struct StoredReplica: Sendable {
 
     private static let pageCount = 1_000
 
-    private(set) var head: ReplicaHeader
+    private(set) var header: ReplicaHeader
     private(set) var storage: any Storage
     /// Nil if the replica is in memory.
     let directory: String?
     /// Its database has been repaired, so it may lack anything. It claims no batch, and is merged with any other copy.
-    private(set) var isDamaged = false
+    private(set) var wasRepaired = false
     /// The sessions' numbers and the hashes of their clients.
     private var sessions: [UInt64: UInt64] = [:]
     /// Tells other threads which clients have sessions here.
@@ -86,15 +86,15 @@ struct StoredReplica: Sendable {
     private(set) var freed = FreedIdentifiers(after: .max)
 
     /// How many of the primary's replica nodes precede this node. Set at promotion.
-    var turn = 0
+    var rank = 0
     /// When this process last heard from the primary. Set at promotion.
     var lastContact: NIODeadline?
 
     /// Creates an empty replica.
     ///
     /// - Parameter directory: where to store it; nil for memory. Any existing contents are deleted.
-    init(_ head: ReplicaHeader, in directory: String?, factory: StorageFactory? = nil) async throws {
-        self.head = head
+    init(_ header: ReplicaHeader, in directory: String?, factory: StorageFactory? = nil) async throws {
+        self.header = header
         self.directory = directory
         guard let directory else {
             self.storage = factory?() ?? MemoryStorage()
@@ -124,12 +124,12 @@ struct StoredReplica: Sendable {
     /// Opens a replica that an earlier process has stored; nil if nothing was written to it.
     init?(in directory: String, onCorruption: (SQLiteStorage.Damage) -> Void = { _ in }) async throws {
         let storage: SQLiteStorage = try await SQLiteStorage.open(directory: directory)
-        if let damage: SQLiteStorage.Damage = storage.damage { onCorruption(damage) }
+        if let corruption: SQLiteStorage.Damage = storage.damage { onCorruption(corruption) }
         try await self.init(storage: storage, directory: directory)
     }
 
     init?(storage: any Storage, directory: String?) async throws {
-        var head: ReplicaHeader?
+        var header: ReplicaHeader?
         var wasPromoted: Bool = false
         var isIncomplete: Bool = false
         var key: StorageKey?
@@ -137,24 +137,24 @@ struct StoredReplica: Sendable {
             let page = try await storage.read(.settings, after: key, limit: Self.pageCount)
             for case .setting(let setting) in page where !setting.isReplicated {
                 switch setting.name {
-                case ReplicaHeader.settingName: head = ReplicaHeader(setting)
+                case ReplicaHeader.settingName: header = ReplicaHeader(setting)
                 case Stored.Setting.incompleteMarkName: isIncomplete = true
                 default: wasPromoted = true
                 }
             }
             key = page.last?.key
         } while key != nil
-        guard let head else {
+        guard let header else {
             try await storage.close()
             return nil
         }
-        self.head = head
-        self.head.isOld = true
-        self.head.wasPromoted = wasPromoted
+        self.header = header
+        self.header.mayBeStale = true
+        self.header.wasPromoted = wasPromoted
         self.storage = storage
         self.directory = directory
-        self.head.isUnverified = (storage as? SQLiteStorage)?.isVerified == false
-        if isIncomplete { self.markDamaged() }
+        self.header.isUnverified = (storage as? SQLiteStorage)?.isVerified == false
+        if isIncomplete { self.markRepaired() }
         repeat {
             let page = try await storage.read(.sessions, after: key, limit: Self.pageCount)
             for value in page { self.note(.put(value)) }
@@ -167,13 +167,13 @@ struct StoredReplica: Sendable {
         guard let directory = self.directory else { return }
         let storage: SQLiteStorage = try await SQLiteStorage.open(directory: directory)
         self.storage = storage
-        if storage.damage != nil { self.markDamaged() }
+        if storage.damage != nil { self.markRepaired() }
     }
 
-    mutating func markDamaged() {
-        self.isDamaged = true
-        self.head.isOld = true
-        self.head.position.batch = 0
+    mutating func markRepaired() {
+        self.wasRepaired = true
+        self.header.mayBeStale = true
+        self.header.position.batch = 0
     }
 
     /// Set if corruption has been found since the storage was opened.
@@ -184,22 +184,22 @@ struct StoredReplica: Sendable {
 
     var needsRepair: Bool { self.corruption != nil }
 
-    mutating func markOld() {
-        self.head.isOld = true
+    mutating func markStale() {
+        self.header.mayBeStale = true
     }
 
     /// Applies all changes, or throws and applies none.
     mutating func apply(_ batch: ReplicaReceiver.Batch, shift: Int64 = 0) async throws {
-        var head = self.head
-        head.shift = shift
-        head.position = batch.position
-        head.isOld = false
-        head.isUnverified = false
-        if batch.isLast { head.isComplete = true }
+        var header = self.header
+        header.shift = shift
+        header.position = batch.position
+        header.mayBeStale = false
+        header.isUnverified = false
+        if batch.isLast { header.isComplete = true }
         // Acknowledgements do not wait for a replica's sync, which `HostedReplicas` schedules.
-        try await self.storage.write(batch.changes + [.put(.setting(head.setting))], isDurable: false)
+        try await self.storage.write(batch.changes + [.put(.setting(header.setting))], isDurable: false)
         if batch.isFirst { self.freed = FreedIdentifiers(after: batch.position.batch) }
-        self.head = head
+        self.header = header
         for change in batch.changes {
             self.note(change)
             self.freed.note(change, in: batch.position.batch)
@@ -236,9 +236,9 @@ struct StoredReplica: Sendable {
     /// - Parameter bytes: its size if that is known.
     func status(bytes: UInt64? = nil) -> ReplicaStatus.HostedReplica {
         ReplicaStatus.HostedReplica(
-            primary: self.head.primary,
-            isComplete: self.head.isComplete,
-            batch: self.head.position.batch,
+            primary: self.header.primary,
+            isComplete: self.header.isComplete,
+            batch: self.header.position.batch,
             sessions: self.sessions.count,
             bytes: bytes ?? self.bytes
         )

@@ -33,7 +33,7 @@ final class ChainObserver {
         guard let certificate: PeerCertificate = PeerCertificate(verified) else {
             return "a certificate in its chain cannot be checked for revocation"
         }
-        let isRoot: Bool = self.isFirst && certificate.isSelfIssued && self.tls.isAuthority(verified)
+        let isRoot: Bool = self.isFirst && certificate.isSelfIssued && self.tls.isCA(verified)
         self.isFirst = false
         if isRoot { return nil }
         if let issuer: PeerCertificate = self.path.last {

@@ -14,7 +14,7 @@ final class IdleTLSBuffers {
     private var plaintext: ByteBuffer?
     private var ciphertext: ByteBuffer?
     private var isTimerArmed = false
-    private var hasHadBurst = false
+    private var sawBurst = false
 
     /// The handlers for either side of the TLS handler, from the socket inwards.
     static func around(_ tls: any ChannelHandler) -> [any ChannelHandler] {
@@ -24,18 +24,18 @@ final class IdleTLSBuffers {
 
     private func onUse(of bytes: Int, _ context: ChannelHandlerContext) {
         guard bytes >= Self.burstBytes else { return }
-        if self.isTimerArmed { self.hasHadBurst = true } else { self.releaseWhenIdle(context.channel) }
+        if self.isTimerArmed { self.sawBurst = true } else { self.releaseWhenIdle(context.channel) }
     }
 
     private func releaseWhenIdle(_ channel: any Channel) {
         self.isTimerArmed = true
-        self.hasHadBurst = false
+        self.sawBurst = false
         channel.eventLoop.assumeIsolated().scheduleTask(in: Self.idleTime) {
             // It fails only if the connection has ended.
             guard channel.isActive, let unsent = try? channel.syncOptions?.getOption(.bufferedWritableBytes) else {
                 return
             }
-            guard !self.hasHadBurst, unsent == 0 else { return self.releaseWhenIdle(channel) }
+            guard !self.sawBurst, unsent == 0 else { return self.releaseWhenIdle(channel) }
             self.isTimerArmed = false
             // This modifies storage that is shared with the handler, but is no longer read. The socket has taken the
             // ciphertext, and receivers of plaintext copy what they keep. Had the handler written since, it would have

@@ -51,7 +51,7 @@ final class TLSContext: Sendable {
     }
 
     /// Whether a certificate is in the CA file.
-    func isAuthority(_ certificate: NIOSSLCertificate) -> Bool {
+    func isCA(_ certificate: NIOSSLCertificate) -> Bool {
         let authorities: [NIOSSLCertificate] = self.state.withLock { $0.authorities }
         return authorities.contains(certificate)
     }
@@ -108,7 +108,7 @@ final class TLSContext: Sendable {
         let (chain, key) = try TLSFiles.identity(
             certificateFile: options.certificateFile,
             privateKeyFile: options.privateKeyFile,
-            authorities: authorities,
+            caCertificates: authorities,
             what: "certificate file"
         )
         var configuration = TLSConfiguration.makeServerConfiguration(
@@ -133,7 +133,7 @@ final class TLSContext: Sendable {
         var state = State(context: context, expirySeconds: expiry, authorities: authorities)
         if let file = options.revocationFile {
             let signers: [PeerCertificate] = authorities.compactMap { PeerCertificate($0) }
-            state.revoked = try RevocationList(file: file, authorities: signers)
+            state.revoked = try RevocationList(file: file, caCertificates: signers)
         }
         return state
     }

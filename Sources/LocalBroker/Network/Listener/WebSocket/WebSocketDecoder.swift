@@ -187,8 +187,8 @@ struct WebSocketDecoder {
             }
             return bytes.count
         }
-        let turn = UInt32(bytes.count & 3) * 8
-        if turn > 0 { mask = key >> turn | key << (32 - turn) }
+        let rotation = UInt32(bytes.count & 3) * 8
+        if rotation > 0 { mask = key >> rotation | key << (32 - rotation) }
     }
 }
 

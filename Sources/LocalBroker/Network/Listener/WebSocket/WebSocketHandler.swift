@@ -80,7 +80,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
 
     /// While memory is short, only a little input is buffered for a client that has not connected yet.
     private func mayBuffer(_ bytes: Int) -> Bool {
-        guard bytes > Connection.maximumStrangerBytes, self.shard.limits.refusesClients else { return true }
+        guard bytes > Connection.maximumUnauthenticatedBytes, self.shard.limits.refusesClients else { return true }
         self.shard.beginTick()
         self.shard.note(.memory)
         return false

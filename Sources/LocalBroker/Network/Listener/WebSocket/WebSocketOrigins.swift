@@ -30,7 +30,7 @@ enum WebSocketOrigins: Equatable {
         case .ownNetwork:
             if Self.isApp(origin) { return true }
             guard let host = Self.host(of: origin) else { return false }
-            if LocalName.isOne(host) { return true }
+            if LocalName.matches(host) { return true }
             // Anything but an IP address is a name.
             return AddressRule.isPrivate(try? SocketAddress(ipAddress: host, port: 0))
         }

@@ -4,7 +4,7 @@ import CDunlinSQLite
 struct DatabaseError: Error, CustomStringConvertible {
     /// The failures that have a remedy of their own.
     enum Kind {
-        case damaged
+        case corrupt
         case full
         case readOnly
         case cannotOpen
@@ -26,11 +26,11 @@ struct DatabaseError: Error, CustomStringConvertible {
         self.init(code, String(cString: connection == nil ? sqlite3_errstr(code) : sqlite3_errmsg(connection)))
     }
 
-    static func damage(_ message: String) -> DatabaseError { DatabaseError(SQLITE_CORRUPT, message) }
+    static func corruption(_ message: String) -> DatabaseError { DatabaseError(SQLITE_CORRUPT, message) }
 
     var kind: Kind {
         switch self.code & 0xff {
-        case SQLITE_CORRUPT, SQLITE_NOTADB: .damaged
+        case SQLITE_CORRUPT, SQLITE_NOTADB: .corrupt
         case SQLITE_FULL: .full
         case SQLITE_READONLY: .readOnly
         case SQLITE_CANTOPEN: .cannotOpen

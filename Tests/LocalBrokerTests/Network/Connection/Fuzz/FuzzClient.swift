@@ -277,7 +277,8 @@ final class FuzzClient {
             return
         }
         if connect.cleanStart, response.sessionPresent { self.breaks("a session after a clean start [MQTT-3.2.2-2]") }
-        if connect.version == .v5, connect.clientIdentifier.isEmpty, response.properties.assignedClientIdentifier == nil {
+        if connect.version == .v5, connect.clientIdentifier.isEmpty, response.properties.assignedClientIdentifier == nil
+        {
             self.breaks("no assigned client identifier [MQTT-3.2.2-16]")
         }
         self.isAccepted = true
@@ -291,7 +292,7 @@ final class FuzzClient {
         self.tally.messagesReceived += 1
         let topic = self.topic(of: publish)
         let compared = self.order.compared
-        if !self.order.isRight(publish, topic) { self.breaks("a message on \(topic) is out of order [MQTT-4.6.0-5]") }
+        if !self.order.isValid(publish, topic) { self.breaks("a message on \(topic) is out of order [MQTT-4.6.0-5]") }
         self.tally.ordered += self.order.compared - compared
         guard publish.qos != .atMostOnce else { return }
         if publish.dup {

@@ -59,7 +59,7 @@ struct FuzzOrder {
     /// Messages that had a predecessor.
     private(set) var compared = 0
 
-    mutating func isRight(_ publish: Publish, _ topic: String) -> Bool {
+    mutating func isValid(_ publish: Publish, _ topic: String) -> Bool {
         guard topic.hasPrefix("$x"), !publish.retain, !publish.dup, let mark = FuzzMark(publish.payload) else {
             return true
         }

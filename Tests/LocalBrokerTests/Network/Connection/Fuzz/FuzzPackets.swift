@@ -173,7 +173,7 @@ struct FuzzPackets {
 
     /// Corrupts some bytes. Half the time it repairs the remaining length, so that the decoder reaches the inner
     /// fields.
-    mutating func damage(_ bytes: inout [UInt8]) {
+    mutating func corrupt(_ bytes: inout [UInt8]) {
         for _ in 0...self.random.below(3) {
             guard !bytes.isEmpty else { break }
             let index = self.random.below(bytes.count)

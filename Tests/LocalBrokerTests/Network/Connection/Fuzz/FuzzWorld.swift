@@ -13,8 +13,8 @@ final class FuzzWorld {
     private var clients: [FuzzClient] = []
     private var clientCount = 0
     /// A trace with one line per event. It is recorded only on request, because formatting costs more than the test.
-    private(set) var story: [String] = []
-    private let isTelling: Bool
+    private(set) var trace: [String] = []
+    private let isTracing: Bool
     private(set) var tally = FuzzTally()
     private(set) var brokenRule: String?
 
@@ -38,8 +38,8 @@ final class FuzzWorld {
         return configuration
     }()
 
-    init(seed: UInt64, isTelling: Bool = false) throws {
-        self.isTelling = isTelling
+    init(seed: UInt64, isTracing: Bool = false) throws {
+        self.isTracing = isTracing
         self.broker = try VirtualBroker(Self.configuration, shardCount: 2)
         self.packets = FuzzPackets(random: SplitMix64(seed: seed))
     }
@@ -69,16 +69,16 @@ final class FuzzWorld {
         case 84..<89: self.advance()
         case 89..<94:
             let isWritable = !client.channel.isWritable || self.packets.random.chance(50)
-            self.tell("\(client.name) \(isWritable ? "reads" : "does not read")")
+            self.record("\(client.name) \(isWritable ? "reads" : "does not read")")
             client.setWritable(isWritable)
         case 94..<97:
-            self.tell("\(client.name) breaks off")
+            self.record("\(client.name) breaks off")
             self.tally.brokenOff += 1
             client.breakOff()
             self.remove(index)
         default:
             let noise = (0..<self.packets.random.below(40)).map { _ in UInt8(self.packets.random.below(256)) }
-            self.tell("\(client.name) sends noise \(noise)")
+            self.record("\(client.name) sends noise \(noise)")
             self.tally.inputs += 1
             client.send(noise)
         }
@@ -95,9 +95,9 @@ final class FuzzWorld {
                 connection: self.broker.makeConnection(onShard: index),
                 packetSizeMax: Self.configuration.maximumPacketSize
             )
-            client.isTelling = self.isTelling
+            client.isTelling = self.isTracing
             self.clients.append(client)
-            self.tell("\(client.name) opens")
+            self.record("\(client.name) opens")
             if self.packets.random.chance(95) {
                 let connect = self.packets.connect()
                 self.send([.connect(connect)], client, as: connect.version)
@@ -131,10 +131,10 @@ final class FuzzWorld {
                 self.brokenRule = "the fuzzer made what is no packet: \(error) in \(packet)"
             }
             var encoded = Array(buffer.readableBytesView)
-            let isDamaged = self.packets.random.chance(4)
-            if isDamaged { self.packets.damage(&encoded) }
-            self.tell(
-                "\(client.name) sends \(isDamaged ? "a damaged " : "")\(packet.type) \(version): \(Self.hex(encoded))"
+            let isCorrupt = self.packets.random.chance(4)
+            if isCorrupt { self.packets.corrupt(&encoded) }
+            self.record(
+                "\(client.name) sends \(isCorrupt ? "a damaged " : "")\(packet.type) \(version): \(Self.hex(encoded))"
             )
             bytes += encoded
             self.tally.inputs += 1
@@ -160,7 +160,7 @@ final class FuzzWorld {
         let time = self.packets.random.pick([
             TimeAmount.milliseconds(500), .seconds(1), .seconds(4), .seconds(11), .seconds(61),
         ])
-        self.tell("\(time.nanoseconds / 1_000_000) ms pass")
+        self.record("\(time.nanoseconds / 1_000_000) ms pass")
         self.advance(by: time)
     }
 
@@ -183,8 +183,8 @@ final class FuzzWorld {
         self.broker.settle()
     }
 
-    private func tell(_ line: @autoclosure () -> String) {
-        if self.isTelling { self.story.append(line()) }
+    private func record(_ line: @autoclosure () -> String) {
+        if self.isTracing { self.trace.append(line()) }
     }
 
     private static func hex(_ bytes: [UInt8]) -> String {
@@ -211,11 +211,11 @@ final class FuzzWorld {
         let credit = state.retainedCredit
         let countMax = configuration.maximumQueuedMessages
         let bytesMax = configuration.maximumQueuedBytes
-        if state.log.waitingCount > countMax + min(Int(credit.count), countMax / 2) {
-            self.breaks("\(state.log.waitingCount) messages wait in a session")
+        if state.queue.waitingCount > countMax + min(Int(credit.count), countMax / 2) {
+            self.breaks("\(state.queue.waitingCount) messages wait in a session")
         }
-        if state.log.byteCount > bytesMax + min(credit.bytes, bytesMax / 2) + 2 * configuration.maximumPacketSize {
-            self.breaks("\(state.log.byteCount) bytes wait in a session")
+        if state.queue.byteCount > bytesMax + min(credit.bytes, bytesMax / 2) + 2 * configuration.maximumPacketSize {
+            self.breaks("\(state.queue.byteCount) bytes wait in a session")
         }
         if state.subscriptions.count > configuration.maximumSubscriptions {
             self.breaks("\(state.subscriptions.count) subscriptions in a session")
@@ -227,7 +227,7 @@ final class FuzzWorld {
 
     private func note(_ client: FuzzClient) {
         if let rule = client.brokenRule { self.breaks(rule) }
-        self.story += client.heard
+        self.trace += client.heard
         client.heard = []
         self.tally += client.tally
         client.tally = FuzzTally()

@@ -33,7 +33,7 @@ final class VirtualBroker {
             access: try AccessControl(configuration),
             storage: nil,
             eventLoops: loops,
-            clock: SteadyClock(startMilliseconds: wallClock.milliseconds, at: loops[0].now),
+            clock: MonotonicClock(startMilliseconds: wallClock.milliseconds, at: loops[0].now),
             wallClock: { wallClock.milliseconds }
         )
         self.loops = loops

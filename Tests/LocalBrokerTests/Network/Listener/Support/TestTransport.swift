@@ -116,13 +116,13 @@ extension TestBroker {
     func connect(
         _ id: String,
         _ version: ProtocolVersion = .v5,
-        keeps: Bool = false,
+        isPersistent: Bool = false,
         will: Will? = nil,
         prepare: @escaping @Sendable (any Channel) throws -> Void,
         configure: (inout Properties) -> Void = { _ in }
     ) async throws -> TestClient {
         let client = try await TestClient(to: self.address, version: version, prepare: prepare)
-        try await client.send(.connect(.test(id, version, keeps: keeps, will: will, configure)))
+        try await client.send(.connect(.test(id, version, isPersistent: isPersistent, will: will, configure)))
         guard case .connAck(let response) = try await client.next(), response.reason == .success else {
             throw TestClient.Failure.closed
         }

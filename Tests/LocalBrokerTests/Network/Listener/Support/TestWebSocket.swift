@@ -100,8 +100,8 @@ struct TestWebSocket {
     }
 
     /// Connects as an MQTT 5 client.
-    func connect(_ id: String = "ws", keeps: Bool = false, will: Will? = nil) async throws {
-        try await self.send(Self.binary(.connect(.test(id, keeps: keeps, will: will))))
+    func connect(_ id: String = "ws", isPersistent: Bool = false, will: Will? = nil) async throws {
+        try await self.send(Self.binary(.connect(.test(id, isPersistent: isPersistent, will: will))))
         #expect(try await eventually { self.frames.count == 1 || self.wire.isClosed })
         try #require(self.frames.first?.payload.first == 0x20)
         _ = self.wire.takeBytes()

@@ -1,0 +1,108 @@
+import DunlinClusterCore
+package import LocalBroker
+package import NIOCore
+
+/// Handing sessions over to other nodes before this one stops.
+extension ClusterService {
+    private static let pause = TimeAmount.milliseconds(10)
+    /// How long the number of sessions may stay the same before the handover is abandoned. The remaining sessions may
+    /// be about to lose their connections, or to reach other nodes.
+    private static let stallMax = TimeAmount.seconds(2)
+    /// How often a session is offered while no other session migrates. A busy node may miss the deadline for its claim.
+    private static let offersMax = 3
+
+    /// Tells the peers of sessions that were created without a claim, so that they look for them here.
+    package func announce(_ sessions: [HeldSession]) {
+        self.loop.execute {
+            let hub: LinkHub = self.state.value.hub
+            for body in MigrationMessage.owned(all: sessions).map({ $0.encode() }) {
+                for peer in hub.peers.keys { hub.send(control: body, to: peer) }
+            }
+        }
+    }
+
+    /// The peers that may receive this node's sessions. Stored sessions go only to nodes with storage.
+    func destinations(among peers: Set<String>) async -> Set<String> {
+        await self.run {
+            let links = self.state.value
+            return links.failover.hasOutbox ? peers.filter { links.hub.peers[$0]?.hasStorage != false } : peers
+        } ?? []
+    }
+
+    /// Hands over the sessions of offline clients, and waits for those that are migrating. Returns early if the task is
+    /// cancelled.
+    ///
+    /// - Parameters:
+    ///   - peers: the names of the nodes that should receive them. Those without a link get none.
+    ///   - timeout: after this, the sessions that are left stay here, unless sessions or pages of queues are still
+    ///     moving.
+    /// - Returns: how many were offered, and how many sessions are left.
+    package func handOffSessions(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
+        // Sessions that stay here may outlive this process both on its disk and in its replica.
+        self.loop.execute { self.state.value.failover.onDisturbance() }
+        let end = self.broker.linkLoop.now + timeout
+        var offers = [OfferedSession: Int](minimumCapacity: self.broker.sessionCount)
+        var count = self.broker.sessionCount
+        var changedAt = self.broker.linkLoop.now
+        while self.broker.sessionCount > 0, !Task.isCancelled {
+            if self.broker.linkLoop.now >= end, await self.transferTimeLeft() == nil { break }
+            let sessions = await self.broker.offlineSessions().filter { offers[$0, default: 0] < Self.offersMax }
+            if !sessions.isEmpty {
+                for session in sessions { offers[session, default: 0] += 1 }
+                await self.offer(sessions, to: peers, until: end)
+                changedAt = self.broker.linkLoop.now
+            } else {
+                // Fails only if the loop is gone.
+                try? await self.broker.linkLoop.scheduleTask(in: Self.pause) {}.futureResult.get()
+            }
+            if self.broker.sessionCount != count {
+                if self.broker.sessionCount < count { offers = offers.mapValues { _ in 0 } }
+                count = self.broker.sessionCount
+                changedAt = self.broker.linkLoop.now
+            }
+            // Checked in every round, so that a migration has all of `stallMax` to finish after its last page.
+            let isPaging: Bool? = await self.run { self.state.value.migrations?.core.isPaging == true }
+            if isPaging == true { changedAt = self.broker.linkLoop.now }
+            if self.broker.linkLoop.now - changedAt > Self.stallMax { break }
+        }
+        return (offers.count, self.broker.sessionCount)
+    }
+
+    /// How much longer to wait because a session or a page has moved recently; nil if none has.
+    package func transferTimeLeft() async -> TimeAmount? {
+        let deadline: NIODeadline = await self.run { self.transferDeadline } ?? NIODeadline.distantPast
+        let now: NIODeadline = self.loop.now
+        return deadline > now ? deadline - now : nil
+    }
+
+    /// On the link loop.
+    private var transferDeadline: NIODeadline {
+        let migrations = self.state.value.migrations
+        guard let last = [migrations?.pagingLog.lastPageAt, migrations?.core.lastOfferTakenAt].compactMap(\.self).max()
+        else { return .distantPast }
+        return last + NodeLifecycle.handoverTimeout
+    }
+
+    private func succeed(_ promise: EventLoopPromise<Void>, unlessProgressingAt deadline: NIODeadline) {
+        self.loop.scheduleTask(deadline: deadline) { () -> Void in
+            guard self.transferDeadline > self.loop.now else { return promise.succeed() }
+            self.succeed(promise, unlessProgressingAt: self.transferDeadline)
+        }
+    }
+
+    private func offer(_ sessions: [OfferedSession], to peers: Set<String>, until end: NIODeadline) async {
+        // Completion, the deadline and a cancellation may each fulfil the promise. It ignores all but the first.
+        let over = self.broker.linkLoop.makePromise(of: Void.self)
+        self.broker.linkLoop.submit {
+            guard let migrations = self.state.value.migrations else { return over.succeed() }
+            self.succeed(over, unlessProgressingAt: end)
+            migrations.handOff(sessions, to: peers).cascade(to: over)
+        }.whenFailure { over.fail($0) }
+        await withTaskCancellationHandler {
+            // Fails only if the loop is gone, and the links with it.
+            try? await over.futureResult.get()
+        } onCancel: {
+            over.succeed()
+        }
+    }
+}

@@ -1,0 +1,69 @@
+import NIOCore
+import Protocol
+
+/// Keeps the retained messages of the two brokers equal.
+extension BridgeSessionConnection {
+    /// Whether the remote broker's retained messages can be compared with the local ones topic by topic.
+    package var canCompareRetained: Bool { self.queue?.hasAllChangesInMemory ?? false }
+
+    /// Sends the retained messages of existing subscriptions again. Those that cannot be queued wait for the window.
+    package func resendRetained(filters: [String]) {
+        guard let queue else { return }
+        self.shard.beginTick()
+        for filter in filters { queue.restartRetained(Array(filter.utf8)) }
+        self.connection.pump()
+    }
+
+    /// The bridge is subscribing at the remote broker. It marks the retained messages that follow with a topic alias.
+    package func expectRemoteRetained() {
+        guard let queue else { return }
+        queue.bridge.remoteRetained = RemoteRetained(queue)
+    }
+
+    /// The remote broker's retained messages have arrived, so imported ones can no longer replace newer ones there.
+    package func releaseImportedRetained() {
+        guard let queue else { return }
+        self.shard.beginTick()
+        queue.bridge.hasReadRemote = true
+        MissedRetained(queue: queue).resendImported()
+    }
+
+    /// Whether the messages since `expectRemoteRetained` show that the remote broker has kept what it was sent before.
+    package var hasRemoteKeptRetained: Bool { self.queue?.bridge.remoteRetained?.hasLocalTopics ?? false }
+
+    /// The remote broker has received the oldest retained messages that were sent at QoS 0.
+    package func confirmRetained(count: Int) {
+        guard let bridge: BridgeSession = self.queue?.bridge else { return }
+        bridge.unconfirmed.removeFirst(min(count, bridge.unconfirmed.count))
+    }
+
+    /// The connection has ended, so the retained messages that were sent at QoS 0 and not confirmed may be lost.
+    func abandonUnconfirmed() {
+        guard let queue else { return }
+        queue.bridge.hasReadRemote = false
+        for change in exchange(&queue.bridge.unconfirmed, with: []) { MissedRetained(queue: queue).add(change) }
+    }
+}
+
+extension Connection {
+    /// Whether the remote broker may have accepted a later value of the topic while this one was refused.
+    func hasForwardedNewer(of message: MessageView) -> Bool {
+        self.session.flatMap { BridgeQueue($0, shard: self.shard) }?.isSuperseded(message) ?? false
+    }
+
+    /// Acknowledges a remote broker's retained message without publishing it, if `RemoteRetained` says so.
+    ///
+    /// - Returns: whether to publish the message.
+    func admitRemoteRetained(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) -> Bool {
+        guard let queue = BridgeQueue(session, shard: self.shard), var comparison = queue.bridge.remoteRetained.take()
+        else { return true }
+        let isAdmitted: Bool = comparison.admits(message, to: queue)
+        queue.bridge.remoteRetained = comparison
+        guard !isAdmitted else { return true }
+        if packet.qos == .exactlyOnce {
+            _ = PublisherReceipts(shard: self.shard, session: session).onPublish(message, packet)
+        }
+        self.drop(packet, session)
+        return false
+    }
+}

@@ -1,0 +1,36 @@
+/// Decides which acknowledgements a session can forget although it still has a ledger. A value without IO or clock.
+///
+/// Each migration renews the ledger, so a client that changes nodes every minute would keep its whole history. A node
+/// therefore notes what a history contains, and removes that part once the cluster has been healthy for as long as the
+/// history of any other session lasts. The session may have been at other nodes in between.
+struct DeliveryHistoryAging: Sendable {
+    /// Two sweeps retire a ledger, and two more delete its history.
+    static var sweepsMin: Int { 4 }
+    /// A session that has not returned by then has settled elsewhere or ended.
+    static var sweepsMax: Int { 30 }
+    /// Smaller histories fit in one row, and are not worth a snapshot.
+    static var runsMin: Int { 64 }
+
+    private var snapshots: [ClientID: (deliveries: NumberRuns, sweep: Int)] = [:]
+    private var sweep: Int = 0
+
+    /// - Parameter mayExpire: no node can have had an old copy of a session since the last sweep.
+    mutating func beginSweep(mayExpire: Bool) {
+        self.sweep += 1
+        let oldest: Int = self.sweep - Self.sweepsMax
+        self.snapshots = mayExpire ? self.snapshots.filter { $0.value.sweep > oldest } : [:]
+    }
+
+    /// Returns the deliveries that the session's history no longer needs.
+    ///
+    /// - Parameter hasMessages: the queue is not empty, so it may hold a duplicate that only the history identifies.
+    mutating func takeExpired(of client: ClientID, history: NumberRuns, hasMessages: Bool) -> NumberRuns? {
+        guard let snapshot = self.snapshots[client] else {
+            if history.runCount > Self.runsMin { self.snapshots[client] = (deliveries: history, sweep: self.sweep) }
+            return nil
+        }
+        guard self.sweep - snapshot.sweep >= Self.sweepsMin, !hasMessages else { return nil }
+        self.snapshots[client] = nil
+        return snapshot.deliveries
+    }
+}

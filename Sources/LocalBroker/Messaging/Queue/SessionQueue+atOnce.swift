@@ -1,0 +1,62 @@
+import NIOCore
+import Protocol
+
+/// The fast path: most messages are sent as they arrive, and acknowledged in order.
+extension SessionQueue {
+    /// Whether a message may be sent without waiting, to a client that accepts `window` messages in flight.
+    @inline(__always)
+    mutating func canSendAtOnce(window: Int) -> Bool {
+        self.entries.count == self.inFlight && self.tail.count == 0 && !self.hasGaps && self.hasRoom(inWindow: window)
+    }
+
+    /// Appends a QoS 1 or 2 message as in flight. `canSendAtOnce` must be true.
+    ///
+    /// - Parameter keepsRecord: false if the message will never be needed again. It still counts against the limits.
+    /// - Returns: its packet identifier.
+    @inline(__always)
+    mutating func appendSent(
+        _ message: MessageView,
+        _ header: PublishHeader,
+        share: UInt16,
+        storedAs number: UInt64,
+        keepsRecord: Bool
+    ) -> UInt16 {
+        let offset = self.base + UInt64(self.bytes.readableBytes)
+        let length = keepsRecord ? self.appendRecord(of: message, qos: header.qos) : MessageRecord.size(of: message)
+        var entry = Entry(
+            offset: offset,
+            length: UInt32(length),
+            packetID: self.nextPacketID(),
+            qos: header.qos,
+            state: header.qos == .atLeastOnce ? .awaitingAck : .awaitingReceived,
+            retain: header.retain,
+            hasRecord: keepsRecord,
+            share: share,
+            subscriptionIdentifier: header.subscriptionIdentifier
+        )
+        if number != 0 { self.setNumber(number, of: &entry) }
+        self.entries.append(entry)
+        self.heldBytes += length
+        self.inFlight += 1
+        self.unfinishedInFlight += 1
+        self.resendIndex = self.inFlight
+        return entry.packetID
+    }
+
+    /// A fast `onAck` for the oldest message, if that was sent on this connection. It adds nothing to `changes`.
+    ///
+    /// - Returns: the number under which the message is stored, or 0; nil if `onAck` must follow.
+    @inline(__always)
+    mutating func finishFirst(_ packetID: UInt16) -> UInt64? {
+        guard self.resendIndex > 0, let first = self.entries.first, first.packetID == packetID,
+            first.state == .awaitingAck
+        else { return nil }
+        self.entries.removeFirst()
+        self.heldBytes -= Int(first.length)
+        self.inFlight -= 1
+        self.unfinishedInFlight -= 1
+        self.resendIndex -= 1
+        self.releaseHead()
+        return first.message
+    }
+}

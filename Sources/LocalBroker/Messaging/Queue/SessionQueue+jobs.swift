@@ -1,0 +1,55 @@
+import NIOCore
+import Protocol
+
+/// A *job* is a message that a session has queued for one of its share groups.
+extension SessionQueue.Entry {
+    /// Whether another member may get the message. A QoS 2 delivery that has begun stays with its client. [MQTT-4.8.2-5]
+    var isMovableJob: Bool { self.share != 0 && (self.state == .waiting || self.state == .awaitingAck) }
+
+    /// Identifies the entry in its log: for as long as it exists if it is stored, and otherwise until the log changes.
+    var key: UInt64 { self.message != 0 ? self.message : self.offset }
+}
+
+extension SessionQueue {
+    /// Calls `body` for each job in memory that another member may get.
+    func forEachUndelivered(_ body: (_ share: UInt16, _ record: UnsafeRawBufferPointer) -> Void) {
+        for entry in self.entries where entry.isMovableJob {
+            self.withBytes(of: entry) { body(entry.share, $0) }
+        }
+    }
+
+    /// Removes entries from memory, wherever they are in the queue.
+    ///
+    /// - Parameter keys: keeps those that were not found.
+    mutating func remove(_ keys: inout Set<UInt64>) {
+        // Backwards, because finishing the first entry shifts the others.
+        for offset in (0..<self.inFlight).reversed() where self.entry(offset).state != .done {
+            // An entry without a record has the offset of the next one.
+            guard self.entry(offset).hasRecord, keys.remove(self.entry(offset).key) != nil else { continue }
+            self.finish(self.entries.index(self.entries.startIndex, offsetBy: offset))
+        }
+        let start: Int = self.inFlight + self.dropped
+        var removed: [Entry] = []
+        var kept: [Entry] = []
+        for entry in self.entries.dropFirst(start) {
+            if keys.isEmpty { break }
+            if keys.remove(entry.key) != nil { removed.append(entry) } else { kept.append(entry) }
+        }
+        guard !removed.isEmpty else { return }
+        for (offset, entry) in (removed + kept).enumerated() {
+            self.entries[self.entries.index(self.entries.startIndex, offsetBy: start + offset)] = entry
+        }
+        for _ in removed { self.markOldestDropped() }
+        self.releaseDropped()
+        if self.bytes.readableBytes > 2 * self.heldBytes + 4096 { self.compact() }
+    }
+
+    /// Takes a message out of the tail, wherever it is.
+    mutating func removeInTail(_ entry: Entry) {
+        guard self.tail.count > 0, entry.message > self.tail.after else { return }
+        self.noteFinished(entry.message)
+        self.tail.count -= 1
+        self.tail.bytes = max(0, self.tail.bytes - Int(entry.length))
+        if self.tail.count == 0 { self.tail = Tail() }
+    }
+}

@@ -1,0 +1,525 @@
+import NIOCore
+import Protocol
+
+/// A session's queue: its QoS 1 and 2 messages, and any QoS 0 messages that have to wait.
+///
+/// The queue keeps each message until the client has completed it, retransmits after a reconnect, and can grow far
+/// beyond the available memory. It is a value without IO. The shard sends the messages and stores the `changes`.
+///
+/// ```text
+/// oldest                                                                 newest
+/// | in flight           | dropped | waiting in memory | tail, only in storage |
+/// |<------------------ entries ---------------------->|
+///           ^ resendIndex
+/// ```
+///
+/// - A message *in flight* has been sent. Once it is *finished*, it stays as `done` until all before it are finished
+///   too. After a reconnect, those from `resendIndex` on have yet to be retransmitted.
+/// - A *dropped* message was removed before it was sent, and its memory has not been reclaimed yet.
+/// - A *waiting* message has not been sent.
+/// - The *tail* consists of the newest waiting messages of a stored session. Only its count and size are in memory.
+///
+/// All records are in one byte buffer, to which the entries refer. Sending a message moves a boundary instead of bytes.
+/// Acknowledgements nearly always arrive in order, so the buffer is released from its head.
+///
+/// A stored message has a *number*, which is its key in storage. Numbers increase along the queue, so storage returns
+/// the messages in order. Once there is a tail, all new messages join it, so none can overtake it.
+///
+/// For example, a client goes offline. Its messages are stored, and stay in memory until the queue has used its share.
+/// Later ones go to the tail. When the client returns, the messages in flight are retransmitted and the waiting ones
+/// follow. Whenever few are left in memory, `Shard.readTail` fetches the next page of the tail.
+///
+/// Storage does not record that a message was sent, only that it was received (PUBREC) or finished. A stored message
+/// gets its packet identifier when it is queued, and a QoS 2 message is sent only once it is stored (`storedThrough`).
+/// After a crash, a message is therefore sent again with the same identifier: a duplicate at QoS 1, and one that the
+/// client recognizes at QoS 2. If messages of the tail are missing from storage, the shard logs that and skips them.
+struct SessionQueue: Sendable {
+    /// What a message waits for: its turn to be sent, or the client's next acknowledgement. [MQTT-4.3.2-3],
+    /// [MQTT-4.3.3-3]
+    enum State: UInt8, Sendable {
+        case waiting
+        case awaitingAck
+        case awaitingReceived
+        case awaitingComplete
+        case done
+    }
+
+    struct Entry: Sendable {
+        var offset: UInt64
+        var length: UInt32
+        var packetID: UInt16 = 0
+        var qos: QoS
+        var state: State = .waiting
+        var retain: Bool
+        /// False if the message was sent at once and can never be needed again. It then takes no space in `bytes`.
+        var hasRecord = true
+        /// The number of the shared subscription that the message was queued for; 0 for an ordinary subscription.
+        var share: UInt16
+        var subscriptionIdentifier: UInt32
+        /// The number under which the message is stored; 0 if it is not.
+        var message: UInt64 = 0
+    }
+
+    /// A change to a stored message's delivery.
+    enum Change: Sendable {
+        case finished(message: UInt64)
+        /// The client has sent PUBREC, and PUBCOMP is still to come.
+        case received(Entry)
+    }
+
+    /// A queue with this many waiting bytes is likely to grow further. It then gets a buffer that grows without
+    /// copying, and whose memory returns to the system when it is freed.
+    private static let largeBytes = 16 * 1024
+    /// The threshold if the messages are in flight. It is higher because most are soon finished, and each page of such
+    /// a buffer costs a page fault. Only a client that does not read keeps many in flight.
+    private static let largeInFlightBytes = 96 * 1024
+    /// Shared by all logs until their first message, because even an empty `CircularBuffer` allocates.
+    private static let noEntries: CircularBuffer<Entry> = CircularBuffer(initialCapacity: 1)
+
+    /// Begins with the oldest unfinished entry. The first `inFlight` have been sent.
+    var entries: CircularBuffer<Entry>
+    var inFlight = 0
+    var unfinishedInFlight = 0
+    /// The next entry in flight that must be sent again after a reconnect; equals `inFlight` if there is none.
+    var resendIndex = 0
+    /// Unfinished entries from `resendIndex` on: not yet sent on this connection.
+    private(set) var unsentRetransmissions = 0
+    /// Dropped entries. They lie between those in flight and those that wait.
+    var dropped = 0
+    /// QoS 0 messages that have not been sent.
+    var atMostOnce = 0
+    /// The messages that are only in storage. They are newer than all entries.
+    var tail = Tail()
+    /// Changes still to be stored. Messages that are not stored have none.
+    private(set) var changes: [Change] = []
+    var bytes = ByteBuffer()
+    /// Bytes of all entries but the dropped ones.
+    var heldBytes = 0
+    /// The position of the first byte of `bytes` in the whole log.
+    var base: UInt64 = 0
+    var lastPacketID: UInt16 = 0
+    /// The highest number of a stored message. Numbers rise in the order of the log.
+    var lastMessage: UInt64 = 0
+    /// QoS 2 messages up to this number are stored, and so may be sent. If the broker sent one and forgot it in a
+    /// crash, the client would get it twice. [MQTT-4.3.3-10]
+    var storedThrough: UInt64 = 0
+    /// Some dropped messages had packet identifiers, so those in the log are not consecutive.
+    var hasGaps = false
+    /// New packet identifiers stay within the `IdentifierRange` of the last one.
+    var staysInRange: Bool = false
+    /// Some waiting messages have not been examined for `earliestExpiry`.
+    var hasUnknownExpiry: Bool = false
+    /// No waiting message expires before this time of the broker's clock. It is not raised when messages leave.
+    var earliestExpiry: UInt64 = .max
+
+    init() {
+        self.entries = Self.noEntries
+    }
+
+    var isEmpty: Bool { self.entries.isEmpty }
+    /// Messages that have not been sent.
+    var waitingCount: Int { self.heldWaitingCount + self.tail.count }
+    /// Whether messages are still to be sent on this connection, for the first time or again.
+    var hasUnsent: Bool { self.waitingCount > 0 || self.unsentRetransmissions > 0 }
+    /// The waiting messages that are in memory.
+    var heldWaitingCount: Int { self.entries.count - self.inFlight - self.dropped }
+    /// Messages that were sent and are not finished: they count against the client's receive maximum.
+    var unfinishedCount: Int { self.unfinishedInFlight }
+    /// Bytes of all messages, in flight or waiting.
+    var byteCount: Int { self.heldBytes + self.tail.bytes }
+    /// Memory that the records take.
+    var reservedBytes: Int { self.bytes.storageCapacity }
+
+    /// Appends a message.
+    mutating func append(
+        _ message: MessageView,
+        qos: QoS,
+        retain: Bool,
+        subscriptionIdentifier: UInt32,
+        share: UInt16 = 0,
+        storedAs number: UInt64 = 0,
+        keepsOrigin: Bool = false
+    ) {
+        let start = self.bytes.readableBytes
+        let length = self.appendRecord(of: message, qos: qos, keepsOrigin: keepsOrigin)
+        self.heldBytes += length
+        var entry = Entry(
+            offset: self.base + UInt64(start),
+            length: UInt32(length),
+            qos: qos,
+            retain: retain,
+            share: share,
+            subscriptionIdentifier: subscriptionIdentifier
+        )
+        if number != 0 { self.setNumber(number, of: &entry) }
+        if qos == .atMostOnce { self.atMostOnce += 1 }
+        self.noteExpiry(message.expiry)
+        self.entries.append(entry)
+    }
+
+    /// - Parameter expiry: 0 for a message that never expires.
+    @inline(__always)
+    mutating func noteExpiry(_ expiry: UInt64) {
+        if expiry != 0 { self.earliestExpiry = min(self.earliestExpiry, expiry) }
+    }
+
+    /// Returns its length.
+    @inline(__always)
+    mutating func appendRecord(of message: MessageView, qos: QoS, keepsOrigin: Bool = false) -> Int {
+        let start = self.bytes.readableBytes
+        if start > Self.largeBytes, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes,
+            start > Self.largeInFlightBytes || self.waitingMemory > Self.largeBytes
+        {
+            self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
+        }
+        MessageRecord.append(message, qos: qos, to: &self.bytes, keepsOrigin: keepsOrigin)
+        return self.bytes.readableBytes - start
+    }
+
+    /// A stored message gets its packet identifier at once, so that nothing must be stored when it is sent.
+    mutating func setNumber(_ number: UInt64, of entry: inout Entry) {
+        assert(number > self.lastMessage, "numbers rise")
+        self.lastMessage = number
+        entry.message = number
+        if entry.packetID == 0 { entry.packetID = self.nextPacketID() }
+    }
+
+    /// Identifiers are consecutive, which keeps those in flight distinct and lets `find` avoid a search.
+    mutating func nextPacketID() -> UInt16 {
+        self.lastPacketID = self.packetID(after: self.lastPacketID)
+        return self.lastPacketID
+    }
+
+    @inline(__always)
+    private mutating func packetID(after last: UInt16) -> UInt16 {
+        let size: UInt16 = self.staysInRange ? IdentifierRange.size : .max
+        return last & size == size ? last - size + 1 : last + 1
+    }
+
+    /// Whether the next waiting message may be sent, to a client that accepts `window` messages in flight.
+    ///
+    /// Messages that an earlier connection left in flight come first, and count whether or not they were retransmitted.
+    /// A finished message stays in the log until all before it are finished, so the total in flight is bounded too.
+    /// Otherwise the identifiers could wrap around and collide.
+    ///
+    /// Nothing is changed, but without `mutating` each call would copy the whole log.
+    @inline(__always)
+    mutating func canSend(window: Int) -> Bool {
+        self.heldWaitingCount > 0 && self.hasRoom(inWindow: window)
+            && (self.lastMessage == 0 && !self.hasGaps || self.mayNextBeSent())
+    }
+
+    @inline(__always)
+    mutating func hasRoom(inWindow window: Int) -> Bool {
+        self.unfinishedInFlight < window && self.unsentRetransmissions == 0
+            && self.inFlight < min(max(1024, 2 * window), self.staysInRange ? Int(IdentifierRange.size) - 1 : 65_534)
+    }
+
+    /// A QoS 2 message that is to be stored must be stored first. And if identifiers are not consecutive, the next one
+    /// may still be in use.
+    private mutating func mayNextBeSent() -> Bool {
+        let next = self.entry(self.inFlight + self.dropped)
+        guard next.qos != .exactlyOnce || next.message <= self.storedThrough else { return false }
+        guard next.packetID != 0, self.inFlight > 0 else { return true }
+        if next.packetID != self.packetID(after: self.entry(self.inFlight - 1).packetID) { self.hasGaps = true }
+        guard self.hasGaps else { return true }
+        return !self.entries.prefix(self.inFlight).contains { $0.packetID == next.packetID && $0.state != .done }
+    }
+
+    /// Sends the next waiting message: gives it a packet identifier and hands it to `body`.
+    ///
+    /// `canSend` must be true. If `body` returns false the message has expired, and is finished without being sent.
+    mutating func sendNext(_ body: (Entry, UnsafeRawBufferPointer) -> Bool) {
+        let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight)
+        if self.dropped > 0 {
+            // Dropped entries stay behind those in flight.
+            self.entries.swapAt(index, self.entries.index(index, offsetBy: self.dropped))
+        }
+        self.inFlight += 1
+        self.resendIndex = self.inFlight
+        self.unfinishedInFlight += 1
+        if self.entries[index].packetID == 0, self.entries[index].qos != .atMostOnce {
+            self.entries[index].packetID = self.nextPacketID()
+        }
+        self.entries[index].state = self.entries[index].qos == .atLeastOnce ? .awaitingAck : .awaitingReceived
+        let entry = self.entries[index]
+        var isSent = true
+        self.withBytes(of: entry) { isSent = body(entry, $0) }
+        if !isSent || entry.qos == .atMostOnce { self.finish(index) }
+    }
+
+    /// Handles a PUBACK. Returns false if no message is waiting for it. [MQTT-4.3.2-3]
+    mutating func onAck(_ packetID: UInt16) -> Bool {
+        guard let index = self.find(packetID), self.entries[index].state == .awaitingAck else { return false }
+        self.finish(index)
+        return true
+    }
+
+    /// The client has received a QoS 2 message and must get PUBREL. With an error the message is finished.
+    /// [MQTT-4.3.3-4]
+    mutating func onReceived(_ packetID: UInt16, isError: Bool) -> Bool {
+        guard let index = self.find(packetID) else { return false }
+        switch self.entries[index].state {
+        case .awaitingReceived:
+            if isError {
+                self.finish(index)
+            } else {
+                self.entries[index].state = .awaitingComplete
+                if self.entries[index].message != 0 { self.changes.append(.received(self.entries[index])) }
+            }
+            return true
+        case .awaitingComplete: return !isError
+        case .waiting, .awaitingAck, .done: return false
+        }
+    }
+
+    mutating func setPacketID(_ packetID: UInt16, at index: CircularBuffer<Entry>.Index) {
+        self.entries[index].packetID = packetID
+        // This change stores the whole entry, whatever its state.
+        if self.entries[index].message != 0 { self.changes.append(.received(self.entries[index])) }
+    }
+
+    /// The client has completed a QoS 2 message. [MQTT-4.3.3-5]
+    mutating func onComplete(_ packetID: UInt16) -> Bool {
+        guard let index = self.find(packetID), self.entries[index].state == .awaitingComplete else { return false }
+        self.finish(index)
+        return true
+    }
+
+    /// For an acknowledgement that was not accepted, returns the kind that its message is waiting for; nil if the
+    /// client has made no protocol error.
+    ///
+    /// There is no error if the message has not been sent on this connection, because the acknowledgement then refers
+    /// to a message that had the same identifier on an earlier one. A client may also repeat PUBREC until it gets
+    /// PUBREL.
+    mutating func kindDue(insteadOf kind: AckKind, _ packetID: UInt16) -> AckKind? {
+        guard let index = self.find(packetID),
+            self.entries.distance(from: self.entries.startIndex, to: index) < self.resendIndex
+        else { return nil }
+        switch self.entries[index].state {
+        case .awaitingAck: return kind == .pubAck ? nil : .pubAck
+        case .awaitingReceived: return kind == .pubRec ? nil : .pubRec
+        case .awaitingComplete: return kind == .pubAck ? .pubComp : nil
+        case .waiting, .done: return nil
+        }
+    }
+
+    /// Marks all messages in flight for retransmission, because the client has reconnected. [MQTT-4.4.0-1]
+    mutating func onReconnect() {
+        self.resendIndex = 0
+        self.unsentRetransmissions = self.unfinishedInFlight
+    }
+
+    /// Whether the next entry in flight may be sent again. The new connection may have a smaller window than the
+    /// earlier one; a PUBREL needs no room in it. [MQTT-3.3.4-9]
+    mutating func canResend(window: Int) -> Bool {
+        while self.resendIndex < self.inFlight {
+            switch self.entry(self.resendIndex).state {
+            case .done: self.resendIndex += 1
+            case .awaitingComplete: return true
+            case .waiting, .awaitingAck, .awaitingReceived:
+                return self.unfinishedInFlight - self.unsentRetransmissions < window
+            }
+        }
+        return false
+    }
+
+    /// Sends the next entry in flight again, in the original order. [MQTT-4.6.0-5]
+    ///
+    /// `canResend` must be true. If `body` returns false the message can never be sent, and is finished.
+    mutating func resendNext(_ body: (Entry, UnsafeRawBufferPointer) -> Bool) {
+        let index = self.entries.index(self.entries.startIndex, offsetBy: self.resendIndex)
+        self.resendIndex += 1
+        self.unsentRetransmissions -= 1
+        let entry = self.entries[index]
+        var isSent = true
+        self.withBytes(of: entry) { isSent = body(entry, $0) }
+        if !isSent { self.finish(index) }
+    }
+
+    func entry(_ offset: Int) -> Entry {
+        self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)]
+    }
+
+    /// Returns the waiting messages, except for retransmissions that a session already has from its failed primary's
+    /// replica.
+    ///
+    /// - Parameter failedPrimary: that session's `SessionState.failedPrimary`.
+    func withoutRepeated(_ failedPrimary: FailedPrimary?) -> SessionQueue {
+        var hasOrigins = false
+        self.forEachWaiting { hasOrigins = hasOrigins || MessageRecord.read($1)?.isRetransmitted == true }
+        guard hasOrigins else { return self }
+        var rest = SessionQueue()
+        self.forEachWaiting { entry, record in
+            guard let message = MessageRecord.read(record), failedPrimary?.hasReplicated(message) != true else {
+                return
+            }
+            rest.append(
+                message,
+                qos: entry.qos,
+                retain: entry.retain,
+                subscriptionIdentifier: entry.subscriptionIdentifier,
+                share: entry.share
+            )
+        }
+        return rest
+    }
+
+    /// Appends the waiting messages of another log.
+    mutating func appendWaiting(of other: SessionQueue) {
+        other.forEachWaiting { entry, record in
+            var copy = entry
+            copy.offset = self.base + UInt64(self.bytes.readableBytes)
+            self.bytes.writeBytes(record)
+            self.heldBytes += record.count
+            if copy.qos == .atMostOnce { self.atMostOnce += 1 }
+            self.noteExpiry(MessageRecord.expiry(of: record))
+            self.entries.append(copy)
+        }
+    }
+
+    func forEachWaiting(_ body: (Entry, UnsafeRawBufferPointer) -> Void) {
+        for entry in self.entries.dropFirst(self.inFlight + self.dropped) {
+            self.withBytes(of: entry) { body(entry, $0) }
+        }
+    }
+
+    /// Drops the oldest waiting message. False if none is in memory.
+    mutating func dropOldestWaiting() -> Bool {
+        guard self.heldWaitingCount > 0 else { return false }
+        self.markOldestDropped()
+        self.releaseDropped()
+        return true
+    }
+
+    /// `releaseDropped` must follow.
+    mutating func markOldestDropped() {
+        let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight + self.dropped)
+        self.heldBytes -= Int(self.entries[index].length)
+        if self.entries[index].qos == .atMostOnce { self.atMostOnce -= 1 }
+        self.entries[index].state = .done
+        if self.entries[index].message != 0 {
+            self.changes.append(.finished(message: self.entries[index].message))
+            self.hasGaps = true
+        }
+        self.dropped += 1
+    }
+
+    mutating func releaseDropped() {
+        let waste = self.bytes.readableBytes - self.heldBytes
+        if self.inFlight == 0 {
+            self.releaseHead()
+        } else if waste > self.heldBytes + 4096 || self.dropped > self.entries.count / 2 + 64 {
+            self.compact()
+        }
+    }
+
+    /// Frees unused memory: that of dropped messages, and the spare capacity of a queue that was once longer.
+    mutating func compact() {
+        var kept = CircularBuffer<Entry>(initialCapacity: self.entries.count - self.dropped + 1)
+        var bytes = ByteBufferAllocator().buffer(capacity: self.heldBytes)
+        for (place, entry) in self.entries.enumerated() where !(self.inFlight..<self.inFlight + self.dropped ~= place) {
+            var entry = entry
+            let offset = self.base + UInt64(bytes.readableBytes)
+            self.withBytes(of: entry) { _ = bytes.writeBytes($0) }
+            entry.offset = offset
+            kept.append(entry)
+        }
+        self.entries = kept
+        self.bytes = bytes
+        self.dropped = 0
+    }
+
+    // MARK: Storing
+
+    var hasChanges: Bool { !self.changes.isEmpty }
+
+    mutating func noteFinished(_ message: UInt64) {
+        self.changes.append(.finished(message: message))
+    }
+
+    /// Clears the changes once they have been added to the journal.
+    mutating func forgetChanges() {
+        self.changes.removeAll(keepingCapacity: !self.entries.isEmpty)
+    }
+
+    // MARK: Shared subscriptions
+
+    /// Whether a message for this shared subscription may be unfinished. Always true if there is a tail, whose contents
+    /// are unknown.
+    func holds(share: UInt16) -> Bool {
+        self.tail.count > 0 || self.entries.contains { $0.share == share && $0.state != .done }
+    }
+
+    func withBytes(of entry: Entry, _ body: (UnsafeRawBufferPointer) -> Void) {
+        guard entry.hasRecord else { return body(UnsafeRawBufferPointer(start: nil, count: 0)) }
+        let start = Int(entry.offset - self.base)
+        self.bytes.withUnsafeReadableBytes { all in
+            body(UnsafeRawBufferPointer(rebasing: all[start..<(start + Int(entry.length))]))
+        }
+    }
+
+    mutating func finish(_ index: CircularBuffer<Entry>.Index) {
+        if self.entries[index].qos == .atMostOnce { self.atMostOnce -= 1 }
+        self.entries[index].state = .done
+        if self.entries[index].message != 0 {
+            self.changes.append(.finished(message: self.entries[index].message))
+        }
+        self.unfinishedInFlight -= 1
+        // A client may acknowledge a message that this connection has not sent again yet.
+        if self.entries.distance(from: self.entries.startIndex, to: index) >= self.resendIndex {
+            self.unsentRetransmissions -= 1
+        }
+        self.releaseHead()
+    }
+
+    mutating func releaseHead() {
+        while let first = self.entries.first, first.state == .done {
+            self.entries.removeFirst()
+            if self.inFlight > 0 {
+                self.heldBytes -= Int(first.length)
+                self.inFlight -= 1
+                self.resendIndex = max(0, self.resendIndex - 1)
+            } else {
+                self.dropped -= 1
+            }
+        }
+        if self.inFlight == 0 { self.hasGaps = false }
+        guard let first = self.entries.first else {
+            self.base += UInt64(self.bytes.readableBytes)
+            // An idle session must not keep the memory of a burst.
+            if self.entries.capacity > 1024 { self.entries = CircularBuffer(initialCapacity: 1) }
+            if self.bytes.storageCapacity > 16 * 1024 {
+                self.bytes = ByteBuffer()
+            } else if self.bytes.writerIndex > 0 {
+                self.bytes.clear()
+            }
+            return
+        }
+        let released = Int(first.offset - self.base)
+        guard released > 0 else { return }
+        self.bytes.moveReaderIndex(forwardBy: released)
+        self.base = first.offset
+        if self.bytes.readerIndex > 4096, self.bytes.readerIndex > self.bytes.readableBytes {
+            self.bytes.discardReadBytes()
+        }
+    }
+
+    /// Finds an entry in flight by its packet identifier. Identifiers are consecutive, so the distance from the first
+    /// one nearly always gives its index.
+    func find(_ packetID: UInt16) -> CircularBuffer<Entry>.Index? {
+        guard self.inFlight > 0, let first = self.entries.first else { return nil }
+        let hasWrapped: Bool = self.staysInRange && packetID < first.packetID
+        let guess = Int(packetID &- first.packetID &+ (hasWrapped ? IdentifierRange.size : 0))
+        if guess < self.inFlight {
+            let index = self.entries.index(self.entries.startIndex, offsetBy: guess)
+            if self.entries[index].packetID == packetID, self.entries[index].state != .done { return index }
+        }
+        // Search by offset: an index into a slice of the buffer is not valid in the whole.
+        for offset in 0..<self.inFlight {
+            let index = self.entries.index(self.entries.startIndex, offsetBy: offset)
+            if self.entries[index].packetID == packetID, self.entries[index].state != .done { return index }
+        }
+        return nil
+    }
+}

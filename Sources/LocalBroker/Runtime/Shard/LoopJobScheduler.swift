@@ -1,0 +1,50 @@
+package import NIOCore
+import Synchronization
+
+/// Runs the steps of long jobs on an event loop, with a pause in which the loop serves its sockets.
+///
+/// A loop reads its sockets only when no task is ready. If each job had its own timer, one job's pause would end during
+/// another's step, and clients would wait until all jobs but one had finished. The jobs therefore share one pause.
+package final class LoopJobScheduler: Sendable {
+    static let pause = TimeAmount.microseconds(50)
+
+    private struct State {
+        var waiting: [(job: ObjectIdentifier, step: @Sendable () -> Void)] = []
+        /// A turn is scheduled, or is running.
+        var isArmed = false
+    }
+
+    private let loop: any EventLoop
+    private let state = Mutex(State())
+
+    package init(loop: any EventLoop) {
+        self.loop = loop
+    }
+
+    /// Runs a step in the next turn, unless one of the same job is waiting already. Safe on any thread.
+    package func schedule(for job: AnyObject, _ step: @escaping @Sendable () -> Void) {
+        let job = ObjectIdentifier(job)
+        let wasArmed = self.state.withLock { state in
+            if !state.waiting.contains(where: { $0.job == job }) { state.waiting.append((job, step)) }
+            return exchange(&state.isArmed, with: true)
+        }
+        if !wasArmed { self.arm() }
+    }
+
+    private func arm() {
+        self.loop.scheduleTask(in: Self.pause) { self.runTurn() }.futureResult.whenFailure { _ in
+            // The loop is shutting down. Steps hold their jobs, which may hold this object.
+            self.state.withLock { $0.waiting = [] }
+        }
+    }
+
+    private func runTurn() {
+        for (_, step) in self.state.withLock({ exchange(&$0.waiting, with: []) }) { step() }
+        let hasMore = self.state.withLock { state in
+            state.isArmed = !state.waiting.isEmpty
+            return state.isArmed
+        }
+        // Tasks that arrived during the turn run before the pause, or they could use it up every time.
+        if hasMore { self.loop.execute { self.arm() } }
+    }
+}

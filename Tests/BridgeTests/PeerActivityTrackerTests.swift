@@ -1,0 +1,67 @@
+import DunlinBridgeCore
+import NIOCore
+import Testing
+
+@Suite("What a node knows about other users of a bridge's remote session")
+struct PeerActivityTrackerTests {
+    @Test("members that may not run the bridge do not count")
+    func excluded() {
+        var node = PlacementDriver()
+        node.poll(["excluded": PlacementReport()])
+        node.absences.unreachable = ["excluded"]
+        node.poll([:])
+        #expect(node.history.activity == PeerActivity())
+    }
+
+    @Test("a member that is proven dead does not contest the session, even after the links forget the proof")
+    func provenDeath() {
+        var node = PlacementDriver()
+        node.poll(["a": .active])
+        node.poll(["a": nil])
+        node.absences = .init(unreachable: ["a"], ended: ["a"])
+        node.poll([:])
+        node.history.onStart()
+        node.absences.ended = []
+        node.poll([:])
+        #expect(node.history.activity == PeerActivity(hasPeers: true, isTakeover: true))
+        node.history.onStart()
+        #expect(!node.history.activity.isTakeover)
+
+        // The proof does not apply to the member's next process.
+        node.poll(["a": .standby])
+        node.poll([:])
+        #expect(node.history.activity.isPeerUnreachable)
+    }
+
+    @Test("a partition lasts until the member returns or is forgotten", arguments: [false, true])
+    func partition(returns: Bool) {
+        var node = PlacementDriver(own: .active)
+        node.poll(["a": .standby])
+        for _ in 0..<3 { node.poll(["a": nil]) }
+        #expect(node.history.activity.lastContested == nil)
+        node.poll(["a": nil])
+        #expect(node.history.activity.isPeerUnreachable)
+        node.poll([:])
+        #expect(node.history.activity.isPeerUnreachable)
+
+        if !returns { node.absences.ended = ["a"] }
+        let end = node.now + .seconds(1)
+        for _ in 0..<3 { node.poll(returns ? ["a": .standby] : [:]) }
+        #expect(node.history.activity == PeerActivity(hasPeers: true, lastContested: end))
+    }
+
+    @Test("members that are remembered from before a restart count as peers", arguments: [false, true])
+    func stored(hasLeft: Bool) {
+        var node = PlacementDriver(absences: .init(unreachable: hasLeft ? [] : ["a"], stored: ["a"]))
+        node.poll([:])
+        #expect(node.history.activity.hasPeers)
+        #expect(node.history.activity.isPeerUnreachable == !hasLeft)
+    }
+
+    @Test("two running nodes contest the session")
+    func duplicate() {
+        var node = PlacementDriver(own: .active)
+        node.poll(["a": .active])
+        #expect(node.history.activity == PeerActivity(hasPeers: true, hasRival: true, lastContested: node.now))
+    }
+}

@@ -1,0 +1,68 @@
+import NIOCore
+import NIOEmbedded
+import NIOPosix
+import Synchronization
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Long jobs on an event loop")
+struct LoopJobSchedulerTests {
+    private final class Job: Sendable {
+        private let times = Mutex<[NIODeadline]>([])
+
+        /// When its steps ran, in microseconds.
+        var steps: [UInt64] { self.times.withLock { $0.map { $0.uptimeNanoseconds / 1_000 } } }
+
+        func run(steps: Int, _ scheduler: LoopJobScheduler, _ loop: any EventLoop) {
+            scheduler.schedule(for: self) {
+                self.times.withLock { $0.append(loop.now) }
+                if steps > 1 { self.run(steps: steps - 1, scheduler, loop) }
+            }
+        }
+    }
+
+    @Test("no job runs during another one's pause")
+    func sharedPause() {
+        let loop = EmbeddedEventLoop()
+        let scheduler = LoopJobScheduler(loop: loop)
+        let (first, second) = (Job(), Job())
+        first.run(steps: 3, scheduler, loop)
+        loop.advanceTime(by: .microseconds(20))
+        second.run(steps: 2, scheduler, loop)
+        loop.advanceTime(by: .milliseconds(1))
+        #expect(first.steps == [50, 100, 150])
+        #expect(second.steps == [50, 100])
+    }
+
+    @Test("a task that arrives during a turn does not use up the pause")
+    func pauseAfterOtherTasks() async throws {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let scheduler = LoopJobScheduler(loop: loop)
+        let job = Job()
+        let taskEnd = loop.makePromise(of: NIODeadline.self)
+        let nextTurn = loop.makePromise(of: NIODeadline.self)
+        scheduler.schedule(for: job) {
+            loop.execute {
+                let end = loop.now + LoopJobScheduler.pause * 4
+                while loop.now < end {}
+                taskEnd.succeed(end)
+            }
+            scheduler.schedule(for: job) { nextTurn.succeed(loop.now) }
+        }
+        let end = try await taskEnd.futureResult.get()
+        #expect(try await nextTurn.futureResult.get() >= end + LoopJobScheduler.pause)
+    }
+
+    @Test("a job runs one step per turn, however often it is scheduled")
+    func once() {
+        let loop = EmbeddedEventLoop()
+        let scheduler = LoopJobScheduler(loop: loop)
+        let job = Job()
+        for _ in 0..<2 {
+            for _ in 0..<3 { job.run(steps: 1, scheduler, loop) }
+            loop.advanceTime(by: .milliseconds(1))
+        }
+        #expect(job.steps == [50, 1_050])
+    }
+}
