@@ -17,7 +17,7 @@ struct ClusterSimulationTests {
     }
 
     private static var faultProfiles: [ClusterSimulation.FaultProfile] {
-        guard let name = TestEnvironment.text("DUNLIN_SIMULATION_WEATHER") else {
+        guard let name = TestEnvironment.text("DUNLIN_SIMULATION_PROFILE") else {
             return ClusterSimulation.FaultProfile.allCases
         }
         return ClusterSimulation.FaultProfile(rawValue: name).map { [$0] } ?? []

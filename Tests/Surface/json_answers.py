@@ -42,14 +42,14 @@ class Answers:
                 self.members.setdefault(one.scope, []).append(one)
 
     def surface(self) -> Surface:
-        """The fields of all responses. Each request type names its command, and has a nested type `Answer`."""
+        """The fields of all responses. Each request type names its command, and has a nested type `Response`."""
         surface: Surface = {}
         for scope, members in self.members.items():
             command = next((one for one in members if one.name == f"{scope}.command"), None)
-            if command is not None and f"{scope}.Answer" in self.types:
+            if command is not None and f"{scope}.Response" in self.types:
                 name = command.rest.partition("=")[2].strip().strip('"')
                 if name not in UNPRINTED:
-                    self._add_fields(f"json {name} ", f"{scope}.Answer", surface)
+                    self._add_fields(f"json {name} ", f"{scope}.Response", surface)
         for name, owner in LOCAL_RESULTS.items():
             if owner in self.types:
                 self._add_fields(f"json {name} ", owner, surface)

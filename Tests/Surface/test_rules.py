@@ -114,9 +114,9 @@ def test_a_compatible_change_passes(old, new):
 
 
 ANSWER = """
-struct StatusQuestion: ControlQuestion {
+struct StatusRequest: ControlRequest {
     static let command = "status"
-    struct Answer: Codable {
+    struct Response: Codable {
         var node: String
         var peers: [Peer]
         var text: String { "" }

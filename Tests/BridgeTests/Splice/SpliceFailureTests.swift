@@ -74,7 +74,7 @@ import Testing
         #expect((18...20).contains(rig.toRemote().count))
     }
 
-    @Test func blamesNoMessageUnlessAPingWasAnswered() throws {
+    @Test func blamesNoMessageWithoutAPingResponse() throws {
         let rig = try SpliceRig()
         for attempt in 1...10 {
             rig.fromRemote(.pingResp)

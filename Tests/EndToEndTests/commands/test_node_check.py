@@ -150,6 +150,6 @@ def test_every_field_and_kind_is_documented(cluster):
     # The nodes agree, and have no data directory to warn of.
     absent = {"warnings", *(f"differences[].{field}" for field in of_one)}
     assert names(page, "field") == fields(answer, "differences") | absent
-    source = (ROOT / "Sources/Management/Control/Check/CheckQuestion.swift").read_text()
+    source = (ROOT / "Sources/Management/Control/Check/CheckRequest.swift").read_text()
     kinds = re.findall(r"\w+", re.search(r"enum Kind[^\n]*\n *case ([^}]+)", source)[1])
     assert names(page, "kind") == set(kinds)

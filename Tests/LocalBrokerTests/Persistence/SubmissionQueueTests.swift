@@ -102,7 +102,7 @@ struct SubmissionQueueTests {
     }
 
     @Test("groups that shards submit in opposite orders do not deadlock")
-    func crossing() {
+    func overlappingGroups() {
         var queue = SubmissionQueue(shards: 2)
         #expect(queue.add(self.submission(1, self.group(1)), from: 0).isEmpty)
         #expect(queue.add(self.submission(2, self.group(2)), from: 1).isEmpty)

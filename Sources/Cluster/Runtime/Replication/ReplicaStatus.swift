@@ -38,11 +38,6 @@ package struct ReplicaStatus: Sendable, Equatable {
         /// How many sessions are left.
         package var sessions: Int
 
-        private enum CodingKeys: String, CodingKey {
-            case primary = "owner"
-            case sessions
-        }
-
         package init(primary: String, sessions: Int) {
             self.primary = primary
             self.sessions = sessions

@@ -194,7 +194,7 @@ final class ClientAccess {
         // The pointer does not escape.
         guard
             self.needsAuthorizer(unless: { rules in part.withUnsafeBytes { rules.allowsSubscription(to: $0, qos: qos) }
-                })
+            })
         else { return nil }
         return TopicCheck(kind: TopicCheck.subscribe, topic: Array(part), subscriptionQoS: qos)
     }

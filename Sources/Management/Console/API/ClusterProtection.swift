@@ -7,7 +7,7 @@ struct ClusterProtection: Encodable, Sendable {
     let unprotected: Int
     let nodes: [UnavailableNode]
 
-    init(asking requests: ClusterRequests) async throws(ConsoleProblem) {
+    init(using requests: ClusterRequests) async throws(ConsoleProblem) {
         let (responses, missing) = try await requests.sendToAll(ProtectionRequest())
         let sum = responses.reduce(into: ProtectionSummary()) { $0.add($1.body) }
         (self.subscribers, self.unprotected, self.nodes) = (sum.subscribers, sum.unprotected, missing)

@@ -7,7 +7,7 @@ struct GroupList: Encodable, Sendable {
     /// The nodes that did not respond.
     let nodes: [UnavailableNode]
 
-    init(asking requests: ClusterRequests) async throws(ConsoleProblem) {
+    init(using requests: ClusterRequests) async throws(ConsoleProblem) {
         let (responses, missing) = try await requests.sendToAll(GroupsRequest())
         let sum = GroupsRequest.Response(summing: responses.map(\.body))
         self.groups = sum.groups

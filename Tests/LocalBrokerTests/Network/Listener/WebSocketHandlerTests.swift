@@ -61,7 +61,7 @@ struct WebSocketHandlerTests {
     }
 
     @Test("the client's close frame ends the wait at once, and frames before it are ignored")
-    func answered() throws {
+    func responds() throws {
         let harness = try Harness()
         harness.close()
         try harness.receive(TestWebSocket.frame(0x89, [1]) + TestWebSocket.frame(0x82, [0xC0, 0]))

@@ -271,7 +271,7 @@ struct WebSocketListenerTests {
         "the client's close is answered with its code, and its will is published",
         arguments: [[], [0x03, 0xE8], [0x03, 0xE9], [0x0B, 0xB8], [0x03, 0xE8, 0x62, 0x79, 0x65]] as [[UInt8]]
     )
-    func closeAnswered(payload: [UInt8]) async throws {
+    func closeEchoed(payload: [UInt8]) async throws {
         try await Self.run { broker in
             let watcher = try await broker.connect("w", prepare: TestTransport.webSocket())
             try await watcher.subscribe("#")
