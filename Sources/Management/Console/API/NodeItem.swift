@@ -1,3 +1,5 @@
+import DunlinControl
+
 /// An item of a list, with the node that it comes from.
 struct NodeItem<Body: Encodable & Sendable>: Encodable, Sendable {
     var node: String

@@ -1,3 +1,4 @@
+import DunlinControl
 import NIOCore
 import NIOHTTP1
 import Support

@@ -111,7 +111,7 @@ package final class AlertMonitor: Sendable {
         request.local = true
         let (responses, missing) = try await node.queryPeers(request, within: Self.peerTimeout)
         var result = AlertsRequest.Response(items: responses.flatMap(\.body.items), nodes: missing)
-        let old: Set<String> = Set(missing.filter { $0.reason == "old" }.map(\.name))
+        let old: Set<String> = Set(missing.filter { $0.reason == .old }.map(\.name))
         guard !old.isEmpty else { return result }
         // Most alerts of a release that does not compute them follow from its status.
         for (name, status) in try await node.queryPeers(StatusRequest()).responses where old.contains(name) {

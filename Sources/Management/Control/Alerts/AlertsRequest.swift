@@ -6,7 +6,7 @@ package struct AlertsRequest: ControlRequest {
     package struct Response: Codable, Equatable, Sendable {
         package var items: [Alert]
         /// The nodes whose alerts are unknown or incomplete.
-        package var nodes: [BridgeListRequest.MissingNode]
+        package var nodes: [UnavailableNode]
     }
 
     /// True to ask for one node's alerts instead of the cluster's.
@@ -24,12 +24,12 @@ extension AlertsRequest.Response {
     init(
         merging reported: [Alert],
         dead: [String],
-        missing: [BridgeListRequest.MissingNode],
+        missing: [UnavailableNode],
         bridges: [BridgesRequest.Item],
         differences: [CheckRequest.Difference] = []
     ) {
         var items: [Alert] = dead.map(Alert.dead)
-        for node in missing where node.reason != "old" && !dead.contains(node.name) {
+        for node in missing where node.reason != .old && !dead.contains(node.name) {
             items.append(.unresponsive(node.name))
         }
         var skewed: Set<String> = []

@@ -4,23 +4,12 @@ import Support
 package struct BridgeListRequest: ControlRequest {
     package static let command: String = "bridges"
 
-    /// A node whose bridges are unknown, in the HTTP API's format for partial results.
-    package struct MissingNode: Codable, Equatable, Sendable {
-        package var name: String
-        /// `silent`, `unlinked` or `failed`.
-        package var reason: String
-
-        private enum CodingKeys: String, CodingKey {
-            case name
-            case reason = "answer"
-        }
-    }
-
     package struct Response: Codable, Equatable, Sendable {
         /// The node that was asked.
         package var node: String
         package var items: [BridgesRequest.Item]
-        package var nodes: [MissingNode]
+        /// The nodes whose bridges are unknown.
+        package var nodes: [UnavailableNode]
 
         package var text: String {
             let table: String = self.items.isEmpty ? "No bridges.\n" : TextTable.render(BridgeText.rows(self.items))

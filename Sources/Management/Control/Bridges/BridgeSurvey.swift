@@ -8,7 +8,7 @@ package struct BridgeSurvey: Sendable {
     private let node: String
     /// The items of each node that responded, by node name.
     private var reports: [String: [Item]]
-    private var missing: [BridgeListRequest.MissingNode] = []
+    private var missing: [UnavailableNode] = []
 
     init(node: String, items: [Item], peers: [PeerResponse]) {
         self.node = node
@@ -17,13 +17,13 @@ package struct BridgeSurvey: Sendable {
             if let items: [Item] = BridgesRequest.items(in: peer) {
                 self.reports[peer.name] = items
             } else {
-                let reason: String =
+                let reason: UnavailableNode.Reason =
                     switch peer.outcome {
-                    case .unresponsive: "silent"
-                    case .unlinked: "unlinked"
-                    case .response: "failed"
+                    case .unresponsive: .unresponsive
+                    case .unlinked: .unlinked
+                    case .response: .failed
                     }
-                self.missing.append(BridgeListRequest.MissingNode(name: peer.name, reason: reason))
+                self.missing.append(UnavailableNode(name: peer.name, reason: reason))
             }
         }
     }

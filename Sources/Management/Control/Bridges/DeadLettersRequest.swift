@@ -28,7 +28,7 @@ package struct DeadLettersRequest: ControlRequest {
         package var count: Int
         /// The oldest ones; empty unless they were listed.
         package var items: [Item] = []
-        package var nodes: [BridgeListRequest.MissingNode]
+        package var nodes: [UnavailableNode]
 
         package func text(after action: Action) -> String {
             let amount: String = BridgeText.deadLetters(self.count)

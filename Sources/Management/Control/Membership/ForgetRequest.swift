@@ -10,22 +10,6 @@ package struct ForgetRequest: ControlRequest {
         self.name = name
     }
 
-    /// Why a node did not confirm the removal.
-    package enum Reason: String, Codable, Sendable {
-        case unresponsive = "silent"
-        case unlinked, old, failed
-    }
-
-    package struct UnconfirmedNode: Codable, Equatable, Sendable {
-        package var name: String
-        package var reason: Reason
-
-        private enum CodingKeys: String, CodingKey {
-            case name
-            case reason = "answer"
-        }
-    }
-
     package struct Response: Codable, Equatable, Sendable {
         /// The node that received the request.
         package var node: String
@@ -34,7 +18,7 @@ package struct ForgetRequest: ControlRequest {
         /// The nodes that confirmed the removal, sorted by name.
         package var confirmed: [String]
         /// The nodes that did not confirm it, in the format of the HTTP API's partial results.
-        package var nodes: [UnconfirmedNode]
+        package var nodes: [UnavailableNode]
 
         package var text: String {
             let names: String = self.confirmed.joined(separator: ", ")
@@ -45,14 +29,15 @@ package struct ForgetRequest: ControlRequest {
         package var failure: String? {
             guard !self.nodes.isEmpty else { return nil }
             var text: String = "some nodes may still list \(self.member.escaped):\n"
-            for node in self.nodes { text += "  \(node.name.escaped) \(node.reason.explanation)\n" }
+            for node in self.nodes { text += "  \(node.name.escaped) \(node.reason.forgetExplanation)\n" }
             return text + "Run the command again when these nodes are reachable and up to date.\n"
         }
     }
 }
 
-extension ForgetRequest.Reason {
-    fileprivate var explanation: String {
+extension UnavailableNode.Reason {
+    /// Why a node did not confirm the removal.
+    fileprivate var forgetExplanation: String {
         switch self {
         case .unresponsive: "did not respond"
         case .unlinked: "has no link to this node"

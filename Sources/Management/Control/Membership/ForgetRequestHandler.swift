@@ -16,7 +16,7 @@ import Foundation
 package struct ForgetRequestHandler: Sendable {
     private struct Responses: Sendable {
         var byNode: [String: ForgetLocallyRequest.Response] = [:]
-        var failures: [String: ForgetRequest.Reason] = [:]
+        var failures: [String: UnavailableNode.Reason] = [:]
     }
 
     private static let peerTimeout: TimeAmount = .seconds(5)
@@ -49,9 +49,9 @@ package struct ForgetRequestHandler: Sendable {
         }
         // The member may have returned since the dry run.
         guard !confirmed.isEmpty else { throw Self.liveMemberFailure(name, seenBy: self.node) }
-        var unconfirmed: [ForgetRequest.UnconfirmedNode] = []
+        var unconfirmed: [UnavailableNode] = []
         for (node, reason) in responses.failures where node != name {
-            unconfirmed.append(ForgetRequest.UnconfirmedNode(name: node, reason: reason))
+            unconfirmed.append(UnavailableNode(name: node, reason: reason))
         }
         unconfirmed.sort(by: { $0.name < $1.name })
         return ForgetRequest.Response(node: self.node, member: name, confirmed: confirmed.sorted(), nodes: unconfirmed)

@@ -10,7 +10,7 @@ package struct DeleteSessionRequest: ControlRequest {
         package var sessions: Int = 0
         package var messages: Int = 0
         /// The nodes that did not respond, and may have more.
-        package var nodes: [BridgeListRequest.MissingNode] = []
+        package var nodes: [UnavailableNode] = []
     }
 
     package var id: String

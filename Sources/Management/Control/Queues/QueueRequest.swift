@@ -51,7 +51,7 @@ package struct QueueRequest: ControlRequest {
         package var kept: Int = 0
         package var next: String?
         /// The nodes that may hold more.
-        package var nodes: [BridgeListRequest.MissingNode] = []
+        package var nodes: [UnavailableNode] = []
 
         /// Adds the response to the next request.
         package mutating func append(_ other: Response) {

@@ -14,22 +14,22 @@ extension StatusCollector {
     func queryPeers<Request: ControlRequest>(
         _ request: Request,
         within timeout: TimeAmount? = nil
-    ) async throws -> (responses: [(node: String, body: Request.Response)], missing: [BridgeListRequest.MissingNode]) {
+    ) async throws -> (responses: [(node: String, body: Request.Response)], missing: [UnavailableNode]) {
         var responses: [(node: String, body: Request.Response)] = []
-        var missing: [BridgeListRequest.MissingNode] = []
+        var missing: [UnavailableNode] = []
         for peer in await self.cluster?.query(try Self.request(request), within: timeout) ?? [] {
             let response: ControlMessage.Response<Request.Response>? = Self.response(peer.outcome)
             if let body: Request.Response = response?.body {
                 responses.append((peer.name, body))
                 continue
             }
-            let reason: String =
+            let reason: UnavailableNode.Reason =
                 switch peer.outcome {
-                case .unresponsive: "silent"
-                case .unlinked: "unlinked"
-                case .response: Request.isUnsupported(error: response?.error) ? "old" : "failed"
+                case .unresponsive: .unresponsive
+                case .unlinked: .unlinked
+                case .response: Request.isUnsupported(error: response?.error) ? .old : .failed
                 }
-            missing.append(BridgeListRequest.MissingNode(name: peer.name, reason: reason))
+            missing.append(UnavailableNode(name: peer.name, reason: reason))
         }
         return (responses, missing)
     }
@@ -60,11 +60,5 @@ extension StatusCollector {
     private static func response<Body: Codable>(_ outcome: PeerResponse.Outcome) -> ControlMessage.Response<Body>? {
         guard case .response(let line) = outcome else { return nil }
         return try? JSONDecoder().decode(ControlMessage.Response<Body>.self, from: Data(line.readableBytesView))
-    }
-}
-
-extension BridgeListRequest.MissingNode {
-    var explanation: String {
-        self.reason == "old" ? "\(self.name.escaped) runs an older release" : "\(self.name.escaped) did not respond"
     }
 }

@@ -82,8 +82,8 @@ struct AlertTests {
             merging: reported,
             dead: ["n3"],
             missing: [
-                .init(name: "n3", reason: "unlinked"), .init(name: "n4", reason: "silent"),
-                .init(name: "n5", reason: "old"),
+                .init(name: "n3", reason: .unlinked), .init(name: "n4", reason: .unresponsive),
+                .init(name: "n5", reason: .old),
             ],
             bridges: [bridge]
         )

@@ -89,7 +89,7 @@ struct BridgeMonitoringTests {
             PeerResponse(name: "d", outcome: .response(ByteBuffer(string: "{"))),
         ]
         let survey = try self.survey(self.item("a", .connected), peers: peers)
-        #expect(survey.list.nodes.map(\.reason) == ["silent", "unlinked", "failed"])
+        #expect(survey.list.nodes.map(\.reason) == [.unresponsive, .unlinked, .failed])
         #expect(survey.list.text.contains("b did not respond") && survey.differences.isEmpty)
     }
 
